@@ -78,6 +78,29 @@ def missed_password(scene: Scene) -> None:
     service.run("promote", "h3", says="no write was lost")
 
 
+def kept_down(scene: Scene) -> None:
+    """Members that are kept down miss a promotion and a password, and return with both. An emptied primary does not."""
+    service = stacks.redis(scene)
+    fill(service, "k")
+    service.run("stop", "--on", "h1")
+    service.run("promote", "h2")
+    service.run("stop", "--on", "h3")
+    service.write_secrets(REDIS_PASSWORD="second")
+    equal(starts(service.run("set", "maxmemory=100mb")), ["h2"], "the members that change")
+    service.redis("h2", "second")("SET", "later", 1)
+
+    service.run("start", "--on", "h1,h3")
+    service.settle()
+    for host in ("h1", "h3"):
+        equal(service.redis(host, "second")("DBSIZE"), 1001, f"the keys of {host}")
+        expect(not accepts(service, host), f"{host} accepts the old password")
+
+    service.run("stop", "--on", "h2")
+    shutil.rmtree(service.storage("h2"))
+    service.run("start", "--on", "h2", state="FAILED", says="which the empty primary would erase")
+    equal(service.redis("h1", "second")("DBSIZE"), 1001, "the keys of a replica")
+
+
 def refused_writes(scene: Scene) -> None:
     """A primary that refuses writes is unhealthy, and no change makes it refuse them."""
     service = stacks.redis(scene)
@@ -255,4 +278,4 @@ def upgrade(scene: Scene) -> None:
 
 if __name__ == "__main__":
     checks = [passwords, missed_password, refused_writes, settings_and_users, death, hung_primary, lost_hosts]
-    main(*checks, silent_replica, backup, upgrade)
+    main(*checks, kept_down, silent_replica, backup, upgrade)

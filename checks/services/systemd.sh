@@ -88,6 +88,38 @@ check_restart() {
     everywhere '' on 'ls /etc/systemd/system | grep kept'
 }
 
+check_repair() {
+    local storage=/var/lib/hearsay/agent/services/shared/bare/storage
+    mkdir -p stack/scripts stack/templates
+    printf '%s\n' 'format = 3' 'name = "shared"' 'version = "1"' 'settings.word = "one"' \
+        '[[role]]' 'name = "bare"' 'user = "nobody"' 'stop_signal = "SIGUSR1"' >stack/stack.toml
+    echo '{{ settings.word }}' >stack/templates/word.j2
+    cat >stack/scripts/run.sh <<'EOS'
+cd "$HEARSAY_STORAGE"
+sh -c 'trap "echo child >>signals" USR1 TERM; while :; do sleep 0.1; done' &
+trap 'sleep 1; echo main >>signals; exit' USR1
+while :; do sleep 0.1; done
+EOS
+    cat >stack/scripts/check.sh <<'EOS'
+cat "$HEARSAY_CONFIG/word"
+EOS
+    quietly hearsay stack add stack
+    operate SUCCESSFUL add shared --stack shared --on all --soak 1s
+
+    operate SUCCESSFUL stop shared --on h2
+    is main on h2 "cat $storage/signals"
+    operate SUCCESSFUL set shared word=two --soak 1s
+    docker restart "$name-h2" >/dev/null
+    await running on h2 'systemctl is-system-running'
+    all_connected
+    operate SUCCESSFUL start shared --soak 0s
+    is '' on h2 'pgrep -u nobody; ls /etc/systemd/system | grep shared'
+
+    operate SUCCESSFUL start shared --on h2 --soak 0s
+    await 'healthy two, healthy two, healthy two' details shared
+    operate SUCCESSFUL rm shared
+}
+
 role() { keys "$1" role | sed -n 1p; }
 
 check_promotion() {
@@ -139,4 +171,5 @@ all_connected
 checks zookeeper 'a client loses no write; members run as their user, and return after a crash and a reboot' \
     redis 'a primary and its replicas, with a password from a file, lose no write' \
     restart 'systemd restarts a crashed primary, but none that is empty or older' \
+    repair 'a shared script runs, only its main process gets the stop signal, and a reboot keeps a member down' \
     promotion 'roles and passwords outlast crashes and reboots, and a deposed primary does not start'

@@ -2,7 +2,7 @@
 """A service of Debian's ZooKeeper in daily use: order, lost and moved servers, and the guide's backup."""
 # programs: hearsay
 # needs: isolated apt:java=default-jre-headless apt:/usr/share/java/zookeeper.jar=zookeeper pip:kazoo==2.10.0
-# minutes: 6
+# minutes: 7
 
 import os
 import shutil
@@ -66,6 +66,24 @@ def lost_servers(scene: Scene) -> None:
             service.kill(service.process(host))
         service.run("start")
         verify(service, writer)
+
+
+def kept_down(scene: Scene) -> None:
+    """A server stays down while the ensemble changes, and returns to other members. The quorum is never taken."""
+    service = stacks.zookeeper(scene)
+    with Writer(ZooKeeper()) as writer:
+        service.run("stop", "--on", "h3")
+        service.run("stop", "--on", "h2", "--ready", "3s", state="FAILED", says="a quorum needs 2 servers")
+        service.run("grow", "--role", "server=h4,h5")
+        service.run("shrink", "--on", "h1")
+        service.run("grow", "--role", "server=h1")
+        equal(sorted(starts(service.run("set", "tick_time=1000"))), ["h1", "h2", "h4", "h5"], "the servers that change")
+        equal(service.members("state")["h3"], "stopped", "the server that is kept down")
+
+        service.run("start", "--on", "h3")
+        verify(service, writer)
+        configuration = ZooKeeper().ask(service.members("offset")["h3"], "conf")
+        expect("tickTime=1000" in configuration and "server.1=" not in configuration, configuration)
 
 
 def silent_server(scene: Scene) -> None:
@@ -166,4 +184,4 @@ def upgrade(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(order, lost_servers, silent_server, silent_second_leaver, moved_server, backup, upgrade)
+    main(order, lost_servers, kept_down, silent_server, silent_second_leaver, moved_server, backup, upgrade)

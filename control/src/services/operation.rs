@@ -21,7 +21,7 @@ pub enum Kind {
     Add,
     /// Starts the members that are not running.
     Start,
-    /// Stops all members.
+    /// Stops all members, or keeps some of them down.
     Stop,
     /// Restarts all members, one at a time.
     Restart,
@@ -99,6 +99,12 @@ pub struct Operation {
     pub changes: Changes,
     /// The hosts that the operation leaves out, because they were absent or removed.
     pub skipped: Vec<String>,
+    /// The hosts to which a `start`, `stop` or `restart` is limited. It is empty if the request has named none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub on: Vec<String>,
+    /// The hosts whose members the operation leaves out, because they are [kept down](Member::kept_down).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept_down: Vec<String>,
     /// The members that the operation may have changed, and has not restored.
     pub debts: Vec<Debt>,
     /// True if the rollback cannot be expected to end soon, because a host is absent or a member cannot be spared.

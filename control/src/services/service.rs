@@ -92,6 +92,13 @@ pub struct Member {
     /// True from a promotion until the member has learnt of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) behind: bool,
+    /// True from `stop --on` until `start --on`. Other operations leave the member out, and need not reach its host.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub kept_down: bool,
+    /// True if the other members have given up their former secrets while this one was kept down, until it has done so
+    /// too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_missed_rotation: bool,
 }
 
 impl Member {

@@ -36,6 +36,8 @@ pub(crate) struct Member {
     pub(crate) running: Option<Release>,
     /// True while the member is unhealthy, whichever release it runs.
     pub(crate) is_broken: bool,
+    /// True while a person repairs the member, so that no step may start it.
+    pub(crate) is_in_repair: bool,
     /// True if the member's storage is not empty.
     pub(crate) has_data: bool,
     /// The number of times that `init.sh` has formatted the storage.
@@ -145,6 +147,7 @@ impl member::Site for SimulatedSite<'_> {
     fn start(&mut self, release: &Release) -> Result<(), String> {
         let member = self.access_member();
         assert!(member.running.is_none() && member.record.current.as_ref() == Some(release));
+        assert!(!member.is_in_repair, "a member that is kept down was started");
 
         member.running = Some(release.clone());
         self.machines.start_order.push(self.key.1.clone());

@@ -12,6 +12,7 @@
 //! lists the stacks that the new one depends on.
 
 mod chaos;
+mod keep_down;
 mod machines;
 mod world;
 

@@ -11,9 +11,11 @@ export const Members = {
     const form = reactive({ roles: {}, old: '', new: '' })
     const roles = computed(() => props.stack?.role ?? [])
     const isRunning = computed(() => props.service.wanted === 'running')
-    const may = ({ role, joining }) => ({
-      restart: isRunning.value && !joining,
-      promote: isRunning.value && !joining && roles.value.some(it => it.successor === role),
+    const may = ({ role, joining, kept_down: isDown }) => ({
+      restart: isRunning.value && !joining && !isDown,
+      stop: props.service.established && !joining && !isDown,
+      start: isDown,
+      promote: isRunning.value && !joining && !isDown && roles.value.some(it => it.successor === role),
       leave: joining || roles.value.some(it => it.name === role && it.shrink),
     })
     const movable = computed(() => {
@@ -34,7 +36,8 @@ export const Members = {
         <tr v-for="it in service.members" :key="it.id">
           <td class="name"><a :href="'#/hosts/' + it.host">{{ it.host }}</a></td>
           <td>{{ it.role }} <span v-if="it.joining" class="label warning">joining</span></td>
-          <td><span :class="['state', TONES[it.state]]">{{ it.state }}</span></td>
+          <td><span :class="['state', TONES[it.state]]">{{ it.state }}</span>
+            <span v-if="it.kept_down" class="label warning">kept down</span></td>
           <td class="when">{{ it.settings_version ? 'version ' + it.settings_version : '' }}
             <span v-if="it.stale" class="label warning">stale</span></td>
           <td class="detail">{{ clean(it.detail) }}</td>
@@ -43,6 +46,10 @@ export const Members = {
             <template v-if="isIdle">
               <button v-if="may(it).restart" class="link" :aria-label="'Restart ' + it.host"
                 @click="$emit('plan', 'restart', { on: it.host })">Restart</button>
+              <button v-if="may(it).stop" class="link" :aria-label="'Keep down ' + it.host"
+                @click="$emit('plan', 'stop', { on: it.host })">Keep down</button>
+              <button v-if="may(it).start" class="link" :aria-label="'Start again ' + it.host"
+                @click="$emit('plan', 'start', { on: it.host })">Start again</button>
               <button v-if="may(it).promote" class="link" :aria-label="'Promote ' + it.host"
                 @click="$emit('plan', 'promote', { host: it.host })">Promote</button>
               <button v-if="may(it).leave" class="link" :aria-label="'Take out ' + it.host"

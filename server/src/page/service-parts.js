@@ -98,17 +98,26 @@ export const Options = {
     </details>`,
 }
 
+// The heading of an operation that is limited to some hosts, by its verb.
+const LIMITED = {
+  restart: hosts => `Restarts the members on ${hosts}`,
+  start: hosts => `Starts the members on ${hosts}, with all changes that they have missed`,
+  stop: hosts => `Stops the members on ${hosts}, and keeps them down until you start them again`,
+}
+
 // The response to a dry run.
 export const Plan = {
   components: { Changes },
-  props: { plan: Object, restarts: String },
-  setup: () => ({ clean, counted, tone: line => ({ '+': 'good', '-': 'bad', '@': 'quiet' })[line[0]] }),
+  props: { plan: Object, verb: String },
+  setup: () => ({ LIMITED, clean, counted, tone: line => ({ '+': 'good', '-': 'bad', '@': 'quiet' })[line[0]] }),
   template: `
-    <h2 v-if="restarts">Restarts the members on {{ restarts }}</h2>
+    <h2 v-if="plan.on">{{ LIMITED[verb](plan.on.join(', ')) }}</h2>
     <h2 v-else-if="Object.keys(plan.changes).some(it => it.startsWith('member.'))">Changes the members</h2>
     <h2 v-else>Settings version {{ plan.settings_version }} changes {{ plan.members.filter(it => it.changed).length }}
       of {{ counted(plan.members.length, 'member') }}</h2>
     <changes :changes="plan.changes"></changes>
+    <p v-if="plan.kept_down" class="warning">
+      Kept down, and changed only at their start: {{ plan.kept_down.join(', ') }}</p>
     <details v-for="({ role, file, hosts, diff }, i) in plan.diffs"
       :open="i < 1 || !diff.startsWith('@@ -0,0') && i < 6">
       <summary>{{ clean(file) }} of {{ role }} on {{ hosts.join(', ') }}</summary>

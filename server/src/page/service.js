@@ -46,7 +46,7 @@ const Operations = {
       <tbody>
         <tr v-for="it in operations" :key="it.id">
           <td class="when"><a :href="'#/jobs/' + it.id">{{ it.id }}</a></td>
-          <td>{{ it.kind }}</td>
+          <td>{{ it.kind }}{{ it.on ? ' on ' + it.on.join(', ') : '' }}</td>
           <td><update-state :state="it.state"></update-state></td>
           <td class="when">version {{ it.settings_version }}
             <button v-if="isRevertible(it)" class="link" @click="$emit('revert', it.settings_version)"
@@ -122,8 +122,8 @@ export const Service = {
         <button v-if="service.operation?.state === 'RUNNING'" class="danger" :disabled="isBusy" @click="cancel"
           >Cancel</button>
         <template v-if="!isWorking">
-          <button v-if="service.members.some(it => it.state !== 'healthy')" :disabled="isBusy" @click="order('start')"
-            >Start</button>
+          <button v-if="service.members.some(it => it.state !== 'healthy' && !it.kept_down)" :disabled="isBusy"
+            @click="order('start')">Start</button>
           <button v-if="service.wanted === 'running'" class="second" :disabled="isBusy" @click="order('restart')"
             >Restart</button>
           <button v-if="service.members.some(it => it.state !== 'stopped')" class="second" :disabled="isBusy"
@@ -176,7 +176,7 @@ export const Service = {
         </form>
         <div class="outcome">
           <div v-if="planned" class="panel">
-            <plan :plan="planned.plan" :restarts="planned.path.endsWith('/restart') ? planned.body.on : ''"></plan>
+            <plan :plan="planned.plan" :verb="planned.path.split('/').at(-1)"></plan>
             <p><button :disabled="isBusy" @click="start">Apply</button></p>
           </div>
           <p v-if="failure" class="problem" role="alert">{{ failure }}</p>

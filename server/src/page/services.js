@@ -63,7 +63,8 @@ export const Services = {
       <tbody>
         <tr v-for="service in services" :key="pathOf(service)">
           <td class="name"><a :href="'#/' + pathOf(service)">{{ service.name }}</a>
-            <span v-if="service.stale" class="label warning">stale</span></td>
+            <span v-if="service.stale" class="label warning">stale</span>
+            <span v-if="service.members.some(it => it.kept_down)" class="label warning">member kept down</span></td>
           <td class="quiet">{{ service.cluster }}</td>
           <td><member-counts :members="service.members"></member-counts></td>
           <td>{{ service.stack }} {{ service.stack_version }}

@@ -3,7 +3,7 @@
 //!
 //! A member is one role of a service on one host. It is *behind* until it has learnt of a promotion, and *departed* if
 //! it has left the service but may still run. When its host connects again, the server starts a job that redirects or
-//! removes the member.
+//! removes the member. A member that is *kept down* for repairs is not touched before its own `start --on`.
 //!
 //! A `Verb` says what a step does on a host: `Follow` redirects a member to the promoted one, and `Dismiss` removes it.
 //! A `Draft` is the service as it should be after an operation, and its `based_on` is the service before.
@@ -55,7 +55,9 @@ impl Fleet {
         for host in hosts {
             let service = &self.services.rows[key];
             let also_start = service.wanted == Wanted::Running;
-            let stages = self.catch_up_stages(service, |member, _| member.host == host, also_start);
+            let is_selected =
+                |member: &Member, has_departed| member.host == host && (has_departed || !member.kept_down);
+            let stages = self.catch_up_stages(service, is_selected, also_start);
             if !stages.is_empty() && self.services.catch_ups_started.insert((host, key.clone())) {
                 let name = format!("service catch up {}", key.1);
                 let request_key = None;
@@ -73,8 +75,14 @@ impl Fleet {
             return Vec::new();
         };
 
+        // A member that this operation starts is no longer kept down in the draft.
+        let stays_down = |member: &Member| {
+            let mut drafted = draft.members.iter().chain(&draft.leaving);
+            drafted.any(|other| other.id == member.id && other.kept_down)
+        };
         let is_selected = |member: &Member, has_departed: bool| match operation.kind {
             Kind::Remove => has_departed,
+            _ if !has_departed && stays_down(member) => false,
             // A promotion that moves a role redirects the members itself, and must not wait for them to catch up.
             Kind::Promote => super::plan::demoted_member(draft).is_none() && !has_departed,
             _ => super::plan::chosen_members(draft).any(|chosen_member| chosen_member.host == member.host),

@@ -8,6 +8,7 @@
 //! An operation's `manner` holds the options of its command, such as `force`.
 
 use super::Fleet;
+use super::plan::is_full_member;
 use super::stages::{script_stage, service_stage, verb_stage};
 use crate::engine::StageHosts;
 use crate::model::step::service::Verb;
@@ -45,7 +46,15 @@ impl Fleet {
         let primary = draft
             .members
             .iter()
-            .find(|member| member.role == "primary" && can_compare(member));
+            .find(|member| member.role == "primary" && !member.kept_down && can_compare(member));
+
+        // A primary that starts alone would erase the data of all replicas that run, so these are compared too.
+        let mut members = members.to_vec();
+        if operation.kind == Kind::Start && members.iter().any(|member| member.role == "primary") {
+            let is_reachable = |member: &&Member| host_row(member).is_some() && is_present(member);
+            let full_members = draft.members.iter().filter(|member| is_full_member(draft, member));
+            members = full_members.filter(is_reachable).collect();
+        }
         let replicas = members.iter().filter(|member| member.role == "replica");
 
         // An unasked member can neither compare its data nor move it to a separate folder, as `force` would have it do,
@@ -61,6 +70,8 @@ impl Fleet {
         survey.unasked = draft
             .members
             .iter()
+            // A member that is kept down copies nothing, and is compared before its own start.
+            .filter(|member| !member.kept_down)
             .filter(may_have_data)
             .filter(is_unasked)
             .map(|member| member.host.clone())

@@ -14,8 +14,8 @@ use crate::services::{Kind, Member, Operation, Service};
 const DEPARTED_MEMBERS_MAX: usize = 1000;
 
 impl Services {
-    /// Updates the `initialised` or `joining` flag of a member after its task has changed. The task belongs to an
-    /// operation's own job, not to a rollback job.
+    /// Updates the flags of a member after its task has changed. The task belongs to an operation's own job, not to a
+    /// rollback job.
     ///
     /// `initialised` says that the member's storage is set up. A new member is `joining` until the service has accepted
     /// it.
@@ -28,14 +28,30 @@ impl Services {
             // it.
             Verb::Join if task.order_number.is_some() => |member| member.initialised = true,
             Verb::Await if is_done => |member| member.joining = false,
+            // Once the order has been issued, the member may have stopped even if the task seems to fail.
+            Verb::Stop if task.order_number.is_some() && !row.on.is_empty() => |member| member.kept_down = true,
+            Verb::Settle if is_done => |member| member.has_missed_rotation = false,
             _ => return,
         };
 
-        self.change_member(
-            &service_key(row),
-            |member| member.host == task.host && member.role == role,
-            change,
-        );
+        let key = service_key(row);
+        let ends_rotation = verb == Verb::Settle && row.kind.is_rolling();
+        self.change_member(&key, |member| member.host == task.host && member.role == role, change);
+        if ends_rotation {
+            self.note_missed_rotation(&key);
+        }
+    }
+
+    /// Notes for each member that is kept down that the others have given up their former secrets.
+    fn note_missed_rotation(&mut self, key: &super::ServiceKey) {
+        let is_unaware = |member: &Member| member.kept_down && !member.has_missed_rotation;
+        if self.rows.get(key).is_some_and(|row| row.members.iter().any(is_unaware)) {
+            self.change_service(key, |service| {
+                for member in &mut service.members {
+                    member.has_missed_rotation |= member.kept_down;
+                }
+            });
+        }
     }
 
     /// Applies `change` to the first member for which `predicate` holds, and saves the service if that made a

@@ -8,12 +8,14 @@
 //!
 //! `requests` begins an operation, `plan` and `stages` build its job, `members` updates the list of members, and
 //! `rollback` undoes a failure. `comparison` lets Redis members compare their data, and `voters` protects the data of a
-//! quorum. `catch_up` applies what a host has missed while it was absent.
+//! quorum. `catch_up` applies what a host has missed while it was absent, and `dependencies` checks the services that
+//! use each other.
 //!
 //! An exclusive job waits for earlier exclusive jobs on its hosts. A host's *facts* are what its agent reports.
 
 mod catch_up;
 mod comparison;
+mod dependencies;
 mod members;
 mod plan;
 mod requests;

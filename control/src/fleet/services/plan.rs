@@ -20,9 +20,9 @@ use crate::services::{Kind, Member, Operation, Script, State, Switch, Wanted};
 /// Returns the members that an operation starts, changes or stops.
 pub(super) fn chosen_members(draft: &Draft) -> impl Iterator<Item = &Member> {
     draft.members.iter().filter(|member| match draft.kind {
-        Kind::Stop | Kind::Remove => true,
-        Kind::Grow | Kind::Replace | Kind::Shrink => draft.named_ids.contains(&member.id),
-        Kind::Restart if !draft.named_ids.is_empty() => {
+        _ if draft.stops_service() => true,
+        Kind::Stop | Kind::Grow | Kind::Replace | Kind::Shrink => draft.named_ids.contains(&member.id),
+        Kind::Start | Kind::Restart if !draft.named_ids.is_empty() => {
             draft.named_ids.contains(&member.id) && is_full_member(draft, member)
         }
         _ => is_full_member(draft, member),
@@ -35,7 +35,9 @@ pub(super) fn informed_members(draft: &Draft) -> impl Iterator<Item = &Member> {
     let manifest = &draft.version.recipe.stack.manifest;
     let has_script = move |member: &Member| {
         let scripts = match draft.kind {
-            Kind::Restart if !draft.named_ids.is_empty() => &[Script::Rotate][..],
+            Kind::Start | Kind::Restart if draft.named_ids.is_empty() => &[][..],
+            Kind::Start if draft.has_changed_address => &[Script::Rotate, Script::Reload],
+            Kind::Start | Kind::Restart => &[Script::Rotate],
             kind if kind.changes_member_set() => &[Script::Rotate, Script::Reload, Script::Leave],
             _ => &[],
         };
@@ -49,16 +51,16 @@ pub(super) fn informed_members(draft: &Draft) -> impl Iterator<Item = &Member> {
     })
 }
 
-/// Returns whether a member is a full part of the service. Returns false for a member that a failed `grow` has left
-/// behind, if only a repeated `grow` can start it.
-fn is_full_member(draft: &Draft, member: &Member) -> bool {
+/// Returns whether a member is a full part of the service. Returns false for a member that is kept down, and for one
+/// that a failed `grow` has left behind, if only a repeated `grow` can start it.
+pub(super) fn is_full_member(draft: &Draft, member: &Member) -> bool {
     let role = draft.version.recipe.stack.manifest.role(&member.role);
     // `kept` holds the service's present files, if the operation does not render new ones.
     let has_files = draft
         .kept
         .as_ref()
         .is_none_or(|kept| kept.fingerprints.contains_key(&member.key()));
-    has_files && !(member.joining && role.is_ok_and(Role::has_admission))
+    has_files && !member.kept_down && !(member.joining && role.is_ok_and(Role::has_admission))
 }
 
 /// Returns the member that loses its role in a promotion. Returns `None` for other operations, and for a repeated
@@ -121,6 +123,7 @@ impl Fleet {
         stages.retain(|(_, hosts)| !hosts.is_empty());
 
         match row.kind {
+            Kind::Stop if !draft.stops_service() => stages = keep_down_stages(&participants),
             Kind::Stop => {
                 stages = participants.stages_by_role(Verb::Stop, &participants.members);
                 stages.reverse();
@@ -137,6 +140,7 @@ impl Fleet {
                     stages.extend(participants.reload_stages());
                 }
                 stages.extend(participants.start_stages(&participants.members));
+                stages.extend(participants.missed_rotation_stages());
             }
             Kind::Grow | Kind::Shrink | Kind::Replace => {
                 stages.extend(self.resize_stages(draft, &participants)?);
@@ -244,6 +248,18 @@ impl Fleet {
         stages.extend(on_member(Verb::Dismiss));
         Ok(stages)
     }
+}
+
+/// Returns the stages of `stop --on`. The members stop one at a time, in the reverse of their starting order, and each
+/// only when the service can spare it.
+fn keep_down_stages(participants: &Participants<'_>) -> Vec<StageHosts> {
+    let row = participants.operation;
+    let roles = &row.target.version.recipe.stack.manifest.roles;
+    let mut members = participants.members.clone();
+    members.sort_by_key(|member| roles.iter().position(|role| role.name == member.role));
+
+    let member_stages = |member| [Verb::Spare, Verb::Stop].map(|verb| single_member_stage(row, verb, member, None));
+    members.into_iter().rev().flat_map(member_stages).collect()
 }
 
 /// Returns the stages of a promotion as two lists: those up to the change of roles, and those after it.

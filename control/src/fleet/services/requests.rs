@@ -24,11 +24,11 @@ use crate::model::update;
 use crate::services::draft::Draft;
 use crate::services::stack::{Manifest, Role};
 use crate::services::{
-    Deployment, Facts, Kind, LEVEL, MEMBERS_PER_HOST_MAX, Member, Operation, Script, Service, State, Wanted,
+    Deployment, Facts, Kind, LEVEL, MEMBERS_PER_HOST_MAX, Member, Operation, Script, Service, Wanted,
 };
 
 /// Returns a refusal of the kind `Conflict`, which also says that nothing was started.
-fn conflict(detail: &str) -> Refusal {
+pub(super) fn conflict(detail: &str) -> Refusal {
     refuse(Problem::Conflict, format!("{detail}. Nothing was started"))
 }
 
@@ -71,6 +71,8 @@ impl Fleet {
             manner: draft.manner,
             changes: draft.changes(),
             skipped,
+            on: draft.named_hosts(),
+            kept_down: draft.kept_down_hosts(),
             created_at: now.wall,
             folders: folder_names(all_members()),
             outdated: hosts.into_iter().filter(is_outdated).cloned().collect(),
@@ -123,6 +125,7 @@ impl Fleet {
     /// Saves the changes to a service that take effect as soon as its operation begins. Creates the service if it is
     /// new.
     fn save_service(&mut self, draft: Draft, operation: &Operation) {
+        let stops_service = draft.stops_service();
         let Draft {
             kind,
             cluster,
@@ -179,7 +182,7 @@ impl Fleet {
                     }
                     service.wanted = Wanted::Running;
                 }
-                Kind::Stop | Kind::Remove => service.wanted = Wanted::Stopped,
+                _ if stops_service => service.wanted = Wanted::Stopped,
                 _ => {}
             }
         });
@@ -203,9 +206,8 @@ impl Fleet {
             .find(|open| service_key(&open.row) == draft_key);
         if let Some(OpenOperation { row: Operation { id, kind, state, .. }, job, .. }) = open {
             let kind = kind.name();
-            let may_replace = matches!(draft.kind, Kind::Stop | Kind::Remove);
             let remedy = match job {
-                None if may_replace || draft.manner.force => "",
+                None if draft.stops_service() || draft.manner.force => "",
                 None => "wait for its rollback, or abandon that with --force",
                 Some(_) if *state == update::State::Running => "wait for it, or cancel it with `hearsay job cancel`",
                 Some(_) => "wait for its rollback",
@@ -249,69 +251,20 @@ impl Fleet {
         }
     }
 
-    /// Refuses to stop or remove a service that another service needs, and to add or start a service whose dependencies
-    /// are stopped or unhealthy.
-    fn check_dependencies(&self, draft: &Draft) -> Result<(), Refusal> {
-        let name = &draft.name;
-        let in_cluster = self
-            .services
-            .rows
-            .values()
-            .filter(|service| service.cluster == draft.cluster);
-        let mut users = in_cluster.filter(|service| service.uses.values().any(|used| used == name));
-        let is_busy = |service: &Service| self.services.open_operations.contains_key(&service.operation);
-        let (user, verb) = match draft.kind {
-            Kind::Stop => (
-                users.find(|user| user.wanted == Wanted::Running || is_busy(user)),
-                "stop",
-            ),
-            Kind::Remove => (users.next(), "remove"),
-            _ => (None, ""),
-        };
-        if let Some(Service { name: user, .. }) = user {
-            return Err(conflict(&format!("{user} uses {name}: {verb} {user} first")));
-        }
-
-        for used in draft
-            .uses
-            .values()
-            .filter(|_| matches!(draft.kind, Kind::Add | Kind::Start))
-        {
-            let other = &used.name;
-            let service = self.services.rows.get(&(draft.cluster.clone(), other.clone()));
-            let Some(service) = service.filter(|service| service.wanted == Wanted::Running) else {
-                return Err(conflict(&format!(
-                    "{name} needs {other}, which is stopped: start it first"
-                )));
-            };
-
-            let present = service
-                .members
-                .iter()
-                .filter(|member| self.host_in_cluster(&draft.cluster, &member.host).is_some());
-            let unhealthy = present.filter(|member| self.member_report(service, member).state != State::Healthy);
-            if let Some(hosts) = list_hosts(unhealthy.map(|member| &member.host)).filter(|_| !draft.manner.force) {
-                let remedy = format!("see `hearsay service status {other}`, or use --force");
-                return Err(conflict(&format!(
-                    "{name} needs {other}, which is not healthy on {hosts}: {remedy}"
-                )));
-            }
-        }
-
-        Ok(())
-    }
-
     /// Refuses the operation if the hosts of its members cannot take part. Otherwise returns the absent and removed
     /// hosts that the operation leaves out.
     fn check_member_hosts(&self, draft: &Draft) -> Result<Vec<String>, Refusal> {
         // A promotion does not need the host of the former primary, which may be dead.
         let is_demoted = |member: &&Member| demoted_member(draft).is_some_and(|old| old.id == member.id);
+        // Nor does stopping a service need the host of a member that is kept down.
+        let is_down_already = |member: &&Member| member.kept_down && draft.kind == Kind::Stop && draft.stops_service();
         let needed: BTreeSet<&String> = chosen_members(draft)
-            .filter(|member| !is_demoted(member))
+            .filter(|member| !is_demoted(member) && !is_down_already(member))
             .map(|member| &member.host)
             .collect();
         let involved = chosen_members(draft)
             .chain(informed_members(draft))
+            .chain(demoted_member(draft))
             .chain(&draft.leaving);
         let hosts: BTreeSet<&String> = involved.map(|member| &member.host).collect();
         let is_removed = |host: &String| self.host_in_cluster(&draft.cluster, host).is_none();
@@ -323,8 +276,8 @@ impl Fleet {
             None => Ok(()),
         };
 
-        // The hosts of members that the request adds, promotes or restarts by name must be connected, even with
-        // `--skip-absent`.
+        // The hosts of members that the request names must be connected, even with `--skip-absent`, unless these
+        // members leave.
         let named = draft
             .members
             .iter()
@@ -389,13 +342,14 @@ impl Fleet {
     }
 }
 
-/// Refuses the operation if an agent is too old for its part in a change of membership.
+/// Refuses the operation if an agent is too old for its part in a change of membership, or in `stop --on`.
 fn check_agents(draft: &Draft, row: &Operation) -> Result<(), Refusal> {
     let manifest = &draft.version.recipe.stack.manifest;
     let needs_new_agent = |member: &&Member| {
         // An admission introduces a new member to the others, by the script `join.sh` or `admit.sh`.
         let is_admitted = row.kind.changes_member_set() && manifest.role(&member.role).is_ok_and(Role::has_admission);
-        is_admitted || row.kind == Kind::Promote || member.folder() != member.role
+        let must_be_spared = row.kind == Kind::Stop && !draft.stops_service();
+        is_admitted || must_be_spared || row.kind == Kind::Promote || member.folder() != member.role
     };
     let runs_leave =
         |member: &&Member| !draft.leaving.is_empty() && manifest.role_has_script(&member.role, Script::Leave);
@@ -426,6 +380,8 @@ pub(super) fn new_operation(kind: Kind, target: Deployment, ticket: Ticket) -> O
         target,
         changes: Default::default(),
         skipped: Vec::new(),
+        on: Vec::new(),
+        kept_down: Vec::new(),
         debts: Vec::new(),
         deferred: false,
         rollbacks: Vec::new(),

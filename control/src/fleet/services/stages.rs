@@ -91,6 +91,14 @@ impl<'a> Participants<'a> {
         )
     }
 
+    /// Returns the stages in which members that were kept down give up their former secrets, as the others did
+    /// meanwhile.
+    pub(super) fn missed_rotation_stages(&self) -> Vec<StageHosts> {
+        let mut members = self.members_with_script(Script::Rotate, &self.members);
+        members.retain(|member| member.has_missed_rotation);
+        self.stages_by_role(Verb::Settle, &members)
+    }
+
     /// Returns the stages in which members load the new list of members, without a restart.
     pub(super) fn reload_stages(&self) -> Vec<StageHosts> {
         self.stages_by_role(

@@ -27,10 +27,9 @@ impl Fleet {
             .iter()
             .filter(|member| member.role == role && self.host_in_cluster(&operation.cluster, &member.host).is_some());
         let initialises = operation.manner.force || voters.clone().any(|voter| !voter.initialised);
-        // `skipped` lists the hosts that the operation leaves out, because they were absent or removed.
         let (absent, present): (Vec<_>, Vec<_>) = voters
             .map(|voter| &voter.host)
-            .partition(|host| operation.skipped.contains(host));
+            .partition(|host| self.engine.absent_since(host).is_some());
 
         if matches!(operation.kind, Kind::Add | Kind::Start) && initialises && !present.is_empty() {
             // The script runs on the present hosts, and gets the names of the absent ones as arguments.

@@ -180,6 +180,8 @@ impl Roster {
                     joining: false,
                     replacing: false,
                     behind: false,
+                    kept_down: false,
+                    has_missed_rotation: false,
                 });
             }
         }

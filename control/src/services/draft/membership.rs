@@ -24,7 +24,7 @@ pub(super) struct MembershipEdit<'a> {
     pub(super) hosts: &'a [Host],
     /// The members as they will be after the operation.
     pub(super) roster: Roster,
-    /// The ids of the members that are added, promoted or restarted.
+    /// The ids of the members that are added, promoted, started, stopped or restarted.
     pub(super) named_ids: Vec<u32>,
     /// The members that the request takes out of the service.
     pub(super) leaving: Vec<Member>,
@@ -91,7 +91,7 @@ impl<'a> MembershipEdit<'a> {
 
     /// Returns the ids of the members that the request's placement (its choice of hosts, by `on` or by role) names. It
     /// also finds members whose hosts have been removed from the server.
-    fn choose_member_ids(&self) -> Result<Vec<u32>, String> {
+    pub(super) fn choose_member_ids(&self) -> Result<Vec<u32>, String> {
         let placement = &self.request.placement;
         let members = &self.roster.members;
         if placement.on.is_none() && placement.roles.is_empty() {
@@ -310,8 +310,9 @@ impl<'a> MembershipEdit<'a> {
             return Err(format!("{name} has no {primary}"));
         };
 
-        let Member { host, joining, behind, id, .. } = members[new].clone();
-        if joining || behind {
+        // A member that is kept down is refused later, with its own remedy.
+        let Member { host, joining, behind, kept_down, id, .. } = members[new].clone();
+        if (joining || behind) && !kept_down {
             return Err(format!(
                 "`host`: {host} has not caught up with {name}: choose another {successor}"
             ));

@@ -4,12 +4,13 @@
 //! state machine. The fleet refuses the draft if the service has changed since.
 
 mod context;
+mod keep_down;
 mod members;
 mod membership;
 
 pub use members::Placement;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -46,7 +47,7 @@ pub struct Request {
     pub settings: Settings,
     /// For `revert`: the content of the earlier version.
     pub earlier: Option<Recipe>,
-    /// For `add`, `grow`, `shrink` and `restart`: the hosts.
+    /// For `add`, `grow`, `shrink`, `start`, `stop` and `restart`: the hosts.
     pub placement: Placement,
     /// For `promote` and `replace`: the host that takes over.
     pub host: Option<String>,
@@ -74,7 +75,7 @@ pub struct Draft {
     pub based_on: Option<Service>,
     /// All members that the service has after the operation. A member is one role on one host.
     pub members: Vec<Member>,
-    /// The ids of the members that the request names in order to add, promote or restart them.
+    /// The ids of the members that the request names in order to add, promote, start, stop or restart them.
     pub(crate) named_ids: Vec<u32>,
     /// The members that the operation takes out of the service.
     pub(crate) leaving: Vec<Member>,
@@ -182,7 +183,8 @@ impl Draft {
         services: &[Service],
     ) -> Result<Self, Refusal> {
         request.manner.check().map_err(invalid_request)?;
-        check_state(kind, service)?;
+        let names_hosts = request.placement.on.is_some();
+        check_state(kind, service, names_hosts)?;
 
         let hosts: Vec<Host> = hosts
             .iter()
@@ -195,14 +197,26 @@ impl Draft {
             _ => current.clone(),
         };
 
-        let mut roster = Roster::from_service(service);
+        let mut change = MembershipEdit {
+            service,
+            request,
+            hosts: &hosts,
+            roster: Roster::from_service(service),
+            named_ids: Vec::new(),
+            leaving: Vec::new(),
+        };
+        if names_hosts && matches!(kind, Kind::Stop | Kind::Start) {
+            change.choose_to_stop_or_start(kind).map_err(invalid_request)?;
+        }
+
         let manifest = &recipe.stack.manifest;
         let is_resumed = kind == Kind::Start && service.wanted == Wanted::Running;
         // The closure says whether a member takes over the current address of its host.
-        let has_moved = roster.refresh_addresses(&hosts, |member, host| match kind {
+        let has_moved = change.roster.refresh_addresses(&hosts, |member, host| match kind {
             Kind::Stop | Kind::Remove | Kind::Shrink | Kind::Replace | Kind::Promote => false,
             // Format 2 of a stack's manifest is the one in which the optional scripts of its roles run.
             Kind::Grow => manifest.format < Some(2) || member.joining,
+            Kind::Start if member.kept_down || (names_hosts && !change.named_ids.contains(&member.id)) => false,
             // A member that keeps running keeps its address.
             _ if is_resumed => {
                 let is_connected = true;
@@ -214,15 +228,8 @@ impl Draft {
         // member again does not leave the running members with outdated files.
         let keeps_deployment = matches!(kind, Kind::Stop | Kind::Remove) || (is_resumed && !has_moved);
 
-        let mut change = MembershipEdit {
-            service,
-            request,
-            hosts: &hosts,
-            roster,
-            named_ids: Vec::new(),
-            leaving: Vec::new(),
-        };
         change.apply(kind).map_err(invalid_request)?;
+        change.respect_kept_down(kind).map_err(invalid_request)?;
         let MembershipEdit {
             roster: Roster { members, .. },
             named_ids: named,
@@ -249,6 +256,31 @@ impl Draft {
             version: version_for_recipe(recipe, Some(service), request),
             kept: keeps_deployment.then(|| service.deployment.clone()),
         })
+    }
+
+    /// Returns the hosts to which a `start`, `stop` or `restart` is limited. The list is empty for any other operation.
+    #[must_use]
+    pub fn named_hosts(&self) -> Vec<String> {
+        let is_limited = matches!(self.kind, Kind::Start | Kind::Stop | Kind::Restart);
+        self.hosts_where(|member| is_limited && self.named_ids.contains(&member.id))
+    }
+
+    /// Returns the hosts whose members the operation would start or change if they were not kept down.
+    #[must_use]
+    pub fn kept_down_hosts(&self) -> Vec<String> {
+        let concerns_all = !matches!(self.kind, Kind::Stop | Kind::Remove) && self.named_hosts().is_empty();
+        self.hosts_where(|member| concerns_all && member.kept_down)
+    }
+
+    /// Returns the hosts of the selected members, sorted and without repetitions.
+    fn hosts_where(&self, is_selected: impl Fn(&&Member) -> bool) -> Vec<String> {
+        let selected = self.members.iter().filter(is_selected);
+        Vec::from_iter(selected.map(|member| member.host.clone()).collect::<BTreeSet<_>>())
+    }
+
+    /// Returns whether the operation is a `stop` or `rm` of the whole service.
+    pub(crate) fn stops_service(&self) -> bool {
+        matches!(self.kind, Kind::Stop | Kind::Remove) && self.named_ids.is_empty()
     }
 
     /// Returns what the draft changes: the differences from the current settings version, and the roles of each host
@@ -300,11 +332,12 @@ impl Draft {
 }
 
 /// Refuses an operation that does not fit the service's state, because the service is stopped or was not added
-/// completely.
-fn check_state(kind: Kind, service: &Service) -> Result<(), Refusal> {
+/// completely. `names_hosts` is true if the request has `--on`.
+fn check_state(kind: Kind, service: &Service, names_hosts: bool) -> Result<(), Refusal> {
     let name = &service.name;
     let detail = match kind {
-        Kind::Start | Kind::Stop | Kind::Remove => return Ok(()),
+        Kind::Start | Kind::Stop if !names_hosts => return Ok(()),
+        Kind::Remove => return Ok(()),
         _ if !service.established => {
             format!("{name} was not added completely: repeat `hearsay service add`, with other settings if need be")
         }

@@ -193,7 +193,17 @@ impl<S: Site> ActiveMember<'_, S> {
             }
         }
 
-        self.reinitialise(&release)?;
+        if let Err(reason) = self.reinitialise(&release) {
+            // The other members may have given up this member's secrets while it was away.
+            let renewed = self.prepared_release()?;
+            if renewed.secrets == release.secrets {
+                return Err(reason);
+            }
+
+            self.site.say(&format!("tries again with the new secrets: {reason}"));
+            self.reinitialise(&renewed)?;
+        }
+
         self.update_record(|record| {
             record.current = Some(release);
             record.launched = None;

@@ -33,7 +33,8 @@ pub(super) async fn run(client: &Client, id: JobId, json: bool, interrupts: Opti
         })?;
 
         if !json {
-            operation.follow_up_lines().into_iter().for_each(output::warn);
+            let lines = operation.follow_up_lines().into_iter();
+            lines.chain(operation.kept_down_reminder()).for_each(output::warn);
         }
         let printed = output::print(if json { text } else { operation.summary() });
         if operation.state == State::Successful {

@@ -11,7 +11,7 @@ mod request;
 mod show;
 
 use clap::Subcommand;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::client::{Client, encode};
 use crate::error::Error;
@@ -25,6 +25,7 @@ Examples:
   hearsay service add fs --stack hdfs --package hadoop.tar.gz --role namenode=h1 --role datanode=all
   hearsay service set zk tick_time=1000 --dry-run
   hearsay service revert zk 1
+  hearsay service stop zk --on h3
   hearsay service replace zk h1 h4
   hearsay service promote cache h2";
 
@@ -104,7 +105,7 @@ pub(crate) enum ServiceCommand {
         #[arg(long)]
         cluster: Option<String>,
     },
-    /// Print the members of a service. Exits with 1 unless all are healthy, or all are stopped as wanted.
+    /// Print the members of a service. Exits with 1 unless each is healthy, or stopped as wanted.
     Status(ServiceSelector),
     /// Print the settings.
     Settings {
@@ -130,10 +131,22 @@ pub(crate) enum ServiceCommand {
         #[arg(long, value_name = "HOSTS")]
         on: Option<String>,
     },
-    /// Start the members that do not run.
-    Start(OperationArguments),
-    /// Stop all members.
-    Stop(OperationArguments),
+    /// Start the members that do not run, except those that are kept down.
+    Start {
+        #[command(flatten)]
+        plain: OperationArguments,
+        /// Only the members on these hosts, even if they are kept down. They get all changes that they have missed.
+        #[arg(long, value_name = "HOSTS")]
+        on: Option<String>,
+    },
+    /// Stop all members, or keep some down.
+    Stop {
+        #[command(flatten)]
+        plain: OperationArguments,
+        /// Only the members on these hosts, each when the service can spare it. They stay down until `start --on`.
+        #[arg(long, value_name = "HOSTS")]
+        on: Option<String>,
+    },
     /// Add members.
     Grow {
         #[command(flatten)]
@@ -255,13 +268,9 @@ impl ServiceCommand {
             Self::Replace { plain: common, old, new } => (common, "replace", json!({ "old": old, "new": new })),
             Self::Promote { plain: common, host } => (common, "promote", json!({ "host": host })),
             Self::Logs(logs) => return logs.run(client, json).await,
-            Self::Restart { plain: common, on } => (
-                common,
-                "restart",
-                expand_hosts(on)?.map_or(json!({}), |on| json!({ "on": on })),
-            ),
-            Self::Start(common) => (common, "start", json!({})),
-            Self::Stop(common) => (common, "stop", json!({})),
+            Self::Restart { plain: common, on } => (common, "restart", hosts_body(on)?),
+            Self::Start { plain: common, on } => (common, "start", hosts_body(on)?),
+            Self::Stop { plain: common, on } => (common, "stop", hosts_body(on)?),
             Self::Rm(common) => (common, "remove", json!({})),
         };
 
@@ -269,6 +278,12 @@ impl ServiceCommand {
         let method = if route == "settings" { "PUT" } else { "POST" };
         common.manner.run(client, (method, &path), body, json).await
     }
+}
+
+/// Returns the body of a request that `--on` may limit to some hosts. Without the flag it lacks the field, which older
+/// servers would refuse.
+fn hosts_body(on: Option<String>) -> Result<Value, Error> {
+    Ok(expand_hosts(on)?.map_or(json!({}), |on| json!({ "on": on })))
 }
 
 impl ServiceAddArguments {

@@ -7,6 +7,7 @@
 //! An operation's `kind` is its subcommand. For example, `grow` adds members, `shrink` takes members out, and `promote`
 //! makes a replica the primary.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use control::model::job::JobId;
@@ -65,6 +66,9 @@ struct Member {
     /// True while a `grow` has added the member but the service has not accepted it yet.
     #[serde(default)]
     joining: bool,
+    /// True from `stop --on` until `start --on`.
+    #[serde(default)]
+    kept_down: bool,
 }
 
 #[derive(Deserialize)]
@@ -79,6 +83,12 @@ pub(super) struct Operation {
     changes: Changes,
     /// The hosts that the operation has left out.
     skipped: Vec<String>,
+    /// The hosts to which a `start`, `stop` or `restart` was limited.
+    #[serde(default)]
+    on: Vec<String>,
+    /// The hosts that the operation has left out because their members are kept down.
+    #[serde(default)]
+    kept_down: Vec<String>,
     #[serde(default)]
     notes: Vec<String>,
     /// The members that the operation may have changed, and that a rollback has not restored yet.
@@ -111,6 +121,10 @@ pub(super) struct OperationPreview {
     changes: Changes,
     members: Vec<PlannedMember>,
     diffs: Vec<FileDiff>,
+    #[serde(default)]
+    on: Vec<String>,
+    #[serde(default)]
+    kept_down: Vec<String>,
 }
 
 /// A member in the result of a dry run.
@@ -147,12 +161,25 @@ fn describe_changes(changes: &Changes) -> Vec<String> {
     changes.iter().map(line).collect()
 }
 
+/// Returns the line that names the hosts whose members are kept down, or `None` if there are none.
+fn kept_down_line(service: &str, hosts: &[String]) -> Option<String> {
+    let hosts = hosts.join(",");
+    (!hosts.is_empty()).then(|| format!("kept down until `hearsay service start {service} --on {hosts}`"))
+}
+
 impl Operation {
+    /// Returns a reminder of the members that the operation has left down, if there are any.
+    pub(super) fn kept_down_reminder(&self) -> Option<String> {
+        let has_stopped = self.kind == "stop" && self.state == update::State::Successful;
+        kept_down_line(&self.service, if has_stopped { &self.on } else { &self.kept_down })
+    }
+
     /// Returns one line with the operation's state, followed by the reason for that state or by the result.
     pub(super) fn summary(&self) -> String {
         let Self { id, service, kind, settings_version, .. } = self;
         let detail = match (&self.reason, kind.as_str()) {
             (Some(reason), _) => format!(": {}", escape(reason)),
+            (None, "stop") if !self.on.is_empty() => format!(": {} kept down", self.on.join(", ")),
             (None, "stop" | "remove") => String::new(),
             (None, "shrink" | "replace" | "promote") if !self.changes.is_empty() => {
                 format!(": {}", describe_changes(&self.changes).join(", "))
@@ -186,6 +213,9 @@ impl Operation {
             update::State::Failed if self.kind == "promote" && !self.notes.is_empty() => {
                 Some("the promotion has taken effect: the same command completes it".to_owned())
             }
+            update::State::Failed if self.kind == "stop" && !self.on.is_empty() => Some(format!(
+                "members that have stopped are kept down: see `hearsay service status {name}`"
+            )),
             update::State::Failed if matches!(&*self.kind, "shrink" | "promote") => {
                 Some("the same command continues".to_owned())
             }
@@ -220,13 +250,43 @@ impl ServiceStatus {
         }
     }
 
+    /// Returns the hosts whose members are kept down, sorted and without repetitions.
+    fn kept_down_hosts(&self) -> Vec<String> {
+        let members = self.members.iter().filter(|member| member.kept_down);
+        Vec::from_iter(members.map(|member| member.host.clone()).collect::<BTreeSet<_>>())
+    }
+
+    /// Fails unless each member is in the state that users have asked for.
+    fn check_members(&self) -> Result<(), Error> {
+        let (_, wanted_state) = self.wanted_state();
+        let (down, others): (Vec<&Member>, Vec<&Member>) = self.members.iter().partition(|member| member.kept_down);
+
+        for (members, wanted) in [(others, wanted_state), (down, State::Stopped)] {
+            let count = members.iter().filter(|member| member.state != wanted).count();
+            if count > 0 {
+                let all = self.members.len();
+                return Err(Error::Failed(format!(
+                    "not {}: {count} of {all} members",
+                    wanted.name()
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the entries of the column NOTES in `service ls`.
     fn notes(&self) -> Vec<String> {
         let unfinished = self
             .operation
             .iter()
             .filter(|operation| operation.state != update::State::Successful);
-        let notes = [(self.stale, "stale"), (self.untested, "untested stack")];
+        let down_hosts = self.kept_down_hosts();
+        let kept_down = format!("{} kept down", down_hosts.join(","));
+        let notes = [
+            (!down_hosts.is_empty(), kept_down.as_str()),
+            (self.stale, "stale"),
+            (self.untested, "untested stack"),
+        ];
         let notes = notes
             .into_iter()
             .filter(|(applies, _)| *applies)
@@ -272,7 +332,7 @@ pub(super) async fn print_status(client: &Client, path: &str, json: bool) -> Res
     let text = client.get(path).await?;
     let service: ServiceStatus = parse(&text)?;
     let ServiceStatus { name, stack, stack_version, settings_version, .. } = &service;
-    let (wanted, wanted_state) = service.wanted_state();
+    let (wanted, _) = service.wanted_state();
 
     let untested = if service.untested { " (untested)" } else { "" };
     let mut lines = vec![format!(
@@ -291,6 +351,7 @@ pub(super) async fn print_status(client: &Client, path: &str, json: bool) -> Res
             "stale: `hearsay service restart {name}` gives all members their current files"
         ));
     }
+    lines.extend(kept_down_line(name, &service.kept_down_hosts()));
 
     let row = |member: &Member| {
         let version = member
@@ -299,13 +360,12 @@ pub(super) async fn print_status(client: &Client, path: &str, json: bool) -> Res
             .unwrap_or_default();
         let version = format!("{version}{}", if member.stale { " (stale)" } else { "" });
         let role = format!("{}{}", member.role, if member.joining { " (joining)" } else { "" });
-        [
-            member.host.clone(),
-            role,
-            member.state.name().to_owned(),
-            version,
-            escape(&member.detail),
-        ]
+        let state = format!(
+            "{}{}",
+            member.state.name(),
+            if member.kept_down { " (kept down)" } else { "" }
+        );
+        [member.host.clone(), role, state, version, escape(&member.detail)]
     };
     lines.push(table(
         ["HOST", "ROLE", "STATE", "SETTINGS", "DETAIL"],
@@ -313,14 +373,7 @@ pub(super) async fn print_status(client: &Client, path: &str, json: bool) -> Res
     ));
 
     let printed = output::print(if json { text } else { lines.join("\n") });
-    match service.members.len() - service.count_members(wanted_state) {
-        0 => printed,
-        count => Err(Error::Failed(format!(
-            "not {}: {count} of {} members",
-            wanted_state.name(),
-            service.members.len()
-        ))),
-    }
+    service.check_members().and(printed)
 }
 
 /// Prints one version of a service's settings, by default the current one.
@@ -370,8 +423,10 @@ pub(super) async fn print_history(client: &Client, path: &str, json: bool) -> Re
     }
 
     let row = |operation: Operation| {
-        let detail: Vec<String> = describe_changes(&operation.changes)
+        let hosts = (!operation.on.is_empty()).then(|| format!("on {}", operation.on.join(", ")));
+        let detail: Vec<String> = hosts
             .into_iter()
+            .chain(describe_changes(&operation.changes))
             .chain(operation.reason.as_deref().map(escape))
             .collect();
         [
@@ -398,6 +453,17 @@ impl fmt::Display for OperationPreview {
             for line in diff.lines() {
                 writeln!(f, "{}", escape(&line.replace('\t', "    ")))?;
             }
+        }
+
+        if !self.on.is_empty() {
+            writeln!(f, "only the members on {}", self.on.join(", "))?;
+        }
+        if !self.kept_down.is_empty() {
+            writeln!(
+                f,
+                "kept down, and changed only at their start: {}",
+                self.kept_down.join(", ")
+            )?;
         }
 
         let changed = self.members.iter().filter(|member| member.changed).count();

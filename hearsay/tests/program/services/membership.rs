@@ -314,6 +314,55 @@ fn a_promotion_restarts_nobody_and_an_absent_member_catches_up() {
 }
 
 #[test]
+fn a_member_that_is_kept_down_gets_what_it_has_missed_only_at_its_start() {
+    let cluster = ServiceCluster::with_pair();
+    cluster.0.0.write("h1.safe", "");
+    let refusal = "stop q FAILED (job 2): h1: not safe to stop: no safe";
+    cluster.run_operation(&["stop", "q", "--on", "h1", "--ready", "1s"], 1, refusal);
+    assert_eq!(cluster.member_values("kept_down"), json!([false, false, false]));
+
+    let stop = ["stop", "q", "--on", "h1", "--force"];
+    cluster.run_operation(&stop, 0, "stop q SUCCESSFUL (job 3): h1 kept down");
+    until("h1 reports its stop", || cluster.member_values("state")[0] == "stopped");
+    let status = cluster.0.run_ok(&["service", "status", "q"]);
+    assert!(status.contains("h1    head  stopped (kept down)"), "{status}");
+
+    // The former head misses a promotion, a new member, a setting, a secret, and a restart of its agent and the server.
+    cluster.run_operation(&["promote", "q", "h2"], 0, "promote q SUCCESSFUL");
+    cluster.disconnect_host("h1");
+    cluster.run_operation(&["grow", "q", "--role", "hand=h4"], 0, "grow q SUCCESSFUL");
+    cluster.0.0.write("secrets", "SECRET=B\n");
+    let set = cluster.run_operation(&["set", "q", "word=two"], 0, "set q SUCCESSFUL");
+    assert!(
+        set.stderr.contains("until `hearsay service start q --on h1`"),
+        "{set:?}"
+    );
+    stop_process(&cluster.0, "server");
+    cluster.0.run_ok(&["demo", "up", "4"]);
+    cluster.run_operation(&["start", "q"], 0, "start q SUCCESSFUL");
+
+    let refused = cluster.0.run(&["service", "promote", "q", "h1"]);
+    assert!(refused.stderr.contains("h1 is kept down"), "{refused:?}");
+    let calls = cluster.take_calls(&["run", "join", "rotate", "reload"]);
+    assert!(!calls.iter().any(|call| call.starts_with("h1")), "{calls:?}");
+    assert_eq!(cluster.read("demo/h1/services/q/head/storage/secret"), "A");
+
+    cluster.run_operation(&["start", "q", "--on", "h1"], 0, "start q SUCCESSFUL");
+    assert_eq!(
+        cluster.take_calls(&["run", "join", "rotate"]),
+        ["h1 join", "h1 rotate begin A B", "h1 run twoB", "h1 rotate end"]
+    );
+    until("h1 follows", || cluster.member_values("detail")[0] == "hand 0 of h2");
+    assert_eq!(cluster.read("demo/h1/services/q/head/storage/set-aside-1/secret"), "A");
+    assert_eq!(cluster.status()["stale"], false);
+
+    // A member may also leave while it is kept down.
+    cluster.run_operation(&["stop", "q", "--on", "h3"], 0, "stop q SUCCESSFUL");
+    cluster.run_operation(&["shrink", "q", "--on", "h3"], 0, "shrink q SUCCESSFUL");
+    assert_eq!(cluster.member_values("kept_down"), json!([false, false, false]));
+}
+
+#[test]
 fn logs_and_exports_are_at_hand_and_wrong_requests_start_nothing() {
     let cluster = ServiceCluster::with_pair();
     let logs = cluster.0.run_ok(&["service", "logs", "q", "--on", "h1,h2", "-n", "1"]);

@@ -9,7 +9,7 @@ use super::ServiceCluster;
 use crate::browser::Browser;
 
 #[test]
-fn a_setting_is_previewed_and_applied() {
+fn a_setting_is_applied_and_a_member_is_kept_down() {
     if !require(&[need::CHROMIUM]) {
         return;
     }
@@ -37,4 +37,15 @@ fn a_setting_is_previewed_and_applied() {
     page.wait_for_text("Revert to 1");
     assert_eq!(cluster.read_host_files("word"), ["<b>two</b>"; 3]);
     page.wait_for_text("says <b>two</b>");
+
+    page.click("Keep down");
+    page.wait_for_text("Stops the members on h1");
+    page.click("Apply");
+    page.wait_for_text("1 stopped");
+    page.wait_for_text("kept down");
+
+    page.click("Start again");
+    page.wait_for_text("Starts the members on h1");
+    page.click("Apply");
+    page.wait_for_text("3 healthy");
 }

@@ -158,7 +158,8 @@ fn describe_services(app: &App, services: &[Service], hosts: &[Host]) -> Vec<Str
 fn member_problem(service: &str, member: &Member, row: Option<&Host>, is_connected: bool) -> Option<String> {
     // A host reports a member under the name of its folder, which differs from its role after a promotion.
     let Report { state, detail, .. } = Report::of(row, is_connected, service, member.folder());
-    let Member { host, role, .. } = member;
+    let Member { host, role, kept_down, .. } = member;
+    let detail = if *kept_down { "(kept down on purpose)" } else { &detail };
 
     (state != services::State::Healthy).then(|| format!("{service}, {role} on {host}: {} {detail}", state.name()))
 }

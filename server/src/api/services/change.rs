@@ -80,6 +80,12 @@ struct OperationPreview {
     changes: Changes,
     members: Vec<PlannedMember>,
     diffs: Vec<FileDiff>,
+    /// The hosts to which a `start`, `stop` or `restart` is limited.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    on: Vec<String>,
+    /// The hosts whose members are kept down, and so would change only at their own start.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    kept_down: Vec<String>,
 }
 
 /// A member (one role on one host) that the service would have after the operation.
@@ -153,7 +159,7 @@ impl OperationBody {
             Kind::Shrink => &["on", "roles"],
             Kind::Replace => &["old", "new"],
             Kind::Promote => &["host"],
-            Kind::Restart => &["on"],
+            Kind::Start | Kind::Stop | Kind::Restart => &["on"],
             _ => &[],
         };
         let allowed_fields = [specific_fields, &["ready", "soak", "timeout", "force", "skip_absent"]].concat();
@@ -377,6 +383,8 @@ impl OperationCall {
             changes: draft.changes(),
             members,
             diffs,
+            on: draft.named_hosts(),
+            kept_down: draft.kept_down_hosts(),
         })
     }
 }

@@ -58,6 +58,8 @@ struct MemberView {
     stale: bool,
     /// True if the `grow` operation that adds the member has not succeeded.
     joining: bool,
+    /// True from `stop --on` until `start --on`.
+    kept_down: bool,
     /// The path of the member's data, relative to the agent's folder.
     storage: String,
     /// The number that templates add to the member's ports.
@@ -80,6 +82,12 @@ pub(super) struct OperationView {
     manner: Manner,
     /// The hosts that were left out because they were absent or removed.
     skipped: Vec<String>,
+    /// The hosts to which a `start`, `stop` or `restart` was limited.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    on: Vec<String>,
+    /// The hosts that were left out because their members are kept down.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    kept_down: Vec<String>,
     notes: Vec<String>,
     /// The members that have not been rolled back. A `Debt` is a member that must be restored if its operation fails.
     unrestored: Vec<Debt>,
@@ -150,6 +158,8 @@ impl From<Operation> for OperationView {
             changes: row.changes,
             manner,
             skipped,
+            on: row.on,
+            kept_down: row.kept_down,
             notes: row.notes,
             unrestored: if state == update::State::Running {
                 Vec::new()
@@ -184,7 +194,7 @@ impl From<&Version> for SettingsView {
 impl VisibleRows {
     /// Builds the view of a member from its host's latest report.
     fn member_view(&self, app: &App, service: &Service, member: &Member) -> MemberView {
-        let Member { host, role, id, address, joining, .. } = member.clone();
+        let Member { host, role, id, address, joining, kept_down, .. } = member.clone();
         let row = self
             .hosts
             .iter()
@@ -196,7 +206,8 @@ impl VisibleRows {
             .unwrap_or_else(PoisonError::into_inner)
             .contains(&host);
         let report = Report::of(row, is_connected, &service.name, member.folder());
-        let stale = row.is_some() && service.differs(member, &report);
+        // A restart would not help a member that is kept down, which gets its current files when it starts.
+        let stale = row.is_some() && !kept_down && service.differs(member, &report);
 
         // A member that a settings version has left unchanged counts as having that version too.
         let settings_version = match report.settings_version {
@@ -217,6 +228,7 @@ impl VisibleRows {
             settings_version,
             stale,
             joining,
+            kept_down,
             storage,
             offset,
         }
@@ -346,7 +358,7 @@ pub(super) async fn show_operation(
         .map(Json)
 }
 
-/// Appends a Prometheus gauge with the health of each member of the running services.
+/// Appends a Prometheus gauge with the health of each member that should be running.
 pub(in crate::api) async fn add_metrics(app: &Arc<App>, account: &Account, text: &mut String) -> Result<(), Problem> {
     let rows = VisibleRows::read(app, account).await?;
     let running = rows.services.iter().filter(|service| service.wanted == Wanted::Running);
@@ -354,6 +366,7 @@ pub(in crate::api) async fn add_metrics(app: &Arc<App>, account: &Account, text:
     // None of these names can contain a character that needs escaping in a Prometheus label.
     let health = running
         .flat_map(|service| service.members.iter().map(move |member| (service, member)))
+        .filter(|(_, member)| !member.kept_down)
         .map(|(service, member)| {
             let MemberView { host, role, state, .. } = rows.member_view(app, service, member);
             let Service { cluster, name, .. } = service;

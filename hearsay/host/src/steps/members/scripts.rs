@@ -56,7 +56,7 @@ fn check_demo_reachable(folder: &MemberFolder, user: &Account) -> Result<(), Str
 
     Err(format!(
         "the user {} may not enter {}: run `hearsay demo down`, and start the demo where all users may go, as after \
-         `export HEARSAY_LOGIN=/var/lib/hearsay-demo/login.toml`",
+         `umask 022; export HEARSAY_LOGIN=/var/lib/hearsay-demo/login.toml`",
         user.name(),
         closed.display()
     ))
