@@ -86,6 +86,39 @@ fn the_hosts_of_0_1_3_run_its_job_schedule_and_service_and_roll_back_its_update_
     );
 }
 
+#[test]
+fn an_own_stack_of_0_1_3_keeps_its_name_although_a_built_in_stack_has_it_now() {
+    // Version 1 is reserved in the older built-in stacks, and version 3 is that of the built-in `postgres`.
+    for version in ["1", "3"] {
+        let demo = restore_demo(&["h1", "h2"], |folder| {
+            unpack_edited_0_1_3(folder, |dump| rename_stack(&dump, version));
+        });
+
+        demo.run_ok(&["service", "set", "pair", "--stack", "postgres", "conf.word=own"]);
+        demo.run_ok(&["service", "start", "pair", "--soak", "0s"]);
+        let starts = fs::read_to_string(demo.0.path("demo/h2/services/pair/spare/storage/starts")).unwrap();
+        assert!(starts.ends_with("primary word=own\n"), "{starts}");
+
+        for name in ["postgres".to_owned(), format!("postgres={version}")] {
+            let shown = demo.run_ok(&["stack", "show", &name]);
+            assert!(shown.contains("a spare can be promoted"), "{shown}");
+        }
+
+        // Unless the own stack has its version, the built-in one is still available under that.
+        let built_in = demo.run_ok(&["stack", "show", "postgres=3"]);
+        assert_eq!(built_in.contains("standby"), version == "1", "{built_in}");
+    }
+}
+
+/// Calls the sample's stack `postgres` in a dump of its database, and gives it this version.
+fn rename_stack(dump: &str, version: &str) -> String {
+    let manifest = format!(r#"{{"name":"postgres","version":"{version}""#);
+    let row = format!(r#""stack" VALUES('postgres','{version}'"#);
+
+    dump.replace(r#"{"name":"pair","version":"1""#, &manifest)
+        .replace(r#""stack" VALUES('pair','1'"#, &row)
+}
+
 /// Runs a release's server and hosts as a demo, which ends their processes and creates no systemd unit.
 ///
 /// `unpack` puts the release's files into the demo's folder.
@@ -146,6 +179,11 @@ fn log_in(demo: &Demo) {
 }
 
 fn unpack_0_1_3(folder: &Path) {
+    unpack_edited_0_1_3(folder, |dump| dump);
+}
+
+/// Unpacks the sample of release 0.1.3. `edit` may change the dump of its database.
+fn unpack_edited_0_1_3(folder: &Path, edit: impl FnOnce(String) -> String) {
     let new_folder = folder.to_str().unwrap();
     RELEASE_0_1_3.unpack("hosts/files.tar.gz", folder);
     rewrite_stored_paths(folder, new_folder);
@@ -157,7 +195,7 @@ fn unpack_0_1_3(folder: &Path) {
         .apply(&RELEASE_0_1_3.read("server/database.sql"));
     // The webhook has a fixed address, at which the server's own test of this sample may be waiting for it.
     let dump = dump.replace(STORED_FOLDER, new_folder) + "DELETE FROM webhook;";
-    create_database(&dump, &folder.join("server/hearsay.db"));
+    create_database(&edit(dump), &folder.join("server/hearsay.db"));
 }
 
 /// Replaces [`STORED_FOLDER`] in all files below a folder.

@@ -22,7 +22,7 @@ macro_rules! files {
 }
 
 /// The current version of each built-in stack. A test compares this list with the folder.
-pub(super) const CURRENT_STACKS: [EmbeddedFiles; 5] = [
+pub(super) const CURRENT_STACKS: [EmbeddedFiles; 6] = [
     files!("hdfs": "datanode/check.sh", "datanode/install.sh", "datanode/run.sh", "datanode/safe.sh", "hadoop.sh",
         "hdfs.sh", "lib.sh", "namenode/check.sh", "namenode/init.sh", "namenode/install.sh", "namenode/layout.sh",
         "namenode/run.sh", "stack.toml", "templates/core-site.xml.j2", "templates/env.j2", "templates/hdfs-site.xml.j2",
@@ -31,6 +31,11 @@ pub(super) const CURRENT_STACKS: [EmbeddedFiles; 5] = [
         "broker/safe.awk", "broker/safe.sh", "controller/check.sh", "controller/init.sh", "controller/install.sh",
         "controller/leader.sh", "controller/quorum.sh", "controller/run.sh", "controller/safe.sh", "kafka.sh", "lib.sh",
         "protocol.awk", "protocol.sh", "stack.toml", "templates/env.j2", "templates/server.properties.j2"),
+    files!("postgres": "lib.sh", "postgres.sh", "primary/check.sh", "primary/guard.sh", "primary/init.sh",
+        "primary/leader.sh", "primary/promote.sh", "primary/reload.sh", "primary/run.sh", "primary/safe.sh",
+        "replication.sh", "scripts/install.sh", "scripts/rotate.sh", "stack.toml", "standby/check.sh",
+        "standby/init.sh", "standby/reload.sh", "standby/run.sh", "standby/safe.sh", "templates/env.j2",
+        "templates/pg_hba.conf.j2", "templates/postgresql.conf.j2"),
     files!("redis": "lib.sh", "primary/check.sh", "primary/guard.sh", "primary/install.sh", "primary/leader.sh",
         "primary/promote.sh", "primary/reload.sh", "primary/rotate.sh", "primary/run.sh", "primary/safe.sh", "redis.sh",
         "replica/check.sh", "replica/install.sh", "replica/reload.sh", "replica/rotate.sh", "replica/run.sh",

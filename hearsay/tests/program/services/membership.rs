@@ -363,6 +363,25 @@ fn a_member_that_is_kept_down_gets_what_it_has_missed_only_at_its_start() {
 }
 
 #[test]
+fn an_own_stack_wins_over_the_built_in_postgres_in_any_version() {
+    let cluster = ServiceCluster::up();
+    let is_built_in = || cluster.0.run_ok(&["stack", "show", "postgres"]).contains("standby");
+    assert!(is_built_in());
+
+    for version in ["1", "3", "2"] {
+        let manifest = format!("name = 'postgres'\nversion = '{version}'\n[[role]]\nname = 'node'\n");
+        cluster
+            .0
+            .0
+            .write("stack/stack.toml", &format!("{manifest}[settings]\nword = ''\n"));
+        let added = cluster.0.run(&["stack", "add", &cluster.path("stack")]);
+
+        assert_eq!(added.stdout, format!("stack postgres {version}\n"), "{added:?}");
+        assert!(!is_built_in());
+    }
+}
+
+#[test]
 fn logs_and_exports_are_at_hand_and_wrong_requests_start_nothing() {
     let cluster = ServiceCluster::with_pair();
     let logs = cluster.0.run_ok(&["service", "logs", "q", "--on", "h1,h2", "-n", "1"]);
