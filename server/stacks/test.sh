@@ -26,6 +26,7 @@ kafka)
     ;;
 hdfs | yarn)
     add hdfs
+    hearsay service grow hdfs --role secondarynamenode=h1 --ready 5m
     echo written | dfs -put - /test
     [ "$stack" = hdfs ] || add yarn --use hdfs
     ;;

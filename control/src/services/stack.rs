@@ -109,6 +109,12 @@ pub struct Role {
     /// True if members can leave this role.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shrink: bool,
+    /// True if the role gets only the hosts that a request names for it, and none of those for all roles (`--on`).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub optional: bool,
+    /// The other role whose `leave.sh` takes members of this role out of the service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leave_by: Option<String>,
     /// The role whose members can be promoted to this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<String>,
@@ -141,7 +147,8 @@ impl Role {
         self.has(Script::Join) || self.has(Script::Admit)
     }
 
-    /// Returns the name of a feature of this role that agents know only from format 3, if it uses one.
+    /// Returns the name of a feature of format 3 that this role uses, if agents have to know that feature. The other
+    /// keys of that format concern only the server.
     pub(crate) fn format_3_feature(&self) -> Option<&'static str> {
         let features = [
             (self.shared_scripts, "shared scripts"),
@@ -238,15 +245,7 @@ impl Manifest {
         if (role.shrink || role.successor.is_some()) && self.format < Some(2) {
             return Err("`shrink` and `successor` need `format = 2` at the top of the file".to_owned());
         }
-        if let Some(feature) = role.format_3_feature().filter(|_| self.format < Some(3)) {
-            return Err(format!("{feature} needs `format = 3` at the top of the file"));
-        }
-        if role.name == SHARED_SCRIPTS && self.format >= Some(3) {
-            return Err("this is the name of the folder of shared scripts: rename the role".to_owned());
-        }
-        if role.user_in_demo && role.user.is_none() {
-            return Err("`user_in_demo` needs a `user`".to_owned());
-        }
+        self.check_format_3_options(role)?;
 
         let Some(successor) = role.successor.as_ref().map(|name| self.role(name)).transpose()? else {
             return Ok(());
@@ -268,6 +267,41 @@ impl Manifest {
         }
 
         Ok(())
+    }
+
+    /// Validates the keys of a role that came with format 3.
+    fn check_format_3_options(&self, role: &Role) -> Result<(), String> {
+        let key = role
+            .format_3_feature()
+            .or(role.optional.then_some("`optional`"))
+            .or(role.leave_by.is_some().then_some("`leave_by`"));
+        if let Some(key) = key.filter(|_| self.format < Some(3)) {
+            return Err(format!("{key} needs `format = 3` at the top of the file"));
+        }
+        if role.name == SHARED_SCRIPTS && self.format >= Some(3) {
+            return Err("this is the name of the folder of shared scripts: rename the role".to_owned());
+        }
+
+        if role.user_in_demo && role.user.is_none() {
+            return Err("`user_in_demo` needs a `user`".to_owned());
+        }
+        if role.optional && role.min > 0 {
+            return Err("`optional` needs `min = 0`".to_owned());
+        }
+
+        let remover = role.leave_by.as_ref().map(|name| self.role(name)).transpose()?;
+        if remover.is_some_and(|remover| remover.name == role.name || !remover.has(Script::Leave)) {
+            return Err("`leave_by` names another role, which needs leave.sh".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Returns the role whose `leave.sh` takes out a member of `role`, or `None` if such a member leaves without a
+    /// script.
+    pub(crate) fn leave_script_role(&self, role: &str) -> Option<&str> {
+        let role = self.role(role).ok()?;
+        let own = role.has(Script::Leave).then_some(&*role.name);
+        role.leave_by.as_deref().or(own)
     }
 
     /// Returns whether the stack has this role, and the role has the given optional script.

@@ -71,6 +71,9 @@ struct StackRole {
     grow: bool,
     #[serde(default)]
     shrink: bool,
+    /// True if `--on` gives the role no hosts.
+    #[serde(default)]
+    optional: bool,
     /// The role whose members can be promoted to this role.
     successor: Option<String>,
 }
@@ -215,14 +218,18 @@ fn stack_table(stacks: &[Stack]) -> String {
 
 /// Returns the text of `stack show`: a heading, a table of roles and a table of settings.
 fn describe(stack: &Stack) -> String {
-    let role = |StackRole { name, min, max, grow, shrink, successor }: &StackRole| {
+    let role = |StackRole { name, min, max, grow, shrink, optional, successor }: &StackRole| {
         let hosts = match max {
             Some(max) if max == min => max.to_string(),
             Some(max) => format!("{min} to {max}"),
             None => format!("{min} or more"),
         };
-        let abilities =
-            [(grow, ", can grow"), (shrink, ", can shrink")].map(|(can, text)| if *can { text } else { "" });
+        let abilities = [
+            (optional, ", only by --role"),
+            (grow, ", can grow"),
+            (shrink, ", can shrink"),
+        ]
+        .map(|(can, text)| if *can { text } else { "" });
         let successor = successor
             .as_ref()
             .map(|role| format!(", a {role} can be promoted"))

@@ -23,9 +23,11 @@ macro_rules! files {
 
 /// The current version of each built-in stack. A test compares this list with the folder.
 pub(super) const CURRENT_STACKS: [EmbeddedFiles; 6] = [
-    files!("hdfs": "datanode/check.sh", "datanode/install.sh", "datanode/run.sh", "datanode/safe.sh", "hadoop.sh",
-        "hdfs.sh", "lib.sh", "namenode/check.sh", "namenode/init.sh", "namenode/install.sh", "namenode/layout.sh",
-        "namenode/run.sh", "stack.toml", "templates/core-site.xml.j2", "templates/env.j2", "templates/hdfs-site.xml.j2",
+    files!("hdfs": "checkpoints.sh", "datanode/check.sh", "datanode/install.sh", "datanode/run.sh", "datanode/safe.sh",
+        "hadoop.sh", "hdfs.sh", "lib.sh", "namenode/check.sh", "namenode/exclude.sh", "namenode/init.sh",
+        "namenode/install.sh", "namenode/layout.sh", "namenode/leave.sh", "namenode/reload.sh", "namenode/run.sh",
+        "secondarynamenode/check.sh", "secondarynamenode/install.sh", "secondarynamenode/run.sh", "stack.toml",
+        "templates/core-site.xml.j2", "templates/env.j2", "templates/hdfs-site.xml.j2",
         "templates/log4j.properties.j2"),
     files!("kafka": "broker/check.sh", "broker/init.sh", "broker/install.sh", "broker/minimum.sh", "broker/run.sh",
         "broker/safe.awk", "broker/safe.sh", "controller/check.sh", "controller/init.sh", "controller/install.sh",
@@ -43,7 +45,7 @@ pub(super) const CURRENT_STACKS: [EmbeddedFiles; 6] = [
     files!("yarn": "hadoop.sh", "lib.sh", "nodemanager/check.sh", "nodemanager/install.sh", "nodemanager/run.sh",
         "nodemanager/safe.sh", "resourcemanager/check.sh", "resourcemanager/install.sh", "resourcemanager/run.sh",
         "resourcemanager/templates/capacity-scheduler.xml.j2", "stack.toml", "templates/core-site.xml.j2",
-        "templates/env.j2", "templates/log4j.properties.j2", "templates/yarn-site.xml.j2"),
+        "templates/env.j2", "templates/hdfs-site.xml.j2", "templates/log4j.properties.j2", "templates/yarn-site.xml.j2"),
     files!("zookeeper": "lib.sh", "server/admit.sh", "server/check.sh", "server/install.sh", "server/join.sh",
         "server/leader.sh", "server/leave.sh", "server/reload.sh", "server/run.sh", "server/safe.sh",
         "server/templates/env.j2", "server/templates/zoo.cfg.j2", "stack.toml", "zookeeper.sh"),

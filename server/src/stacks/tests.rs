@@ -289,6 +289,9 @@ fn shared_scripts_count_only_in_format_3() {
         (3, "", &[("scripts/save.sh", "")], "but no scripts/safe.sh"),
         (3, "", &misnamed, "but no front/check.sh"),
         (3, successor, &[("scripts/promote.sh", "")], "the same `stop_signal`"),
+        (2, "min = 0\noptional = true", &[], "`optional` needs `format = 3`"),
+        (3, "optional = true", &[], "needs `min = 0`"),
+        (3, "leave_by = 'front'", &[("front/leave.sh", "")], "names another role"),
         (4, "", &[], "must be 1 to 3"),
     ] {
         let error = StackFolder::read(archive(format, more, files).as_slice()).unwrap_err();
@@ -406,6 +409,11 @@ fn share_consumers_work_with_few_brokers_unless_a_setting_says_otherwise() {
 #[test]
 fn yarn_finds_the_namenode_of_its_hdfs() {
     let (draft, hdfs) = render_builtin("hdfs", &[]);
+    // The optional role takes no host away from the datanodes, and agents of release 0.1.3 can run the stack.
+    let roles: Vec<&str> = draft.members.iter().map(|member| member.role.as_str()).collect();
+    assert_eq!(roles, ["namenode", "datanode", "datanode"]);
+    assert_eq!(hdfs.format, 1);
+
     let default_fs = property("fs.defaultFS", "hdfs://192.0.2.1:8020");
     assert_has_lines(&hdfs, 1, "core-site.xml", &[&default_fs]);
     let properties = [

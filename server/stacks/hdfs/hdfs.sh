@@ -3,9 +3,17 @@
 # shellcheck source=/dev/null
 . "$HEARSAY_STACK/hadoop.sh"
 
+# Datanodes send a heartbeat every 3 s.
+SILENCE_MAX=6
+
 # Prints an attribute of a bean of the namenode: ask_namenode BEAN ATTRIBUTE
 ask_namenode() {
     jmx 'the namenode' "${NAMENODE[@]}" "service=NameNode,name=$1" "$2"
+}
+
+# Prints the namenode's figures about its blocks, its datanodes and its edit log, for jmx_attribute.
+namenode_figures() {
+    http_get 'the namenode' "${NAMENODE[@]}" '/jmx?qry=Hadoop:service=NameNode,name=FSNamesystem'
 }
 
 # Prints the state of a datanode's connection to the namenode, as JSON: datanode_connection ADDRESS PORT
@@ -17,6 +25,33 @@ datanode_connection() {
 live_datanodes() {
     ask_namenode NameNodeInfo LiveNodes | sed 's/\\//g' | { grep -o '"[^"]*":{[^}]*}' || true; } |
         sed 's/^"\([^"]*\)":/\1 /'
+}
+
+# Fails unless all datanodes but one are really there. The namenode counts the replicas of a dead datanode for more than
+# ten minutes: require_other_datanodes NAME
+require_other_datanodes() {
+    local datanodes name details silence http_address connection
+    datanodes=$(live_datanodes)
+    [ -n "$datanodes" ] || fail 'the namenode lists no live datanode'
+
+    while read -r name details; do
+        [ "$name" != "$1" ] || continue
+        [ "$(json_value adminState <<<"$details")" != Decommissioned ] || continue
+
+        silence=$(json_value lastContact <<<"$details")
+        [ "$silence" -le "$SILENCE_MAX" ] || fail "the datanode $name has been silent for $silence s"
+
+        # That leaves the first seconds after a death. The name has the address at which the datanode listens.
+        http_address=$(json_value infoAddr <<<"$details")
+        connection=$(datanode_connection "${name%:*}" "${http_address##*:}")
+        [[ $connection == *RUNNING* ]] || fail "the datanode $name is not registered with the namenode"
+    done <<<"$datanodes"
+}
+
+require_no_safe_mode() {
+    local safe_mode
+    safe_mode=$(ask_namenode NameNodeInfo Safemode)
+    [ -z "$safe_mode" ] || fail 'the namenode is in safe mode'
 }
 
 # Fails while the namenode is in the safe mode with which it starts, so that an operation waits until HDFS accepts

@@ -185,8 +185,8 @@ impl Fleet {
 
     /// Returns the stages in which members join and leave.
     ///
-    /// Unhealthy members whose role has `leave.sh` leave first, because they burden a quorum. The others leave after
-    /// the new members have joined.
+    /// Unhealthy members whose peers take them out with `leave.sh` leave first, because they burden a quorum. The
+    /// others leave after the new members have joined.
     fn resize_stages(&self, draft: &Draft, participants: &Participants<'_>) -> Result<Vec<StageHosts>, String> {
         let row = participants.operation;
         let manifest = &draft.version.recipe.stack.manifest;
@@ -195,7 +195,7 @@ impl Fleet {
         let (admitted, plain): (Vec<&Member>, Vec<&Member>) =
             participants.members.iter().copied().partition(has_admission);
         let (leaving_last, leaving_first): (Vec<&Member>, Vec<&Member>) = draft.leaving.iter().partition(|member| {
-            self.is_member_healthy(draft, member) || !manifest.role_has_script(&member.role, Script::Leave)
+            self.is_member_healthy(draft, member) || manifest.leave_script_role(&member.role) != Some(&member.role)
         });
 
         let mut stages = if participants.members.is_empty() {
@@ -224,8 +224,8 @@ impl Fleet {
         Ok(stages)
     }
 
-    /// Returns the stages in which a member leaves. If its role has `leave.sh`, one of the `staying` members of that
-    /// role runs the script, preferably a healthy one.
+    /// Returns the stages in which a member leaves. If that takes `leave.sh`, one of the `staying` members in the role
+    /// with that script runs it, preferably a healthy one.
     fn leave_stages(
         &self,
         draft: &Draft,
@@ -238,10 +238,11 @@ impl Fleet {
         // `Spare` waits until the service can do without the member, and `Dismiss` removes it.
         let mut stages = Vec::from_iter(on_member(Verb::Spare).filter(|_| !member.joining));
 
-        if draft.version.recipe.stack.manifest.role_has_script(role, Script::Leave) {
-            let peers = staying.iter().filter(|peer| peer.role == *role);
+        if let Some(remover) = draft.version.recipe.stack.manifest.leave_script_role(role) {
+            let peers = staying.iter().filter(|peer| peer.role == remover);
             let peer = peers.min_by_key(|peer| !self.is_member_healthy(draft, peer));
-            let peer = peer.ok_or_else(|| format!("no other {role} is connected that could take {host} out"))?;
+            let other = if remover == role { "other " } else { "" };
+            let peer = peer.ok_or_else(|| format!("no {other}{remover} is connected that could take {host} out"))?;
             stages.push(single_member_stage(row, Verb::Leave, peer, Some(member)));
         }
 

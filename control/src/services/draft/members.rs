@@ -21,7 +21,7 @@ const MEMBERS_MAX: usize = 1000;
 #[non_exhaustive]
 pub struct Placement {
     /// The hosts for the roles that `roles` does not name. A role with a `max` takes the first of these hosts for
-    /// itself, and each other role gets all the remaining hosts.
+    /// itself, and each other role gets all the remaining hosts. An optional role gets none.
     pub on: Option<Select>,
     /// The hosts that the user has chosen for particular roles, by the role's name.
     pub roles: BTreeMap<String, Select>,
@@ -36,7 +36,7 @@ impl Placement {
             let unfilled_roles: Vec<&Role> = manifest
                 .roles
                 .iter()
-                .filter(|role| !chosen.contains_key(&role.name))
+                .filter(|role| !chosen.contains_key(&role.name) && !role.optional)
                 .collect();
 
             // If only one role is left to fill, it gets all hosts despite its `max`, so that no host is dropped

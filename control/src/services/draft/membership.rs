@@ -14,7 +14,7 @@ use crate::model::host::Host;
 use crate::model::text;
 use crate::model::time::Time;
 use crate::services::stack::Manifest;
-use crate::services::{Kind, Member, Report, Script, Service, State, Wanted};
+use crate::services::{Kind, Member, Report, Service, State, Wanted};
 
 /// A change to a service's list of members, while it is being worked out from a request.
 pub(super) struct MembershipEdit<'a> {
@@ -193,7 +193,7 @@ impl<'a> MembershipEdit<'a> {
                 ));
             }
 
-            if role.has(Script::Leave) && self.service.wanted == Wanted::Stopped {
+            if manifest.leave_script_role(&role.name).is_some() && self.service.wanted == Wanted::Stopped {
                 return Err(format!(
                     "the others must agree that {host} leaves: run `hearsay service start {name}`"
                 ));

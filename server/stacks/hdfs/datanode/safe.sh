@@ -3,12 +3,12 @@
 # shellcheck source=/dev/null disable=SC2153
 . "$HEARSAY_STACK/hdfs.sh"
 
-# Datanodes send a heartbeat every 3 s.
-SILENCE_MAX=6
+# The namenode's leave.sh has the blocks of a leaving datanode copied before it stops, even those with one replica.
+[[ ! ${HEARSAY_OPERATION:-} =~ ^(shrink|replace)$ ]] || exit 0
 
 require_spare_replicas() {
     local blocks missing endangered endangered_groups
-    blocks=$(http_get 'the namenode' "${NAMENODE[@]}" '/jmx?qry=Hadoop:service=NameNode,name=FSNamesystem')
+    blocks=$(namenode_figures)
 
     missing=$(jmx_attribute MissingBlocks <<<"$blocks")
     [ -n "$missing" ] || fail 'the namenode does not report its blocks'
@@ -33,28 +33,6 @@ require_spare_replicas() {
     [ "$endangered" = 0 ] || fail "$endangered blocks have no replica to spare"
 }
 
-# The namenode counts the replicas of a dead datanode for more than ten minutes.
-require_other_datanodes() {
-    local datanodes name details silence http_address connection
-    datanodes=$(live_datanodes)
-    [ -n "$datanodes" ] || fail 'the namenode lists no live datanode'
-
-    while read -r name details; do
-        [ "$name" != "$DATANODE_NAME" ] || continue
-        [ "$(json_value adminState <<<"$details")" != Decommissioned ] || continue
-
-        silence=$(json_value lastContact <<<"$details")
-        [ "$silence" -le "$SILENCE_MAX" ] || fail "the datanode $name has been silent for $silence s"
-
-        # That leaves the first seconds after a death. The name has the address at which the datanode listens.
-        http_address=$(json_value infoAddr <<<"$details")
-        connection=$(datanode_connection "${name%:*}" "${http_address##*:}")
-        [[ $connection == *RUNNING* ]] || fail "the datanode $name is not registered with the namenode"
-    done <<<"$datanodes"
-}
-
-safe_mode=$(ask_namenode NameNodeInfo Safemode)
-[ -z "$safe_mode" ] || fail 'the namenode is in safe mode'
-
+require_no_safe_mode
 require_spare_replicas
-require_other_datanodes
+require_other_datanodes "$DATANODE_NAME"

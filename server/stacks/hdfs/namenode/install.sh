@@ -7,3 +7,8 @@ need_user
 (use_hadoop)
 # One that has crashed was not stopped: a change would restart it, and might have to roll back.
 if is_running || [ -n "${HEARSAY_STARTED:-}" ]; then start_option running; else start_option; fi >/dev/null
+
+if [[ -z $SECONDARY_HOST && ${HEARSAY_PREVIOUS_VERSION:-} != "$HEARSAY_VERSION" ]]; then
+    echo "warning: nothing makes checkpoints, so the edit log grows until the namenode's next start. Give a host" \
+        "that role with \`hearsay service grow $HEARSAY_SERVICE --role secondarynamenode=HOST\`"
+fi

@@ -24,6 +24,7 @@ package_layout() (
     trap 'rm -rf "$copy"' EXIT
     mkdir -p "$copy/name/current"
     cp "$1" "$copy/name/current/VERSION"
+    touch "$copy/exclude"
     HEARSAY_STORAGE=$copy HEARSAY_ROOT=$copy
     use_hadoop
     # A package that is too old for the storage names its layout in an exception.

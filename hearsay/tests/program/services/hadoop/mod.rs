@@ -7,6 +7,7 @@
 
 mod health;
 mod pages;
+mod upkeep;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -20,11 +21,13 @@ use crate::support::CommandOutput;
 
 /// The stand-in for the programs `hadoop`, `hdfs` and `yarn`. It treats pid files and storage layouts (the versions of
 /// the namenode's format on disk) as Hadoop does. Each daemon records its arguments and its environment in the folder
-/// `$AT`.
+/// `$AT`. The file `refreshed` there gets the datanodes that the namenode was last told to exclude.
 const FAKE_HADOOP: &str = r#"#!/bin/bash
 storage=${HADOOP_OPTS#*storage=} && name=${storage%% -D*}/name && pid=$HADOOP_PID_DIR/$1.pid
 ! kill -0 "$(cat "$pid")" 2>/dev/null || { echo "$1 is running"; exit 1; }
 mkdir -p "$HADOOP_LOG_DIR"
+[ "$*" != 'dfsadmin -refreshNodes' ] || exec cp "$HEARSAY_ROOT/exclude" "$AT/refreshed"
+[ "$1" != namenode ] || [ -f "$HADOOP_PID_DIR/exclude" ] || { echo 'FileNotFoundException: exclude' >&2; exit 1; }
 write() { mkdir -p "$name/current" && echo "layoutVersion=$LAYOUT" >"$name/current/VERSION"; }
 [ "$2" != -format ] || { write; exit; }
 if [ "$1" = namenode ]; then
@@ -145,9 +148,8 @@ impl HadoopCluster {
             "{}/{role}/{name}.sh",
             self.daemon_variable(role, "HEARSAY_STACK")
         ));
-        command.envs(
-            ["HEARSAY_STACK", "HEARSAY_CONFIG", "HEARSAY_STORAGE"].map(|key| (key, self.daemon_variable(role, key))),
-        );
+        let keys = ["STACK", "CONFIG", "STORAGE", "ROOT", "SERVICE"].map(|key| format!("HEARSAY_{key}"));
+        command.envs(keys.iter().map(|key| (key, self.daemon_variable(role, key))));
         command.envs(variables.iter().copied());
 
         let ended = CommandOutput::from(command.output().unwrap());

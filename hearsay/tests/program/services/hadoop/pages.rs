@@ -6,6 +6,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
@@ -14,11 +15,13 @@ const FILE_SYSTEM: &str = include_str!("responses/namenode-fsnamesystem.json");
 const LIVE_NODES: &str = include_str!("responses/namenode-live-nodes.json");
 const NODE_MANAGER_INFO: &str = include_str!("responses/nodemanager-info.json");
 const RESOURCE_MANAGER_NODE: &str = include_str!("responses/resourcemanager-node.json");
+const SECONDARY_CHECKPOINT: &str = include_str!("responses/secondary-checkpoint.json");
 
 /// The path of the resource manager's page about the recorded node manager.
 pub(super) const NODE_PATH: &str = "/ws/v1/cluster/nodes/10.91.0.2:8041";
 
-/// An HTTP server that serves the pages of all daemons on one port.
+/// An HTTP server that serves the pages of all daemons on one port, and on the port 10 above it. That is where a
+/// stack looks for a second member in the same role at the same address.
 pub(super) struct FakePages {
     pub(super) port: u16,
     content: Arc<Mutex<PageContent>>,
@@ -36,17 +39,22 @@ impl FakePages {
     /// Starts serving the pages of a healthy cluster. The namenode lists no datanodes, since the recorded ones have
     /// addresses in another network.
     pub(super) fn serve() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let listeners = bind_ports();
         let pages = Self {
-            port: listener.local_addr().unwrap().port(),
+            port: listeners[0].local_addr().unwrap().port(),
             content: Arc::default(),
         };
 
-        for (bean, recorded) in [("DataNodeInfo", DATANODE_ACTORS), ("FSNamesystem", FILE_SYSTEM)] {
+        for (bean, recorded) in [
+            ("DataNodeInfo", DATANODE_ACTORS),
+            ("FSNamesystem", FILE_SYSTEM),
+            ("SecondaryNameNodeInfo", SECONDARY_CHECKPOINT),
+        ] {
             for (name, value) in recorded_bean(recorded).as_object().unwrap() {
                 pages.set_attribute(bean, name, value.clone());
             }
         }
+        pages.set_edit_log(139, Duration::ZERO);
         pages.set_attribute("NameNodeStatus", "State", "active");
         pages.set_attribute("NameNodeInfo", "Safemode", "");
         pages.set_attribute("NameNodeInfo", "LiveNodes", "{}");
@@ -55,7 +63,14 @@ impl FakePages {
         pages.set_document("/ws/v1/node/info", Some(NODE_MANAGER_INFO));
         pages.set_node_state("RUNNING");
 
-        let content = Arc::clone(&pages.content);
+        for listener in listeners {
+            pages.serve_in_background(listener);
+        }
+        pages
+    }
+
+    fn serve_in_background(&self, listener: TcpListener) {
+        let content = Arc::clone(&self.content);
         thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 let lines = BufReader::new(&stream).lines().map_while(Result::ok);
@@ -65,7 +80,13 @@ impl FakePages {
                 let _ = write!(stream, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n{body}");
             }
         });
-        pages
+    }
+
+    /// Sets the number of edits since the namenode's last checkpoint, and the age of that checkpoint.
+    pub(super) fn set_edit_log(&self, edits: u64, age: Duration) {
+        let time = (SystemTime::now() - age).duration_since(UNIX_EPOCH).unwrap();
+        self.set_attribute("FSNamesystem", "LastCheckpointTime", time.as_secs() * 1000);
+        self.set_attribute("FSNamesystem", "TransactionsSinceLastCheckpoint", edits);
     }
 
     /// Sets an attribute of a JMX bean.
@@ -162,6 +183,17 @@ impl PageContent {
             .collect();
 
         (!lines.is_empty()).then(|| format!("{{\n  \"beans\" : [ {{\n{}\n  }} ]\n}}", lines.join(",\n")))
+    }
+}
+
+/// Binds a free port, and the port 10 above it.
+fn bind_ports() -> [TcpListener; 2] {
+    loop {
+        let first = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = first.local_addr().unwrap().port();
+        if let Ok(second) = TcpListener::bind(("127.0.0.1", port.saturating_add(10))) {
+            return [first, second];
+        }
     }
 }
 
