@@ -103,6 +103,8 @@ serve() {
         env --default-signal=INT --unset=POSTGRES_PASSWORD "$BIN/postgres" -D "$DATA" -k "\"$sockets\"" \
             --config-file="$HEARSAY_ROOT/postgresql.conf" --hba-file="$HEARSAY_ROOT/pg_hba.conf" &
         server=$!
+        # A signal that came while the server was being started has not reached it.
+        [ -z "$is_stopping" ] || kill -INT "$server" 2>/dev/null || true
 
         # A signal interrupts `wait`.
         while kill -0 "$server" 2>/dev/null; do wait "$server" || true; done

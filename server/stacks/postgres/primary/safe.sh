@@ -3,11 +3,15 @@
 # shellcheck source=server/stacks/postgres/replication.sh
 . "$HEARSAY_STACK/replication.sh"
 
-[ "$(sql 'SELECT count(*) FROM pg_stat_progress_basebackup')" = 0 ] ||
-    fail 'a backup or a new standby is still copying its data'
+# psql's own exit code for an error is 3, which here would mean that the service can never spare this member.
+counts=$(sql "SELECT (SELECT count(*) FROM pg_stat_progress_basebackup),
+    (SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming')" 2>&1) ||
+    fail "its server does not respond: $(short_error "$counts")"
+read -r copying streaming <<<"$counts"
+
+((copying == 0)) || fail 'a backup or a new standby is still copying its data'
 
 if [ -n "${HEARSAY_OPERATION:-}" ]; then
-    streaming=$(sql "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'")
     ((streaming >= $(next_synchronous_standbys))) ||
         fail "commits would wait for $(next_synchronous_standbys) standbys, and only $streaming are streaming"
 else

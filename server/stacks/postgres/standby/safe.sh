@@ -11,6 +11,13 @@ fi
 [[ $names =~ ^ANY\ ([0-9]+) ]] || exit 0
 needed=${BASH_REMATCH[1]}
 
+# This member's peers are the primary and the other standbys, so there are as many as the service has standbys.
+if ((needed >= ${#PEERS[@]})); then
+    echo "synchronous_standbys is $needed, so the primary needs all its standbys: commits wait while one is down" >&2
+    # This code says that no waiting helps. A patch then goes on with a warning.
+    exit 3
+fi
+
 # The primary lists a standby for a while after its host has died. So this commits an empty transaction, and counts the
 # standbys that confirm new WAL.
 start=$(sql_at "${PRIMARY[@]}" 'SELECT pg_current_wal_flush_lsn(), pg_current_xact_id()') ||
