@@ -387,6 +387,49 @@ check_patch() {
     all_run 1
 }
 
+check_etc() {
+    local files="cd /etc/$app.d && stat -c '%n %a' * | xargs && cat *"
+    offer 2 "cd /etc/$app.d; echo new | tee edited later >added; chmod 644 edited; rm dropped"
+    run h1 "mkdir /etc/$app.d && cd /etc/$app.d && umask 077 && echo old | tee edited later dropped"
+    succeeds "$app=2.0-1" "--$kind" --service "$app" --on h1 --soak 0s
+    run h1 "echo mine >/etc/$app.d/later"
+
+    roll_back "$id"
+    says "somebody has changed it after the update: /etc/$app.d/later"
+    is "/etc/$app.d/later" shown '.hosts[0].different_files[].path'
+    is $'dropped 600 edited 600 later 600\nold\nold\nmine' on h1 "$files"
+    all_run 1
+}
+
+check_forecast() {
+    local version lacking="[.packages[] | select(.no_old_file) | .name | select(startswith(\"$app\"))] | join(\" \")"
+    for version in 1 2; do
+        library "$app-gone" "$version"
+        library "$app-kept" "$version"
+    done
+    publish_all
+    run h1 "$install $app-gone${equals}1.0-1 $app-kept${equals}1.0-1"
+    publish "$(file_of "$app-gone" 2)" built/"$app"-kept*
+
+    hearsay patch ls ${manager:+"$manager"} --on h1 --json >pending.json
+    is "$app-gone" jq -r "$lacking" pending.json
+    await_text "--no-rollback: $app-gone 1.0-1" hearsay patch apply "$app*" ${manager:+"$manager"} --on h1 --dry-run
+}
+
+check_no_process() {
+    library "$app" 1
+    publish_all
+    printf '%s\n' '[Service]' Type=forking RemainAfterExit=yes GuessMainPID=no "ExecStart=/bin/sh -c 'false &'" |
+        docker exec --interactive "$name-h1" sh -c "cat >/etc/systemd/system/$app.service && systemctl daemon-reload"
+
+    succeeds "$app=1.0-1" "--$kind" --service "$app" --on h1 --soak 1s
+    says "$app.service is active, but has no process"
+
+    run h1 "sed -i 's/false/sleep infinity/' /etc/systemd/system/$app.service && systemctl daemon-reload"
+    succeeds "$app=1.0-1" "--$kind" --service "$app" --on h1 --soak 1s --force
+    says_not 'has no process'
+}
+
 pending() {
     hearsay patch ls ${manager:+"$manager"} --on all --json |
         jq -r --arg app "$app" '[.packages[] | select(.name | startswith($app))
@@ -414,5 +457,8 @@ package_checks() {
         changed 'a plan that has changed since preparing fails before the service stops' \
         marks "the update's package counts as requested and its dependencies do not, until the rollback" \
         patch 'a patch keeps the versions of its start, and a tracked component follows it there and back' \
+        etc "a rollback undoes what the package's script did to /etc, and names the file that was edited since" \
+        forecast 'the list and a dry run name the package whose installed version no repository has' \
+        no_process 'a unit whose daemon exits at once gives a warning' \
         "$@"
 }

@@ -196,6 +196,41 @@ def patch(page: Page, root: Path, version: str) -> None:
     page.see("1 restored")
 
 
+def repack(page: Page, root: Path, name: str) -> None:
+    """Patches a package whose old file is gone, and sees the file that its rollback leaves different."""
+    run(APT_ROOT, root, "publish", "stable", name, "1")
+    run(APT_ROOT, root, "run", "apt-get", "install", "--yes", name)
+    run(APT_ROOT, root, "run", "apt-get", "clean")
+    for index in root.glob("repository/dists/*/*/*/Packages"):
+        index.write_text("")
+
+    script = root / "files/DEBIAN/postinst"
+    script.parent.mkdir(parents=True)
+    script.write_text(f'#!/bin/sh\necho new >"$DPKG_ROOT/etc/{name}.conf"\n')
+    script.chmod(0o755)
+    run(APT_ROOT, root, "publish", "stable-security", name, "2")
+
+    page.click("Patches")
+    page.write(on="h1")
+    page.click("Search for updates")
+    page.see("no old file")
+    page.look("no-old-file")
+    page.click("New patch")
+    page.write(soak="0s")
+    page.click(None, "[name=repack]")
+    page.click("Preview")
+    page.see(f"will rebuild these packages: {name} 1")
+    page.look("forecast")
+    page.click("Start")
+    page.see("Packages were upgraded on 1 host.")
+
+    (root / f"etc/{name}.conf").write_text("edited\n")
+    page.click("Roll back")
+    page.order("/alert/accept", {})
+    page.see(f"somebody has changed it after the update: /etc/{name}.conf")
+    page.look("different-files")
+
+
 def synced_copy(scene: Scene, page: Page, demo: Demo) -> None:
     """The page of a rolled back update names the host that keeps its release from a sync."""
     demo.run("update", "web=7", "--archive", pack(scene.folder, "7"), "--on", "h1", "--soak", "0s")
@@ -232,6 +267,9 @@ def check(scene: Scene, page: Page, files: Path | None) -> None:
         page.resize(width)
         repeat_and_follow(page, demo, version)
         patch(page, root, version)
+    for width, name in [(WIDE, "demo-web"), (NARROW, "demo-mail")]:
+        page.resize(width)
+        repack(page, root, name)
     synced_copy(scene, page, demo)
 
 

@@ -14,6 +14,7 @@ use crate::model::event_detail::ComponentSubject;
 use crate::model::host::Host;
 use crate::model::job::JobId;
 use crate::model::time::Now;
+use crate::model::update::HostState;
 use crate::model::{release, text};
 
 /// The maximum length in bytes of a version or reason that an agent reports.
@@ -47,6 +48,7 @@ impl Fleet {
                     row.previous = Some(text::clean(version, TEXT_BYTES_MAX));
                     row.unchanged = is_unchanged;
                 });
+                self.skip_if_newer(id, host, version);
             }
             if let Some(report) = report
                 .as_ref()
@@ -95,6 +97,28 @@ impl Fleet {
             };
             self.set_component(now, row);
         }
+    }
+
+    /// Takes a host out of an update that skips hosts with a newer version, if `installed` is one. The host's remaining
+    /// steps do nothing.
+    fn skip_if_newer(&mut self, id: JobId, host: &str, installed: &str) {
+        let rollout = &self.rollouts[&id];
+        if !rollout.row.release.skips(installed) {
+            return;
+        }
+
+        let has_later_hosts = rollout.hosts.values().any(|member| !member.row.canary);
+        self.change_update_host(id, host, |row| {
+            let mut reason = format!("keeps the newer {}", text::clean(installed, TEXT_BYTES_MAX));
+            if row.canary && has_later_hosts {
+                reason += ", so it tests nothing as a canary";
+            }
+
+            row.state = HostState::Skipped;
+            row.unchanged = false;
+            row.reason = Some(reason);
+        });
+        self.updates_to_advance.insert(id);
     }
 
     /// Marks the component of update `id` as inconsistent on a host, until [`mark_consistent`](Self::mark_consistent).

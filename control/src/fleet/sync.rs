@@ -196,6 +196,7 @@ fn start_request(
     let release = Release {
         force: false,
         no_downgrade: wanted.kind != Kind::Archive,
+        skip_newer: false,
         ..wanted
     };
 

@@ -98,7 +98,10 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
         recoveries: 0,
     };
 
-    if let Some(previous) = &record.findings.previous {
+    if record.is_skipped() {
+        host.say("this host has a newer version, and is skipped");
+        record.phase = Phase::Dropped;
+    } else if let Some(previous) = &record.findings.previous {
         succession::refuse_downgrade(release, previous)?;
         let health = host.check(&record, Side::Old).await;
         record.was_healthy = health.is_ok();
@@ -152,6 +155,10 @@ async fn prune_old_releases(host: &mut impl Surroundings, new: &Record, others: 
 /// # Errors
 /// The new version is not installed, or not healthy.
 pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), Failure> {
+    if find_record(&host.records().await?, ticket)?.is_skipped() {
+        return Ok(());
+    }
+
     let lock_deadline = host.now() + find_record(&host.records().await?, ticket)?.release.timeout;
     while !host.lock().await? {
         if host.is_cancelled() || host.now() >= lock_deadline {
@@ -241,6 +248,9 @@ async fn abandon_unfinished(host: &mut impl Surroundings, records: &[Record]) ->
 /// The release is no longer installed, or it fails its health check.
 pub async fn verify(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), Failure> {
     let record = find_record(&host.records().await?, ticket)?;
+    if record.is_skipped() {
+        return Ok(());
+    }
     if record.phase != Phase::Installed {
         return Err("the new version is no longer installed".to_owned().into());
     }

@@ -121,6 +121,12 @@ impl Record {
             .unwrap_or(&self.release)
     }
 
+    /// Returns whether the update leaves this host out, because the host has a newer version.
+    pub(super) fn is_skipped(&self) -> bool {
+        let installed = self.findings.previous.as_ref();
+        installed.is_some_and(|version| self.release.skips(version))
+    }
+
     /// Returns whether a step is changing the component, or was interrupted while it did.
     #[must_use]
     pub fn is_unfinished(&self) -> bool {

@@ -6,8 +6,7 @@
 use std::path::Path;
 
 use super::Surroundings;
-use crate::model::release::{Kind, Release};
-use crate::model::version::is_newer;
+use crate::model::release::Release;
 
 /// Returns the new release as this host installs it, including the services and the health check that it inherits from
 /// `old`. Warns about any services and check that it drops.
@@ -62,17 +61,11 @@ pub(super) fn successor_release(
     Ok(new)
 }
 
-/// Fails if the release forbids downgrades and the installed version is newer.
+/// Fails if the release forbids downgrades and the installed version is newer, unless it skips such a host.
 pub(super) fn refuse_downgrade(new: &Release, installed: &str) -> Result<(), String> {
-    // A container that somebody started by hand has the name of its image as its version, so only the tag is compared.
-    let version = if new.kind == Kind::Container {
-        installed.rsplit(':').next().unwrap_or(installed)
-    } else {
-        installed
-    };
-    if new.no_downgrade && is_newer(new.kind, version, &new.version) {
+    if new.is_behind(installed) && !new.skip_newer {
         return Err(format!(
-            "{} {installed} is newer than {}: exclude this host with `!NAME`",
+            "{} {installed} is newer than {}: exclude this host with `!NAME`, or use --skip-newer",
             new.name, new.version
         ));
     }

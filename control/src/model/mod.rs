@@ -19,6 +19,8 @@ pub mod event;
 pub mod event_detail;
 #[doc(hidden)]
 pub mod field;
+#[doc(hidden)]
+pub mod forecast;
 pub mod host;
 pub mod job;
 pub mod options;

@@ -190,6 +190,10 @@ pub struct Upgrade {
     /// installs it only if the package is named, or if it is a security update.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub phased: bool,
+    /// Among pending upgrades: true if the host finds the file of the installed version nowhere, although a rollback
+    /// needs it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub no_old_file: bool,
 }
 
 /// A package change that a patch has settled on for all hosts with one operating system.
@@ -216,6 +220,9 @@ pub struct Pending {
     pub problem: Option<String>,
     /// The upgrades.
     pub packages: Vec<Upgrade>,
+    /// True if the host has looked for the files of the installed versions. An agent of release 0.1.3 does not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub old_files_checked: bool,
     /// The processes that still use replaced files.
     #[serde(flatten)]
     pub staleness: Staleness,
@@ -265,6 +272,10 @@ pub struct NewPatch {
     like: Option<Like>,
     #[serde(default)]
     previous: Vec<Digest>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    repack: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    no_needrestart: bool,
     canary: Option<u32>,
     parallel: Option<Parallel>,
     check: Option<String>,
@@ -326,6 +337,8 @@ impl From<NewPatch> for NewUpdate {
             tested: TestedVersions::new(),
         });
         let mut release = Release {
+            repack: patch.repack,
+            no_needrestart: patch.no_needrestart,
             check: patch.check,
             ready: patch.ready.unwrap_or(defaults.ready),
             soak: patch.soak.unwrap_or(defaults.soak),

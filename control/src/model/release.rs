@@ -4,12 +4,14 @@
 //! A component is a named piece of software that `hearsay update` installs. An *artifact* is a file that the server
 //! stores under its digest.
 
+use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
 use super::patch::{self, Choice, RebootRule};
+use super::version::is_newer;
 use super::{duration, text};
 
 /// The maximum length of a version, in bytes.
@@ -32,6 +34,9 @@ const PREVIOUS_FILES_MAX: usize = 200;
 
 /// The maximum length of `into`, the folder in which an archive is installed, in bytes.
 const FOLDER_PATH_BYTES_MAX: usize = 1024;
+
+/// The maximum number of paths in `shared`.
+const SHARED_PATHS_MAX: usize = 32;
 
 /// The feature level of release options that this version implements. An agent reports it to the server as `updates` in
 /// its facts.
@@ -100,6 +105,13 @@ pub struct Release {
     /// Packages and patches: like `previous`, for further installed packages that the update changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub more_previous: Vec<Digest>,
+    /// Debian packages and patches: true if a host rebuilds the file of an installed version from its own files, when
+    /// it finds that file nowhere.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub repack: bool,
+    /// Debian packages and patches: true if needrestart, which apt may run, restarts no daemon.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_needrestart: bool,
     /// Archives: the folder in which versions are unpacked below `releases`, and the link `current` points to one of
     /// them. Such an archive needs no hook scripts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -108,6 +120,13 @@ pub struct Release {
     /// is unpacked below `into`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_top: bool,
+    /// Archives: the paths within a release below `into` that are links into the folder `shared`, so that their content
+    /// lasts across versions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shared: Vec<String>,
+    /// Archives: true if the files below `into` get the owners that the archive names.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_owners: bool,
     /// Archives: true if symbolic links may lead anywhere.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub outside_links: bool,
@@ -123,6 +142,9 @@ pub struct Release {
     /// True if preparing fails on a host that has a newer version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_downgrade: bool,
+    /// With `no_downgrade`: true if a host that has a newer version is skipped, instead of failing the update.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_newer: bool,
     /// Containers: the image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
@@ -179,6 +201,25 @@ impl Release {
     #[must_use]
     pub fn title(&self) -> String {
         title(&self.name, &self.version)
+    }
+
+    /// Returns whether the release forbids downgrades, and `installed` is a newer version.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_behind(&self, installed: &str) -> bool {
+        // A container that somebody started by hand has the name of its image as its version, so only the tag is
+        // compared.
+        let version = if self.kind == Kind::Container {
+            installed.rsplit(':').next().unwrap_or(installed)
+        } else {
+            installed
+        };
+        self.no_downgrade && is_newer(self.kind, version, &self.version)
+    }
+
+    /// Returns whether a host with the version `installed` is skipped.
+    pub(crate) fn skips(&self, installed: &str) -> bool {
+        self.skip_newer && self.is_behind(installed)
     }
 
     /// Returns `previous` and `more_previous`.
@@ -238,6 +279,11 @@ impl Release {
     pub fn level_3_fields(&self) -> Vec<&'static str> {
         let patch = self.patch.as_ref();
         let fields = [
+            ("repack", self.repack),
+            ("no_needrestart", self.no_needrestart),
+            ("shared", !self.shared.is_empty()),
+            ("keep_owners", self.keep_owners),
+            ("skip_newer", self.skip_newer),
             ("reboot", self.reboot().is_some()),
             ("like", patch.is_some_and(|choice| choice.like.is_some())),
         ];
@@ -272,13 +318,18 @@ impl Release {
             artifact: None,
             previous: None,
             more_previous: Vec::new(),
+            repack: false,
+            no_needrestart: false,
             into: None,
             keep_top: false,
+            shared: Vec::new(),
+            keep_owners: false,
             outside_links: false,
             patch: None,
             prune: false,
             inherit: false,
             no_downgrade: false,
+            skip_newer: false,
             image: None,
             arguments: Vec::new(),
             module: None,
@@ -323,6 +374,9 @@ impl Release {
             choice.check()?;
         }
         self.check_folder()?;
+        if self.skip_newer && !self.no_downgrade {
+            return Err("`skip_newer` needs `no_downgrade`: set that too".to_owned());
+        }
 
         if let Some(check) = &self.check {
             text::check("`check`", check, CHECK_BYTES_MAX)?;
@@ -336,15 +390,20 @@ impl Release {
         self.check_kind()
     }
 
-    /// Checks the installation folder `into`, and the option `keep_top` that depends on it.
+    /// Checks the installation folder `into`, and the options that depend on it.
     fn check_folder(&self) -> Result<(), String> {
         let Some(folder) = &self.into else {
-            return if self.keep_top {
-                Err("`keep_top` needs `into`: remove it".to_owned())
-            } else {
-                Ok(())
+            let options = [
+                ("keep_top", self.keep_top),
+                ("shared", !self.shared.is_empty()),
+                ("keep_owners", self.keep_owners),
+            ];
+            return match options.iter().find(|(_, is_set)| *is_set) {
+                Some((field, _)) => Err(format!("`{field}` needs `into`: remove it")),
+                None => Ok(()),
             };
         };
+        check_shared_paths(&self.shared)?;
 
         text::check("`into`", folder, FOLDER_PATH_BYTES_MAX)?;
         let is_plain = |part: &str| !matches!(part, "." | "..") && !part.contains(char::is_control);
@@ -379,10 +438,24 @@ impl Release {
     fn check_kind(&self) -> Result<(), String> {
         let (needed, allowed): (Option<&str>, &[&str]) = match self.kind {
             Kind::Archive => (Some("artifact"), &["into", "outside_links"]),
-            Kind::Apt | Kind::Dnf => (None, &["artifact", "previous", "more_previous", "module"]),
+            Kind::Apt => (
+                None,
+                &[
+                    "artifact",
+                    "previous",
+                    "more_previous",
+                    "module",
+                    "repack",
+                    "no_needrestart",
+                ],
+            ),
+            Kind::Dnf => (None, &["artifact", "previous", "more_previous", "module"]),
             Kind::Container => (Some("image"), &["artifact", "arguments", "prune"]),
             Kind::Driver => (Some("artifact"), &["module"]),
-            Kind::Patch => (Some("patch"), &["previous", "more_previous"]),
+            Kind::Patch => (
+                Some("patch"),
+                &["previous", "more_previous", "repack", "no_needrestart"],
+            ),
         };
 
         let fields = [
@@ -396,6 +469,8 @@ impl Release {
             ("outside_links", self.outside_links),
             ("patch", self.patch.is_some()),
             ("prune", self.prune),
+            ("repack", self.repack),
+            ("no_needrestart", self.no_needrestart),
         ];
 
         let kind = self.kind.name();
@@ -427,6 +502,32 @@ pub fn check_name(name: &str) -> Result<(), String> {
 #[doc(hidden)]
 pub fn check_folder_name(name: &str) -> Result<(), String> {
     if name == patch::NAME { Ok(()) } else { check_name(name) }
+}
+
+/// Checks that the shared paths stay within a release, and that none contains another.
+fn check_shared_paths(paths: &[String]) -> Result<(), String> {
+    if paths.len() > SHARED_PATHS_MAX {
+        return Err(format!(
+            "`shared` has {} paths, and may have {SHARED_PATHS_MAX}",
+            paths.len()
+        ));
+    }
+
+    for (index, path) in paths.iter().enumerate() {
+        text::check("`shared`", path, FOLDER_PATH_BYTES_MAX)?;
+        let is_plain = |part: &str| !matches!(part, "" | "." | "..") && !part.contains(char::is_control);
+        if !path.strip_suffix('/').unwrap_or(path).split('/').all(is_plain) {
+            return Err(format!(
+                "`shared` has {path:?}: use a path within the release without `.` and `..`, such as var/log"
+            ));
+        }
+
+        let overlaps = |other: &&String| Path::new(path).starts_with(other) || Path::new(other).starts_with(path);
+        if let Some(other) = paths[..index].iter().find(overlaps) {
+            return Err(format!("`shared` has {other:?} and {path:?}, which overlap: keep one"));
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn title(name: &str, version: &str) -> String {

@@ -12,6 +12,9 @@ use super::text;
 /// The maximum number of lines in each list of a report.
 pub const LINES_MAX: usize = 40;
 
+/// The maximum number of files that a report names as different. The log of the restore names all of them.
+const FILES_MAX: usize = 500;
+
 /// The maximum length of a line, in bytes.
 const LINE_BYTES_MAX: usize = 400;
 
@@ -43,9 +46,30 @@ pub struct Notes {
     /// The packages that the last restore has left unchanged. A warning gives the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub kept: Vec<String>,
+    /// The files below `/etc` that the last restore has not brought back to their state before the update.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub different_files: Vec<DifferentFile>,
     /// The processes that still use replaced files.
     #[serde(flatten)]
     pub staleness: Staleness,
+}
+
+/// A file that a restore has left different from its state before the update.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DifferentFile {
+    /// The absolute path.
+    pub path: String,
+    /// The reason, as a clause that can follow "since".
+    pub reason: String,
+}
+
+impl DifferentFile {
+    /// Returns the entry for a path.
+    #[must_use]
+    pub fn new(path: String, reason: String) -> Self {
+        Self { path, reason }
+    }
 }
 
 /// Software that has been replaced on the disk, and still runs.
@@ -87,6 +111,7 @@ impl Notes {
             warnings: truncate_lines(&self.warnings),
             restarted: truncate_lines(&self.restarted),
             kept: truncate_lines(&self.kept),
+            different_files: truncate_files(&self.different_files),
             staleness: self.staleness.cleaned(),
         }
     }
@@ -101,6 +126,27 @@ impl Staleness {
             reboot: self.reboot.map(|reason| text::clean(&reason, LINE_BYTES_MAX)),
         }
     }
+}
+
+/// Truncates a list to `FILES_MAX` files. If files are dropped, the last entry says how many.
+fn truncate_files(files: &[DifferentFile]) -> Vec<DifferentFile> {
+    let count = if files.len() > FILES_MAX {
+        FILES_MAX - 1
+    } else {
+        files.len()
+    };
+    let (named, dropped) = files.split_at(count);
+
+    // Half a line for each text keeps the longest list well within the size limit of a host's facts.
+    let clean = |text: &str| text::clean(text, LINE_BYTES_MAX / 2);
+    let rest = (!dropped.is_empty()).then(|| {
+        let reason = "this list is full, and only the log of the restore names them";
+        DifferentFile::new(format!("{} more", dropped.len()), reason.to_owned())
+    });
+    let named = named
+        .iter()
+        .map(|file| DifferentFile::new(clean(&file.path), clean(&file.reason)));
+    named.chain(rest).collect()
 }
 
 /// Truncates a list to `LINES_MAX` lines, and each line to `LINE_BYTES_MAX` bytes. If lines are dropped, the last line

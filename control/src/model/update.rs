@@ -50,9 +50,17 @@ struct RequestFields {
     previous: Option<Digest>,
     #[serde(default)]
     more_previous: Vec<Digest>,
+    #[serde(default)]
+    repack: bool,
+    #[serde(default)]
+    no_needrestart: bool,
     into: Option<String>,
     #[serde(default)]
     keep_top: bool,
+    #[serde(default)]
+    shared: Vec<String>,
+    #[serde(default)]
+    keep_owners: bool,
     #[serde(default)]
     outside_links: bool,
     #[serde(default)]
@@ -61,6 +69,8 @@ struct RequestFields {
     inherit: bool,
     #[serde(default)]
     no_downgrade: bool,
+    #[serde(default)]
+    skip_newer: bool,
     image: Option<String>,
     #[serde(default)]
     arguments: Vec<String>,
@@ -107,12 +117,17 @@ impl From<RequestFields> for NewUpdate {
             artifact: fields.artifact,
             previous: fields.previous,
             more_previous: fields.more_previous,
+            repack: fields.repack,
+            no_needrestart: fields.no_needrestart,
             into: fields.into,
             keep_top: fields.keep_top,
+            shared: fields.shared,
+            keep_owners: fields.keep_owners,
             outside_links: fields.outside_links,
             prune: fields.prune,
             inherit: fields.inherit,
             no_downgrade: fields.no_downgrade,
+            skip_newer: fields.skip_newer,
             image: fields.image,
             arguments: fields.arguments,
             module: fields.module,
@@ -184,7 +199,7 @@ impl State {
 pub enum HostState {
     /// The host was not told to install.
     Untouched,
-    /// The host was not connected, and takes no part.
+    /// The host takes no part, because it was not connected, or keeps a newer version.
     Skipped,
     /// The host was told to install, so it may have changed.
     Touched,

@@ -4,7 +4,7 @@
 //! most routes here call the code for updates.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use axum::extract::State;
@@ -14,12 +14,14 @@ use axum::routing::{get, post};
 use axum::{Extension, Json};
 use control::model::account::Role;
 use control::model::component::Facts;
+use control::model::forecast;
 use control::model::job::{NewJob, NewStage};
 use control::model::options::JobOptions;
 use control::model::patch::{self, Manager, NewPatch, Pending, Scan, Upgrade};
 use control::model::select::Select;
 use control::model::spec::JobSpec;
 use control::model::step::Step;
+use control::model::update::{HostState, Preview};
 use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -28,7 +30,7 @@ use super::access::Account;
 use super::components::choose_visible_hosts;
 use super::jobs::{self, DryRunQuery};
 use super::updates::{RouteFamily, StartedUpdate, UpdateView};
-use super::{AppState, Routes};
+use super::{App, AppState, Routes};
 use crate::store::Store;
 use crate::store::readers::ReadKind;
 use crate::store::updates::UpdateFilter;
@@ -175,12 +177,15 @@ async fn list_pending(
     let mut hosts = Vec::new();
     let mut packages = BTreeMap::<Upgrade, Vec<String>>::new();
     for row in rows.iter().filter(|row| chosen.contains(&row.name)) {
-        let reported = serde_json::from_str::<Facts>(&row.facts)
-            .ok()
-            .and_then(|facts| facts.pending);
+        let reported = last_search(&row.facts);
         let checked_at = reported.as_ref().map(|reported| reported.checked_at);
         let Pending {
-            outdated, problem, packages: upgrades, staleness, ..
+            outdated,
+            problem,
+            packages: upgrades,
+            old_files_checked,
+            staleness,
+            ..
         } = reported.unwrap_or_default();
 
         hosts.push(json!({
@@ -191,6 +196,7 @@ async fn list_pending(
             "problem": problem,
             "pending": upgrades.len(),
             "security": upgrades.iter().filter(|upgrade| upgrade.security).count(),
+            "old_files_checked": old_files_checked,
             // `stale` lists the units and processes that still use a deleted library or program.
             "stale": staleness.stale,
             "reboot": staleness.reboot,
@@ -206,6 +212,27 @@ async fn list_pending(
             .map(|(change, hosts)| ChangeWithHosts { change, hosts }),
     );
     Ok(Json(json!({ "packages": packages, "hosts": hosts })))
+}
+
+/// Adds to the preview of an update or patch what its hosts' last searches say about its rollback.
+pub(super) async fn foretell_rollback(app: &Arc<App>, preview: &mut Preview) -> Result<(), Problem> {
+    if !forecast::applies_to(&preview.release) {
+        return Ok(());
+    }
+
+    let rows = app.read_in(ReadKind::List, Store::hosts).await?;
+    let facts: BTreeMap<&String, &String> = rows.iter().map(|row| (&row.name, &row.facts)).collect();
+    for host in preview.hosts.iter_mut().filter(|host| host.state != HostState::Skipped) {
+        let pending = facts.get(&host.host).and_then(|facts| last_search(facts));
+        let warnings = forecast::warnings(&preview.release, pending.as_ref());
+        host.notes.warnings.extend(warnings);
+    }
+    Ok(())
+}
+
+/// Returns the result of the last search for upgrades that the facts of a host have.
+fn last_search(facts: &str) -> Option<Pending> {
+    serde_json::from_str::<Facts>(facts).ok()?.pending
 }
 
 /// The body of a request that makes hosts search for pending upgrades.

@@ -38,6 +38,10 @@ pub(crate) struct SyncRequest {
     pub(crate) parallel: Option<Parallel>,
     #[serde(default)]
     pub(crate) skip_absent: bool,
+    /// True if a host that turns out to have a newer version is skipped. It is left out of the hash of a request unless
+    /// it is set, so that the idempotency keys of earlier releases stay valid.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) skip_newer: bool,
 }
 
 /// The response to a sync.
@@ -184,6 +188,7 @@ impl App {
         update.canary = request.canary.unwrap_or(update.canary);
         update.parallel = request.parallel.or(update.parallel);
         update.skip_absent = request.skip_absent;
+        update.release.skip_newer = request.skip_newer && update.release.no_downgrade;
         start.key = key;
 
         let replayed = false;

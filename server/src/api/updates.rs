@@ -217,9 +217,10 @@ impl App {
         replayed: bool,
     ) -> Result<StartedUpdate, Problem> {
         if dry_run {
-            let preview = self
+            let mut preview = self
                 .ask_driver(|reply| DriverMessage::Preview(Box::new(start.update), reply))
                 .await?;
+            super::patches::foretell_rollback(self, &mut preview).await?;
             return Ok(StartedUpdate::Preview(Box::new(preview)));
         }
 

@@ -1,6 +1,7 @@
 // The form for an update or a patch: upload, preview, start.
 import { computed, nextTick, onUnmounted, reactive, ref, shallowReactive, shallowRef, watch } from './vendor/vue.js'
 import { attempt, get, newKey, send } from './api.js'
+import { Notes } from './packages.js'
 import { Preview } from './preview.js'
 import { KINDS, earlier, request, sections, switches } from './release.js'
 import { operator } from './roles.js'
@@ -45,7 +46,7 @@ function attached(kind, { artifact, previous }) {
 }
 
 export const NewUpdate = {
-  components: { Preview },
+  components: { Notes, Preview },
   // `query` may have `from`, the number of an earlier one, and `next`. `start` has the first values of the form.
   props: { query: Object, start: { type: Object, default: () => ({ kind: 'archive', inherit: true }) } },
   setup({ query, start: first }) {
@@ -147,6 +148,7 @@ export const NewUpdate = {
         </div>
         <div v-else-if="plan" class="panel preview" tabindex="-1">
           <preview :preview="plan.preview"></preview>
+          <notes :hosts="plan.preview.hosts"></notes>
           <p class="line">
             <button type="button" :disabled="isBusy" @click="start">Start</button>
             <button class="second" :disabled="isBusy">Preview again</button>

@@ -23,7 +23,9 @@ export const Packages = {
           <td class="name">{{ clean(row.name) }}
             <small v-if="row.security" class="label warning">security</small>
             <small v-if="row.kept_back" class="label">kept back</small>
-            <small v-if="row.phased" class="label">phased</small></td>
+            <small v-if="row.phased" class="label">phased</small>
+            <small v-if="row.no_old_file" class="label" title="A rollback needs the installed version's file.">
+              no old file</small></td>
           <td><span class="quiet">{{ clean(row.old ?? 'not installed') }} →</span> {{ clean(row.new) }}</td>
           <td class="detail"><names :hosts="row.hosts"></names></td>
         </tr>
@@ -34,9 +36,14 @@ export const Packages = {
     </p>`,
 }
 
+// Returns one line for each reason why a restore has left files different.
+const fileLines = files => [...new Set(files.map(file => file.reason))].map(reason =>
+  `stays different, since ${reason}: ${files.filter(file => file.reason === reason).map(file => file.path).join(', ')}`)
+
 // Returns the lines of a host. Numbers of processes would keep equal hosts apart.
-const lines = ({ warnings = [], restarted, stale, reboot }) => [
+const lines = ({ warnings = [], different_files = [], restarted, stale, reboot }) => [
   ...warnings,
+  ...fileLines(different_files),
   restarted?.length && `restarted ${restarted.join(', ')}`,
   stale?.length && `still use replaced files: ${[...new Set(stale.map(name => name.split(' (pid ')[0]))].join(', ')}`,
   reboot && `needs a reboot: ${reboot}`,

@@ -4,6 +4,13 @@ import { deed } from './texts.js'
 const artifact = (label, hint, isRequired) => ({ name: 'artifact', isFile: true, label, hint, isRequired })
 const module = hint => ({ name: 'module', label: 'Kernel module', hint })
 
+const names = { parse: text => text.split(/[\s,]+/).filter(Boolean), format: list => list.join(', ') }
+
+const APT_SWITCHES = {
+  repack: 'Rebuild installed Debian packages that no repository has, for the rollback',
+  no_needrestart: 'Keep needrestart from restarting daemons',
+}
+
 const PREVIOUS = { name: 'previous', isFile: true, isMultiple: true, label: 'Files of installed versions',
   hint: 'For the rollback, if no cache or repository has them.' }
 
@@ -24,13 +31,16 @@ export const KINDS = {
       artifact('Archive (tar or zip)',
         'With install_update.sh, health_check.sh and rollback.sh, or with a folder.', true),
       { name: 'into', label: 'Folder', hint: 'Such as /opt/web, which gets releases/VERSION and the link current.' },
+      { name: 'shared', label: 'Shared paths', ...names,
+        hint: 'With a folder: what lasts across versions, such as var, uploads.' },
     ],
     switches: {
       keep_top: 'With a folder: keep a top folder of the archive',
+      keep_owners: 'With a folder: keep the owners that the archive names',
       outside_links: 'Accept links that lead out of the archive',
     },
   },
-  apt: packages('apt package', '.deb'),
+  apt: { ...packages('apt package', '.deb'), switches: APT_SWITCHES },
   dnf: packages('dnf package', '.rpm'),
   container: {
     label: 'Container',
@@ -56,8 +66,6 @@ function count(text) {
   if (!/^\d{1,9}$/.test(text)) throw new Error('Write a number of hosts, such as 1, or 0 for none.')
   return Number(text)
 }
-
-const names = { parse: text => text.split(/[\s,]+/).filter(Boolean), format: list => list.join(', ') }
 
 const rollout = timeout => [
   { name: 'on', label: 'Hosts', isRequired: true, hint: 'Such as all, web-* or role=front,!h3.' },
@@ -105,6 +113,7 @@ export const switches = kind => ({
     security: 'Only security updates',
     restart_stale: 'Restart the units that use replaced libraries',
     no_refresh: 'Use the package lists as they are',
+    ...APT_SWITCHES,
   } : {
     inherit: `Keep each host's services and check${kind === 'container' ? ', and the options of its container' : ''}`,
     ...KINDS[kind].switches,
@@ -171,7 +180,11 @@ export const Settings = {
         [...update.patch.restart, ...update.patch.restart_stale ? ['stale units'] : []].join(', '),
       'SHA-256': update.artifact,
       'Installed files': [update.previous, ...update.more_previous ?? []].filter(Boolean).join(', '),
+      'Missing files': update.repack && 'rebuilt from the hosts',
+      needrestart: update.no_needrestart && 'suspended',
       Folder: update.into,
+      Shared: update.shared?.join(', '),
+      Owners: update.keep_owners && 'as in the archive',
       Image: update.image,
       Options: update.arguments && deed({ exec: { command: update.arguments } }),
       Module: update.module,

@@ -43,7 +43,8 @@ function meaning({ kind, state, reason, hosts, no_rollback }) {
     ROLLING_BACK: `${some('owed')} must still be restored.${isWaiting ? ' The server keeps trying by itself.' : ''}`,
     ROLLED_BACK: incomplete.length
       ? `Not restored on ${counted(incomplete.length, 'host')}: ${kept}. Remove the cause, and roll back again.`
-      : `All changed hosts are restored${count('removed') ? `, except ${count('removed')} removed` : ''}.`,
+      : `All changed hosts are restored${count('removed') ? `, except ${count('removed')} removed` : ''}.`
+        + (hosts.some(host => host.different_files) ? ' Some files stay different: see the notes.' : ''),
     INCONSISTENT: `The version on ${some('inconsistent')} is uncertain. Remove the cause that the logs show and roll `
       + 'back again, or start a new update that installs over it.',
   }[state]

@@ -38,6 +38,8 @@ pub(crate) struct SyncOptions {
     pub(crate) parallel: Option<Parallel>,
     #[serde(default)]
     pub(crate) skip_absent: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) skip_newer: bool,
 }
 
 impl ScheduledWork {

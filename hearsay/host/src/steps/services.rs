@@ -12,7 +12,8 @@ use super::shell::{Shell, is_on_path, tool_command};
 /// version 235, and `PropagatesStopTo` before version 249.
 const PROPERTIES_OPTION: &str = "--property=Id,Names,LoadState,ActiveState,SubState,NRestarts,InvocationID,Type,\
                                  Transient,RemainAfterExit,TriggeredBy,WantedBy,PartOf,RequiredBy,RequisiteOf,BoundBy,\
-                                 ConsistsOf,PropagatesStopTo";
+                                 ConsistsOf,PropagatesStopTo,CanReload,InactiveExitTimestampMonotonic,\
+                                 StateChangeTimestampMonotonic";
 
 /// The state of a unit.
 #[derive(Debug)]
@@ -91,6 +92,11 @@ impl Unit {
     /// units or sets something up, does not count.
     pub(super) fn has_exited_daemon(&self) -> bool {
         self.has_value("SubState", "exited") && !self.has_value("Type", "oneshot")
+    }
+
+    /// Returns whether the unit is active, although systemd knows of no daemon in it and it has no parts.
+    pub(super) fn is_active_without_daemon(&self) -> bool {
+        self.has_value("SubState", "exited") && self.property_values("ConsistsOf").count() == 0
     }
 
     /// Returns whether the unit runs for one occasion, such as a timer, a connection or a login. Starting such a unit
@@ -338,5 +344,19 @@ mod tests {
             judge("Type=forking RemainAfterExit=no SubState=running"),
             (false, false)
         );
+    }
+
+    #[test]
+    fn an_exited_unit_lacks_a_daemon_unless_it_has_parts() {
+        let cases = [
+            ("Type=forking SubState=exited ConsistsOf=", true),
+            ("Type=oneshot SubState=exited ConsistsOf=", true),
+            ("Type=oneshot SubState=exited ConsistsOf=db@main.service", false),
+            ("Type=forking SubState=running ConsistsOf=", false),
+        ];
+        for (properties, expected) in cases {
+            let unit = Unit::parse(&format!("Id=a ActiveState=active {properties}").replace(' ', "\n")).unwrap();
+            assert_eq!(unit.is_active_without_daemon(), expected, "{properties}");
+        }
     }
 }

@@ -330,6 +330,7 @@ impl Surroundings for ComponentSite {
     async fn keep(&mut self, record: &Record) -> Result<(), String> {
         kind::for_release(&record.release)?.adopt_installed(&mut self.context, record)?;
         let neighbours = Neighbours::load(&self.context, record);
+        neighbours.warn_of_empty_services(&mut self.context, record)?;
         restarts::restart_and_report(&mut self.context, record, neighbours)
     }
 
@@ -353,6 +354,7 @@ impl Surroundings for ComponentSite {
         }
 
         self.context.shell.set_time_limit(record.release.timeout);
+        Neighbours::load(&self.context, record).warn_of_empty_services(&mut self.context, record)?;
         kind::for_release(&record.release)?.commit(&mut self.context, record)?;
         self.sync_file_systems()
     }

@@ -18,8 +18,8 @@ use lzma_rust2::XzReader;
 use rustix::fs::{statvfs, syncfs};
 use rustix::io::retry_on_intr;
 
-pub(super) use tree::LinkPolicy;
 use tree::{BUFFER_BYTES, ENTRIES_MAX, Tree, UNPACKED_BYTES_MAX, UnpackBudget};
+pub(super) use tree::{LinkPolicy, OwnedEntry};
 
 /// The most memory that the dictionary of xz may use, in KiB. The highest compression level needs a quarter of that.
 /// zstd has its own limit.
@@ -36,15 +36,22 @@ const UNSUPPORTED_FORMATS: [(&[u8], &str); 4] = [
 /// The advice with which errors about an unusable archive end.
 const REPACK_ADVICE: &str = "pack it with `tar -czf FILE -C FOLDER .`";
 
+/// What unpacking has found out about an archive.
+pub(super) struct Unpacked {
+    /// The name of the first link that would lead outside if the archive's top folder were stripped from all paths.
+    pub(super) link_to_top: Option<PathBuf>,
+    /// The owners that the archive names. A zip file has none.
+    pub(super) owners: Vec<OwnedEntry>,
+}
+
 /// Unpacks an archive into an empty folder, and syncs the result to disk. After an error, the caller must delete the
 /// folder.
 pub(super) fn unpack(archive: &Path, folder: &Path) -> Result<(), String> {
     unpack_with(archive, folder, LinkPolicy::Inside).map(drop)
 }
 
-/// Unpacks an archive like [`unpack`], but with a choice of where symbolic links may lead. Returns the name of the
-/// first link that would lead outside if the archive's top folder were stripped from all paths, if there is one.
-pub(super) fn unpack_with(archive: &Path, folder: &Path, links: LinkPolicy) -> Result<Option<PathBuf>, String> {
+/// Unpacks an archive like [`unpack`], but with a choice of where symbolic links may lead.
+pub(super) fn unpack_with(archive: &Path, folder: &Path, links: LinkPolicy) -> Result<Unpacked, String> {
     let disk = retry_on_intr(|| statvfs(folder));
     let disk = disk.map_err(|error| format!("cannot examine {}: {error}", folder.display()))?;
     let file = File::open(archive).map_err(|error| format!("cannot read {}: {error}", archive.display()))?;
@@ -60,7 +67,7 @@ pub(super) fn unpack_with(archive: &Path, folder: &Path, links: LinkPolicy) -> R
 
     let synced = File::open(folder).and_then(|folder| Ok(retry_on_intr(|| syncfs(&folder))?));
     synced.map_err(|error| format!("cannot write {}: {error}", folder.display()))?;
-    Ok(tree.link_to_top)
+    Ok(Unpacked { link_to_top: tree.link_to_top, owners: tree.owners })
 }
 
 /// Detects the archive's format from its first bytes, and extracts it into `tree`.

@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::io::{self, BufReader, ErrorKind, Read};
 
-use tar::{Archive, Entry, EntryType};
+use tar::{Archive, Entry, EntryType, Header};
 
 use super::tree::{BUFFER_BYTES, FileLayout, Tree, entry_error_message, special_file_error};
 use super::{DecoderFault, REPACK_ADVICE, decoder_error_message, sparse};
@@ -88,13 +88,14 @@ pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -
 /// Creates the file, folder or link that an entry describes.
 fn extract_entry(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result<()> {
     let kind = entry.header().entry_type();
-    let name = entry.path()?.into_owned();
+    let mut name = entry.path()?.into_owned();
     if kind.is_pax_global_extensions() {
         return Ok(());
     }
 
     let mode = entry.header().mode()?;
     let target = entry.link_name()?.unwrap_or_default().into_owned();
+    let owner = owner_of(entry.header());
     match kind {
         _ if kind.is_dir() || (kind.is_file() && entry.path_bytes().ends_with(b"/")) => tree.add_folder(&name, mode),
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
@@ -119,7 +120,8 @@ fn extract_entry(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::R
             let fields = entry.pax_extensions()?.into_iter().flatten().flatten();
             match sparse::SparseHeader::read(fields.map(|field| (field.key_bytes(), field.value_bytes())))? {
                 Some(header) => {
-                    let (size, name, parts) = header.into_layout(name, entry, stored)?;
+                    let (size, real_name, parts) = header.into_layout(name, entry, stored)?;
+                    name = real_name;
                     let stored = parts.iter().map(|&(_, length)| length).sum();
                     tree.add_file(&name, &FileLayout { size, stored_bytes: stored, parts, ..whole }, entry)
                 }
@@ -130,5 +132,18 @@ fn extract_entry(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::R
         EntryType::Symlink => tree.add_link(&name, &target),
         EntryType::Link => tree.add_hard_link(&name, &target),
         _ => Err(special_file_error()),
-    }
+    }?;
+    tree.note_owner(&name, owner, mode)
+}
+
+/// Returns the owner of an entry as `USER:GROUP`, by name where the header has one.
+fn owner_of(header: &Header) -> String {
+    let spell = |name: Option<&[u8]>, number: io::Result<u64>| match name.filter(|name| !name.is_empty()) {
+        Some(name) => String::from_utf8_lossy(name).into_owned(),
+        None => number.unwrap_or(0).to_string(),
+    };
+
+    let user = spell(header.username_bytes(), header.uid());
+    let group = spell(header.groupname_bytes(), header.gid());
+    format!("{user}:{group}")
 }

@@ -74,6 +74,16 @@ pub(super) struct FileLayout {
     pub(super) modified: Option<u64>,
 }
 
+/// An entry for which the archive names an owner.
+pub(crate) struct OwnedEntry {
+    /// The path within the archive.
+    pub(crate) name: PathBuf,
+    /// The user and the group as `USER:GROUP`. Each is a number if the archive has no name for it.
+    pub(crate) owner: String,
+    /// The mode in the archive.
+    pub(crate) mode: u32,
+}
+
 /// The folder into which an archive is being unpacked, with the state of its limits.
 pub(super) struct Tree<'a> {
     folder: &'a Path,
@@ -81,6 +91,7 @@ pub(super) struct Tree<'a> {
     link_policy: LinkPolicy,
     /// The first link that would lead outside if the archive's top folder were stripped from all paths.
     pub(super) link_to_top: Option<PathBuf>,
+    pub(super) owners: Vec<OwnedEntry>,
     buffer: Vec<u8>,
 }
 
@@ -91,6 +102,7 @@ impl<'a> Tree<'a> {
             budget,
             link_policy: links,
             link_to_top: None,
+            owners: Vec::new(),
             buffer: vec![0; BUFFER_BYTES],
         }
     }
@@ -199,6 +211,15 @@ impl<'a> Tree<'a> {
         } else {
             create_or_replace(&path, || fs::hard_link(&target, &path))
         }
+    }
+
+    /// Notes the owner of an entry, without applying it. The destination folder itself has no owner.
+    pub(super) fn note_owner(&mut self, name: &Path, owner: String, mode: u32) -> io::Result<()> {
+        let name = relative_path(name)?;
+        if !name.as_os_str().is_empty() {
+            self.owners.push(OwnedEntry { name, owner, mode });
+        }
+        Ok(())
     }
 
     /// Returns the path on disk for an entry, and creates its parent folders.

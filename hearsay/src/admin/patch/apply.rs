@@ -34,6 +34,9 @@ pub(crate) struct PatchApplyArguments {
     /// The file of an installed package, if the hosts cannot get it any more. May be repeated.
     #[arg(long, value_name = "FILE")]
     previous: Vec<PathBuf>,
+    /// Rebuild the file of an installed Debian package from the host, if the hosts cannot get it any more.
+    #[arg(long)]
+    repack: bool,
     #[command(flatten)]
     sources: Sources,
     /// Restart the units that use replaced libraries, except those that would end sessions or containers.
@@ -42,6 +45,9 @@ pub(crate) struct PatchApplyArguments {
     /// Restart this unit where it runs. May be repeated.
     #[arg(long, value_name = "UNIT", value_delimiter = ',', help_heading = "Health")]
     restart: Vec<String>,
+    /// Keep needrestart, which apt may run, from restarting daemons.
+    #[arg(long, help_heading = "Health")]
+    no_needrestart: bool,
     /// A shell command that succeeds on a healthy host.
     #[arg(long, value_name = "COMMAND", help_heading = "Health")]
     check: Option<String>,
@@ -76,6 +82,12 @@ impl PatchApplyArguments {
             "no_rollback": limits.no_rollback,
             "force": limits.force,
         });
+        // A server of release 0.1.3 refuses these fields, so they are only sent when they are set.
+        for (field, is_set) in [("repack", self.repack), ("no_needrestart", self.no_needrestart)] {
+            if is_set {
+                body[field] = true.into();
+            }
+        }
         // These flags say how the hosts find their package updates.
         self.sources.add_to(&mut body);
         rollout.add_to_body(&mut body)?;

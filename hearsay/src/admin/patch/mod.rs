@@ -116,6 +116,7 @@ impl PackageUpgrades {
                 upgrade.security.then_some("security"),
                 upgrade.kept_back.then_some("kept back"),
                 upgrade.phased.then_some("phased"),
+                upgrade.no_old_file.then_some("no old file"),
             ];
 
             // The architecture is shown only if the same package is also listed for another architecture.

@@ -46,6 +46,11 @@ struct HostSearch {
     outdated: bool,
     /// The reason why the host's list may be incomplete, such as a failed search or too many updates to list.
     problem: Option<String>,
+    /// The number of its pending updates.
+    #[serde(default)]
+    pending: usize,
+    /// False if the host has not looked for the files that a rollback needs.
+    old_files_checked: Option<bool>,
     /// The processes that still use replaced files, and the host's need for a reboot.
     #[serde(flatten)]
     staleness: Staleness,
@@ -115,9 +120,19 @@ impl PatchListArguments {
             notes::staleness_lines(&host.staleness)
                 .into_iter()
                 .chain(host.unreliable_reason())
+                .chain(host.rollback_doubt())
                 .map(|line| (&*host.host, line))
         });
         notes::group_by_line(lines).iter().try_for_each(output::print)?;
+
+        let groups = found.packages.iter().filter(|group| group.upgrade.no_old_file);
+        let without_file = groups.map(|group| &group.upgrade.name).collect::<BTreeSet<_>>().len();
+        if without_file > 0 {
+            output::print(format_args!(
+                "packages without an old file for a rollback: {without_file}. To patch them, use --repack (only with \
+                 apt), --previous FILE or --no-rollback"
+            ))?;
+        }
 
         let count_packages = |only_security: bool| {
             let groups = found
@@ -149,6 +164,12 @@ impl PatchListArguments {
 }
 
 impl HostSearch {
+    /// Returns a remark if the host's list does not show which updates lack their old files.
+    fn rollback_doubt(&self) -> Option<String> {
+        (self.pending > 0 && self.old_files_checked == Some(false))
+            .then(|| "cannot tell which updates could not be rolled back".to_owned())
+    }
+
     /// Returns why the host's list of updates cannot be relied on, or `None` if it can.
     fn unreliable_reason(&self) -> Option<String> {
         match (&self.problem, self.checked_at) {

@@ -39,6 +39,9 @@ pub(crate) struct ScheduleAddArguments {
     /// Save an `update sync` of this component, with the flags under Rollout.
     #[arg(long, value_name = "COMPONENT", requires = "on")]
     sync: Option<String>,
+    /// With --sync: skip a host on which somebody has installed a newer version by hand.
+    #[arg(long, conflicts_with_all = ["job", "patch"])]
+    skip_newer: bool,
     /// Save a patch, with the packages and flags of `hearsay patch apply`.
     #[arg(long, requires = "on")]
     patch: bool,
@@ -50,7 +53,7 @@ pub(crate) struct ScheduleAddArguments {
 /// to. The command's own flags are returned unchanged.
 fn adapt_patch_flag(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
-        "name" | "cron" | "zone" | "replace" | "job" | "param" | "sync" | "patch" => flag,
+        "name" | "cron" | "zone" | "replace" | "job" | "param" | "sync" | "skip_newer" | "patch" => flag,
         "dry_run" => flag
             .help("Check the schedule and print its next runs, but do not save it")
             .help_heading(None),
@@ -71,6 +74,7 @@ impl ScheduleAddArguments {
             job,
             param,
             sync,
+            skip_newer,
             patch: _,
             apply,
         } = self;
@@ -106,6 +110,9 @@ impl ScheduleAddArguments {
         } else if let Some(component) = sync {
             body["sync"] = json!({ "component": component });
             apply.rollout.add_to_body(&mut body["sync"])?;
+            if skip_newer {
+                body["sync"]["skip_newer"] = true.into();
+            }
         } else {
             body["patch"] = apply.prepare_body(client).await?;
         }

@@ -4,8 +4,10 @@
 //! An *update* installs a *release*, which is one version of some software, and a *patch* upgrades the hosts' packages.
 //! A *restore* undoes either on one host. A *sync* installs an earlier update's release on hosts that lack it.
 
+use std::collections::BTreeMap;
+
 use control::model::job::JobId;
-use control::model::report::{Notes, Staleness};
+use control::model::report::{DifferentFile, Notes, Staleness};
 use control::model::update::{HostState, UpdateHost};
 use serde::Deserialize;
 
@@ -21,8 +23,8 @@ pub(super) fn warning_lines(notes: &Notes) -> Vec<String> {
         .collect()
 }
 
-/// Returns the lines about a host's condition after an update: the packages that a restore did not bring back, the
-/// units that were restarted, and any restart or reboot that is still needed.
+/// Returns the lines about a host's condition after an update: the packages and files that a restore did not bring
+/// back, the units that were restarted, and any restart or reboot that is still needed.
 pub(super) fn condition_lines(row: &UpdateHost) -> Vec<String> {
     if row.state == HostState::Removed {
         return vec![
@@ -39,9 +41,21 @@ pub(super) fn condition_lines(row: &UpdateHost) -> Vec<String> {
         )
     });
     kept.into_iter()
+        .chain(different_file_lines(&notes.different_files))
         .chain(restarted)
         .chain(staleness_lines(&notes.staleness))
         .collect()
+}
+
+/// Returns one line for each reason why a restore has left files different, with all those files.
+fn different_file_lines(files: &[DifferentFile]) -> Vec<String> {
+    let mut by_reason = BTreeMap::<&str, Vec<&str>>::new();
+    for file in files {
+        by_reason.entry(&file.reason).or_default().push(&file.path);
+    }
+
+    let line = |(reason, paths): (&str, Vec<&str>)| format!("stays different, since {reason}: {}", paths.join(", "));
+    by_reason.into_iter().map(line).collect()
 }
 
 /// Returns warnings about the hosts that got a release from `hearsay update sync`, and keep it although the original

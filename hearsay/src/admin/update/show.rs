@@ -222,6 +222,12 @@ pub(super) fn print_preview(text: &str, json: bool) -> Result<(), Error> {
     let rows: Vec<_> = std::iter::once(head).chain(hosts.iter().map(cells)).collect();
     output::print(output::table(&rows))?;
 
+    let warnings = hosts.iter().flat_map(|row| {
+        let lines = notes::warning_lines(&row.notes).into_iter();
+        lines.map(|line| (&*row.host, line))
+    });
+    notes::group_by_line(warnings).iter().try_for_each(output::print)?;
+
     waits_for
         .iter()
         .try_for_each(|job| output::print(format_args!("would wait for {job}")))?;

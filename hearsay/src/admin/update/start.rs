@@ -65,12 +65,24 @@ struct KindOptions {
     /// The file of an installed package that changes, if the hosts cannot get it any more. May be repeated.
     #[arg(long, value_name = "FILE")]
     previous: Vec<PathBuf>,
+    /// Rebuild the file of an installed package from the host, if the hosts cannot get it any more.
+    #[arg(long, requires = "apt")]
+    repack: bool,
+    /// Keep needrestart, which apt may run, from restarting daemons.
+    #[arg(long, requires = "apt")]
+    no_needrestart: bool,
     /// Install an archive without hooks as DIR/releases/VERSION, and point the link DIR/current at it.
     #[arg(long, value_name = "DIR", requires = "archive")]
     into: Option<String>,
     /// Keep a folder that contains all of the archive. Otherwise its content becomes the release.
     #[arg(long, requires = "into")]
     keep_top: bool,
+    /// A folder or file of the release that lasts across versions, as a link to DIR/shared/PATH. May be repeated.
+    #[arg(long, value_name = "PATH", requires = "into")]
+    shared: Vec<String>,
+    /// Give the files the users and groups that the archive names.
+    #[arg(long, requires = "into")]
+    keep_owners: bool,
     /// Accept symbolic links that lead out of the archive.
     #[arg(long, requires = "archive")]
     outside_links: bool,
@@ -165,8 +177,12 @@ impl UpdateStartArguments {
         let mut release = Release::new(&name, &version, kind);
         release.artifact = self.local_file().map(|_| Digest::from([0; 32]));
         release.set_previous_files(vec![Digest::from([0; 32]); details.previous.len()]);
+        release.repack = details.repack;
+        release.no_needrestart = details.no_needrestart;
         release.into.clone_from(&details.into);
         release.keep_top = details.keep_top;
+        release.shared.clone_from(&details.shared);
+        release.keep_owners = details.keep_owners;
         release.outside_links = details.outside_links;
         release.inherit = details.inherit;
         release.prune = details.prune;

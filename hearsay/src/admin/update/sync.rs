@@ -19,6 +19,9 @@ use crate::output;
 pub(super) struct UpdateSyncArguments {
     /// Name of the component.
     name: String,
+    /// Skip a host on which somebody has installed a newer version by hand. Otherwise it fails the sync.
+    #[arg(long)]
+    skip_newer: bool,
     #[command(flatten)]
     rollout: RolloutFlags,
 }
@@ -35,6 +38,9 @@ impl UpdateSyncArguments {
         let name = &self.name;
         let mut body = json!({});
         self.rollout.add_to_body(&mut body)?;
+        if self.skip_newer {
+            body["skip_newer"] = true.into();
+        }
         let path = format!("/api/components/{}/sync", encode(name));
         // `interrupts` are the caught signals, such as Ctrl-C, with which the user can cancel the update.
         let (text, interrupts) = self.rollout.send(client, &path, &body.to_string()).await?;

@@ -5,6 +5,7 @@
 
 mod api;
 mod backup;
+mod into;
 mod packages;
 mod releases;
 mod rollbacks;

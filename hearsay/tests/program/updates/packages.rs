@@ -7,6 +7,9 @@
 //! After an installation, the health check must pass within the time `--ready`, and keep passing for `--soak`. Later,
 //! the agent repeats it at the interval `--every`.
 
+mod etc;
+mod options;
+
 use std::fs;
 use std::process::Command;
 
@@ -28,15 +31,8 @@ impl AptHost {
     fn up() -> Self {
         let unused_network = 0;
         let host = Self(Demo(Sandbox::new(unused_network)));
-        let sandbox = host.sandbox();
-        let root = sandbox.path("root");
         host.run_apt_root(&["init"]);
-
-        let mut up = hearsay(&["demo", "up", "1"]);
-        up.env("HEARSAY_LOGIN", sandbox.path("login.toml"))
-            .env("APT_CONFIG", root.join("apt.conf"))
-            .env("DPKG_ROOT", root);
-        assert!(up.output().unwrap().status.success());
+        host.start_hosts(1);
 
         // A test must never go on with an agent that sees this machine's packages. This search, which changes nothing,
         // proves that the agent sees only a package in the test's folder.
@@ -48,6 +44,16 @@ impl AptHost {
         assert!(listed.contains("probe"), "{listed}");
         host.run_shell("apt-get purge --yes probe");
         host
+    }
+
+    /// Starts the demo, or adds hosts to it. All of them manage the test's folder.
+    fn start_hosts(&self, count: usize) {
+        let root = self.sandbox().path("root");
+        let mut up = hearsay(&["demo", "up", &count.to_string()]);
+        up.env("HEARSAY_LOGIN", self.sandbox().path("login.toml"))
+            .env("APT_CONFIG", root.join("apt.conf"))
+            .env("DPKG_ROOT", root);
+        assert!(up.output().unwrap().status.success());
     }
 
     /// Returns the sandbox that has the test's folder.
@@ -72,6 +78,37 @@ impl AptHost {
     fn publish(&self, suite: &str, package: &str, fields: &[&str]) {
         let (name, version) = package.split_once('=').unwrap();
         self.run_apt_root(&[&["publish", suite, name, version], fields].concat());
+    }
+
+    /// Publishes a package whose content a line of shell makes in the current folder. The files below `etc` become its
+    /// configuration files. The line can write a script with `script NAME TEXT`, in which `$etc` is the host's `/etc`.
+    fn publish_files(&self, package: &str, fields: &[&str], line: &str) {
+        self.run_shell(&format!(
+            r#"set -e; umask 022; mkdir -p "$DPKG_ROOT/files/DEBIAN" "$DPKG_ROOT/files/etc"; cd "$DPKG_ROOT/files"
+            script() {{
+                printf '#!/bin/sh\nset -e\netc=$DPKG_ROOT/etc\n%s\n' "$2" >"DEBIAN/$1" && chmod +x "DEBIAN/$1"
+            }}
+            {line}
+            find etc -type f -printf '/%p\n' >DEBIAN/conffiles"#
+        ));
+        self.publish("stable", package, fields);
+    }
+
+    /// Runs a line of shell in the root folder of the host's packages, and returns the words of its output.
+    fn in_root(&self, line: &str) -> String {
+        self.run_shell(&format!("set -e; cd \"$DPKG_ROOT\"; {line}"))
+    }
+
+    /// Returns the kind, mode, owner and content of everything in some folders.
+    fn list_files(&self, folders: &str) -> String {
+        self.in_root(&format!(
+            "find {folders} -printf '%p %y %m %U %G %l\\n' -type f -exec md5sum {{}} + | sort"
+        ))
+    }
+
+    /// Makes the repository and apt's cache forget all packages.
+    fn forget_files(&self) {
+        self.in_root("apt-get clean; truncate -s 0 repository/dists/*/*/*/Packages");
     }
 
     /// Runs a line of shell in which apt and dpkg use the test's folder. Returns the words of its output, joined with

@@ -56,8 +56,15 @@ impl ScheduledWork {
                 Ok(if let Answer::Job(id) = answer { Some(id) } else { None })
             }
             Self::Patch(patch) => Ok(app.start_update(account, (*patch).into(), key, dry_run).await?.id()),
-            Self::Sync(SyncOptions { component, on, canary, parallel, skip_absent }) => {
-                let request = sync::SyncRequest { on, canary, parallel, skip_absent };
+            Self::Sync(SyncOptions {
+                component,
+                on,
+                canary,
+                parallel,
+                skip_absent,
+                skip_newer,
+            }) => {
+                let request = sync::SyncRequest { on, canary, parallel, skip_absent, skip_newer };
                 let synced = app.sync_component(account, component, request, key, dry_run).await?;
                 Ok(synced.update.and_then(|started| started.id()))
             }

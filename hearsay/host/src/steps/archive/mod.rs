@@ -1,5 +1,6 @@
 //! Implements updates of the kind `archive`. Three scripts in the archive, its *hooks*, install it, check its health
-//! and roll it back. The module `plain` handles archives without hooks.
+//! and roll it back. The module `plain` handles archives without hooks, with the help of `owners`, `shared` and
+//! `strays`.
 //!
 //! Each version of the *component* (the software that is updated) is unpacked in the component's folder `releases`, and
 //! the link `root/current` points to the installed one.
@@ -9,7 +10,10 @@
 //! random name by which hosts know an update, and a `Side` is either the old or the new version.
 
 pub(super) mod hooks;
+mod owners;
 mod plain;
+mod shared;
+mod strays;
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -26,7 +30,7 @@ use serde::{Deserialize, Serialize};
 use super::cannot;
 use super::component::{create_folder, delete, list_names};
 use super::kind::{Footprint, StepContext, UpdateKind, build_findings, changed_error, read_details, short_digest};
-use crate::unpack::{LinkPolicy, unpack_with};
+use crate::unpack::{LinkPolicy, Unpacked, unpack_with};
 pub(super) use plain::PlainArchive;
 
 /// The kind of update that installs an archive with its hooks.
@@ -154,7 +158,14 @@ fn download_and_unpack(
     let unpacked = unpack_with(&file, partial, links);
 
     // `link_to_top` is the first symbolic link that would lead outside if the archive's top folder were stripped.
-    let moved = unpacked.and_then(|link_to_top| {
+    let moved = unpacked.and_then(|Unpacked { link_to_top, owners }| {
+        // An archive with hooks can set its owners itself.
+        if release.keep_owners {
+            owners::apply(partial, &owners)?;
+        } else if release.into.is_some() {
+            owners::warn_of_dropped(context, &owners);
+        }
+
         let names = list_names(partial).map_err(cannot("read", partial))?;
         let top_entries = Vec::from_iter(names.iter().filter(|name| !is_from_macos(name)));
         let wrapper = match &top_entries[..] {

@@ -18,7 +18,8 @@ use control::model::release::Release;
 use control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
-use super::{download_and_unpack, require_link, set_link};
+use super::shared::SharedPaths;
+use super::{download_and_unpack, require_link, set_link, strays};
 use crate::steps::component::{ComponentFolder, create_folder, delete, list_names};
 use crate::steps::kind::{Footprint, StepContext, UpdateKind, build_findings, changed_error, read_details};
 use crate::steps::{cannot, reserved};
@@ -122,6 +123,7 @@ impl UpdateKind for PlainArchive {
         let paths = ReleasePaths::new(new, ticket);
         paths.check_layout()?;
         refuse_shared_folder(context, new)?;
+        refuse_dropped_shares(context, new, current)?;
 
         let link = fs::read_link(&paths.link).ok();
         let displaced = FolderIdentity::from_path(&paths.installed);
@@ -138,6 +140,7 @@ impl UpdateKind for PlainArchive {
         let is_same = |Record { phase, release: old, .. }: &Record| {
             *phase == Phase::Installed
                 && (&old.version, &old.artifact, old.keep_top) == (&new.version, &new.artifact, new.keep_top)
+                && (&old.shared, old.keep_owners) == (&new.shared, new.keep_owners)
         };
         if !new.force && current.is_some_and(is_same) && link.as_ref() == Some(&paths.target) && displaced.is_some() {
             let is_identical = true;
@@ -170,6 +173,11 @@ impl UpdateKind for PlainArchive {
         // If the archive has only one top-level folder, this decides whether it is a mere wrapper, which is stripped.
         let is_wrapper = |top: &Path| !new.keep_top && !LAYOUT_FOLDERS.iter().any(|name| top.ends_with(name));
         download_and_unpack(context, new, &partial, &paths.staged, is_wrapper)?;
+        SharedPaths::of(new)
+            .check_room(&paths.staged)
+            .and_then(|()| strays::save_list(context, &paths.staged))
+            .inspect_err(|_| drop(delete(&paths.staged)))?;
+        warn_of_left_files(context, new, &paths);
 
         let staged = FolderIdentity::from_path(&paths.staged);
         save_owned_folders(
@@ -213,6 +221,9 @@ impl UpdateKind for PlainArchive {
         let paths = ReleasePaths::from_record(record);
         paths.check_layout()?;
 
+        let old = paths.link.canonicalize().ok();
+        SharedPaths::of(&record.release).install(old.as_deref(), &paths.staged)?;
+
         if FolderIdentity::from_path(&paths.installed).is_some() {
             paths.rename(&paths.installed, &paths.displaced)?;
         }
@@ -253,7 +264,9 @@ impl UpdateKind for PlainArchive {
         if FolderIdentity::from_path(&paths.displaced).is_some() {
             paths.rename(&paths.displaced, &paths.installed)?;
         }
-        Ok(())
+
+        let old = paths.link.canonicalize().ok();
+        old.map_or(Ok(()), |old| SharedPaths::of(&record.release).repair(&old))
     }
 
     fn check_health(&self, _: &mut StepContext, record: &Record, side: Side) -> Result<(), String> {
@@ -288,6 +301,7 @@ impl UpdateKind for PlainArchive {
                 .flatten(),
         );
 
+        let shared = SharedPaths::of(&kept[0].release);
         let owned = owned_folders(context);
         let mut staying = Vec::new();
         for name in list_names(&paths.releases).map_err(cannot("read", &paths.releases))? {
@@ -295,6 +309,10 @@ impl UpdateKind for PlainArchive {
             match FolderIdentity::from_path(&path).filter(|folder| owned.contains(folder)) {
                 Some(folder) if needed.contains(&folder) => staying.push(folder),
                 Some(_) => {
+                    let lost = strays::find(context, &path, &shared.folder);
+                    strays::warn(context, &path, &lost, "this update deletes");
+                    strays::delete_list(context, &path);
+
                     // The folder is renamed first, so that a half-deleted release never keeps its version's name.
                     let trash = paths.releases.join(".deleting");
                     if path != trash {
@@ -308,6 +326,46 @@ impl UpdateKind for PlainArchive {
 
         save_owned_folders(context, &staying)
     }
+}
+
+/// Warns of the files that programs have written into the present release, while there is time to save them.
+fn warn_of_left_files(context: &mut StepContext, new: &Release, paths: &ReleasePaths) {
+    let Ok(folder) = paths.link.canonicalize() else { return };
+    if !FolderIdentity::from_path(&folder).is_some_and(|folder| owned_folders(context).contains(&folder)) {
+        return;
+    }
+
+    let shared = SharedPaths::of(new);
+    let mut left = strays::find(context, &folder, &shared.folder);
+    left.retain(|file| !shared.will_adopt(&folder, file));
+    strays::warn(
+        context,
+        &folder,
+        &left,
+        "the new version lacks, and a later update deletes,",
+    );
+}
+
+/// Fails if the new release would no longer see data that the present one shares, unless the update is forced.
+fn refuse_dropped_shares(context: &mut StepContext, new: &Release, current: Option<&Record>) -> Result<(), String> {
+    let Some(earlier) = current.map(|record| SharedPaths::of(&record.release)) else {
+        return Ok(());
+    };
+    let Some(path) = SharedPaths::of(new).first_dropped(&earlier) else {
+        return Ok(());
+    };
+
+    let data = earlier.folder.join(path);
+    let problem = format!(
+        "this update drops --shared {}, so it lacks {}",
+        path.display(),
+        data.display()
+    );
+    if !new.force {
+        return Err(format!("{problem}: give the option again, or use --force"));
+    }
+    context.warn(&problem);
+    Ok(())
 }
 
 /// Returns the folders that this component has created, and may therefore delete.

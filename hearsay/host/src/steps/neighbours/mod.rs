@@ -294,6 +294,30 @@ impl Neighbours {
         }
     }
 
+    /// Warns of each of the release's services that is active without any process. Its daemon may have exited at once,
+    /// which the health check cannot tell from a unit that only sets something up.
+    pub(super) fn warn_of_empty_services(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        // The health check covers the daemons that a unit is known to have.
+        let required = self.required_daemons(Side::New);
+        let mut units = services::show(&mut context.shell, &record.release.services)?;
+        units.retain(|unit| unit.is_active_without_daemon() && !required.contains(&unit.name));
+        if units.is_empty() {
+            return Ok(());
+        }
+
+        let only_services = true;
+        let processes = usage::list_processes(only_services);
+        for Unit { name, .. } in units {
+            if processes.iter().all(|process| process.unit.as_ref() != Some(&name)) {
+                context.warn(&format!(
+                    "{name} is active, but has no process. If it should have a daemon, that has exited: give a --check \
+                     that notices this"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the units that must have an unwatched daemon when the old or the new version is installed.
     fn required_daemons(&self, side: Side) -> Vec<String> {
         let newly = self

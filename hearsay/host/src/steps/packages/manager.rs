@@ -4,6 +4,7 @@
 //! An *update* installs one package, and a *patch* installs pending upgrades. A `Side` is the state before (`Old`) or
 //! after (`New`) either of them.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use control::installer::Side;
@@ -62,6 +63,8 @@ pub(super) struct Transaction {
     /// The packages to install, each with its file.
     pub(super) installed: Vec<(Package, PathBuf)>,
     pub(super) removed: Vec<Package>,
+    /// True if needrestart, which a hook of apt may run, is told to do nothing.
+    pub(super) suspends_needrestart: bool,
 }
 
 /// A package manager.
@@ -70,6 +73,11 @@ pub(super) trait PackageManager {
 
     /// Returns the names of the programs that this manager needs.
     fn tools(&self) -> [&'static str; 2];
+
+    /// Returns the folder below which the packages are installed.
+    fn root(&self) -> PathBuf {
+        PathBuf::from("/")
+    }
 
     /// Returns the path of the package database, a file that changes whenever the installed packages do.
     fn database_path(&self, context: &mut StepContext) -> Result<PathBuf, String>;
@@ -98,6 +106,24 @@ pub(super) trait PackageManager {
     /// Returns the paths that installed packages own, one in each line.
     fn owned_paths(&self, context: &mut StepContext, packages: &[&Package]) -> Result<String, String>;
 
+    /// Returns the text of the scripts that run when an installed package is installed or removed.
+    fn scripts(&self, context: &mut StepContext, package: &Package) -> Result<String, String>;
+
+    /// Returns the configuration files that no installed package has, and that the manager would never install again if
+    /// they were deleted.
+    fn remembered_files(&self, _context: &mut StepContext) -> BTreeSet<PathBuf> {
+        BTreeSet::new()
+    }
+
+    /// Makes the system's tools forget configuration files that a restore has deleted, so that they can be installed
+    /// again.
+    fn forget_files(&self, _context: &mut StepContext, _deleted: &[PathBuf]) {}
+
+    /// Returns whether needrestart would restart daemons after a transaction, without being asked.
+    fn runs_needrestart(&self, _context: &mut StepContext) -> bool {
+        false
+    }
+
     /// Downloads the package lists of the repositories again. Fails if one of the lists is unavailable.
     fn refresh(&self, context: &mut StepContext) -> Result<(), String>;
 
@@ -115,6 +141,26 @@ pub(super) trait PackageManager {
 
     /// Puts the files of installed packages into a folder, as far as a cache or a repository has them.
     fn fetch_installed(&self, context: &mut StepContext, packages: &[&Package], folder: &Path) -> Result<(), String>;
+
+    /// Returns those of the installed packages whose files neither a cache nor a repository has.
+    fn unobtainable<'a>(&self, context: &mut StepContext, packages: &[&'a Package])
+    -> Result<Vec<&'a Package>, String>;
+
+    /// Returns whether new versions of an installed package are installed beside it, so that a rollback needs no file.
+    fn is_installed_beside(&self, _context: &mut StepContext, _name: &str) -> bool {
+        false
+    }
+
+    /// Rebuilds the file of an installed package from the host. `successor` is the file of its new version.
+    fn repack(
+        &self,
+        _context: &mut StepContext,
+        _package: &Package,
+        _successor: &Path,
+        _target: &Path,
+    ) -> Result<(), String> {
+        Err("only Debian packages can be rebuilt".to_owned())
+    }
 
     /// Simulates a transaction, and fails unless it would install and remove exactly the packages that it lists.
     fn simulate(&self, context: &mut StepContext, transaction: &Transaction) -> Result<(), String>;

@@ -2,7 +2,7 @@
 //!
 //! The prepare step lets the package manager (`manager`) choose the packages, and saves the old and the new file of
 //! each (`store`). Installing and restoring (`restore`) are then each one transaction of apt or dnf on those files, so
-//! neither depends on a repository.
+//! neither depends on a repository. `etc` saves what the transaction does to the host's configuration, and restores it.
 //!
 //! A *patch* installs pending upgrades, and a *restore* undoes an update. A *release* describes what an update
 //! installs, and a record's *findings* are what its prepare step has found out. A *ticket* identifies an update. The
@@ -14,6 +14,7 @@
 
 mod apt;
 mod dnf;
+mod etc;
 mod manager;
 mod needs;
 mod patch;
@@ -100,7 +101,11 @@ impl Packages {
             .iter()
             .map(|change| (change.new.clone(), store.file(Side::New, &change.new)))
             .collect();
-        Transaction { installed, removed: Vec::new() }
+        Transaction {
+            installed,
+            removed: Vec::new(),
+            suspends_needrestart: record.release.no_needrestart,
+        }
     }
 
     /// Fills in the installed version of each change as its old version, and logs the change. Fails if a package is
@@ -136,6 +141,12 @@ impl Packages {
         let installed = self.0.installed(context, &[&new.name])?;
         let previous = installed.first().map(|found| found.package.version.clone());
         let is_wanted = |package: &Package| package.name == new.name && self.0.has_version(package, &new.version);
+
+        // The installer refuses or skips a host with a newer version, so its files are not needed.
+        if previous.as_ref().is_some_and(|version| new.is_behind(version)) {
+            let is_identical = true;
+            return Ok(build_findings(previous, is_identical, &PackageDetails::default()));
+        }
 
         // If the wanted version is installed already, there is nothing to store.
         let is_up_to_date = |found: &InstalledPackage| found.is_complete && is_wanted(&found.package);
@@ -254,10 +265,18 @@ impl UpdateKind for Packages {
         }
 
         let store = PackageStore::new(self.0, context, ticket);
-        match &new.patch {
+        let findings = match &new.patch {
             Some(choice) => self.prepare_patch(context, &store, new, choice),
             None => self.prepare_single(context, &store, new, current),
+        }?;
+
+        if !findings.is_identical && !new.no_needrestart && self.0.runs_needrestart(context) {
+            context.warn(
+                "needrestart will restart the daemons that use replaced files, without asking: --no-needrestart \
+                 prevents that",
+            );
         }
+        Ok(findings)
     }
 
     fn acquire_lock(&self, context: &mut StepContext) -> Result<(), String> {
@@ -313,8 +332,13 @@ impl UpdateKind for Packages {
     fn install(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
         let PackageDetails { changes, .. } = read_details(record)?;
 
-        self.0
-            .run(context, &self.install_transaction(context, record, &changes))?;
+        let transaction = self.install_transaction(context, record, &changes);
+        if record.release.no_rollback {
+            self.0.run(context, &transaction)?;
+        } else {
+            let etc_copy = PackageStore::new(self.0, context, &record.ticket).etc_copy();
+            etc_copy.record(|| self.0.run(context, &transaction))?;
+        }
         self.ensure_at_side(context, &changes, Side::New)?;
 
         let is_dependency = false;

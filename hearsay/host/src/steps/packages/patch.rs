@@ -15,8 +15,8 @@ use control::model::time::Time;
 use control::model::version::is_newer;
 use serde::{Deserialize, Serialize};
 
-use super::manager::{Package, PackageChange, WantedPackages};
-use super::store::PackageStore;
+use super::manager::{Package, PackageChange, PackageManager, WantedPackages};
+use super::store::{self, PackageStore};
 use super::{PackageDetails, Packages, for_manager, uses_dpkg_root};
 use crate::steps::component::{ComponentFolder, create_folder};
 use crate::steps::kind::{StepContext, build_findings};
@@ -67,6 +67,10 @@ pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
     let modified = modification_time(&database);
     let mut pending = Pending::default();
     pending.packages = manager.pending_upgrades(context)?;
+    match mark_missing_old_files(*manager, context, &mut pending.packages) {
+        Ok(()) => pending.old_files_checked = true,
+        Err(error) => context.shell.log(&format!("cannot look for the old files: {error}")),
+    }
 
     // Processes are not searched if the packages are those below `DPKG_ROOT` instead of this machine's.
     if !uses_dpkg_root() {
@@ -92,6 +96,34 @@ pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
     let path = scan_path(data);
     reserved::write(&path, &StoredScan { pending, database, modified }).map_err(cannot("write", &path))?;
     problem.map_or(Ok(()), Err)
+}
+
+/// Marks the upgrades that could not be rolled back, because the file of the installed version is nowhere to be found.
+fn mark_missing_old_files(
+    manager: &dyn PackageManager,
+    context: &mut StepContext,
+    upgrades: &mut [Upgrade],
+) -> Result<(), String> {
+    let is_replaced = |upgrade: &Upgrade, package: &Package| {
+        package.is_same_package(&Package::new(&upgrade.name, &upgrade.new, &upgrade.architecture))
+            && upgrade.old.as_ref() == Some(&package.version)
+    };
+
+    // An empty list of names asks for all installed packages.
+    let installed = manager.installed(context, &[])?;
+    let mut replaced = Vec::from_iter(installed.iter().map(|found| &found.package));
+    replaced.retain(|package| upgrades.iter().any(|upgrade| is_replaced(upgrade, package)));
+    replaced.retain(|package| !store::is_stored(manager, context, package));
+    if replaced.is_empty() {
+        return Ok(());
+    }
+
+    let missing = manager.unobtainable(context, &replaced)?;
+    for upgrade in upgrades {
+        let is_missing = missing.iter().any(|package| is_replaced(upgrade, package));
+        upgrade.no_old_file = is_missing && !manager.is_installed_beside(context, &upgrade.name);
+    }
+    Ok(())
 }
 
 impl Packages {

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use control::installer::{Record, Side};
 use control::model::release::Kind;
 
+use super::etc::RestoreScope;
 use super::manager::{InstalledPackage, PackageChange, Transaction};
 use super::needs::{self, KeptPackage};
 use super::store::PackageStore;
@@ -38,7 +39,7 @@ impl Packages {
         self.0.simulate(context, &transaction)
     }
 
-    /// Restores the old packages, and returns the changes that it has undone.
+    /// Restores the old packages and their configuration, and returns the changes that it has undone.
     pub(super) fn restore_packages(
         &self,
         context: &mut StepContext,
@@ -48,26 +49,64 @@ impl Packages {
         for KeptPackage { package, reason } in &kept {
             context.warn(&format!("{package} stays, since {reason}"));
         }
-        self.warn_of_later_versions(context, &changes)?;
+        let mut scope = self.restore_scope(context, record, &changes, &kept)?;
+        scope.has_later_versions = self.warn_of_later_versions(context, &changes)?;
 
-        self.0.undo(context, &changes, &|context, is_whole| {
-            self.restore_transaction(context, record, &changes, is_whole)
-        })?;
-        self.ensure_at_side(context, &changes, Side::Old)?;
+        let undo = |context: &mut StepContext| {
+            self.0.undo(context, &changes, &|context, is_whole| {
+                self.restore_transaction(context, record, &changes, is_whole)
+            })?;
+            self.ensure_at_side(context, &changes, Side::Old)
+        };
+        let etc_copy = PackageStore::new(self.0, context, &record.ticket).etc_copy();
+        etc_copy.restore(context, &scope, &undo)?;
 
         self.record_kept(context, record, &kept);
         Ok(changes)
     }
 
+    /// Sorts the installed packages of an update by what the restore does with them.
+    fn restore_scope(
+        &self,
+        context: &mut StepContext,
+        record: &Record,
+        undone: &[PackageChange],
+        kept: &[KeptPackage],
+    ) -> Result<RestoreScope, String> {
+        let PackageDetails { changes, .. } = read_details(record)?;
+        let installed = self.0.installed_versions(context, &changes)?;
+
+        let mut scope = RestoreScope::default();
+        for change in changes.iter().filter(|change| !change.is_at(Side::Old, &installed)) {
+            let list = match change.old {
+                _ if kept.iter().any(|need| need.package == change.new.name) => &mut scope.staying,
+                _ if !undone.contains(change) => continue,
+                Some(_) => &mut scope.downgraded,
+                None => &mut scope.removed,
+            };
+            list.extend(
+                change
+                    .matching_installed(&installed)
+                    .into_iter()
+                    .map(|found| found.package),
+            );
+        }
+        Ok(scope)
+    }
+
     /// Returns true if a finished restore has left packages in place, and the reason for leaving one of them is gone.
     pub(super) fn can_restore_more(&self, context: &mut StepContext, record: &Record) -> Result<bool, String> {
-        if !PackageStore::new(self.0, context, &record.ticket).kept_file().exists() {
+        let store = PackageStore::new(self.0, context, &record.ticket);
+        let has_different_files = store.etc_copy().report_again(context);
+        if !store.kept_file().exists() {
             return Ok(false);
         }
 
         let (changes, kept) = self.plan_restore(context, record)?;
         let installed = self.0.installed_versions(context, &changes)?;
-        let has_work = changes.iter().any(|change| !change.is_at(Side::Old, &installed));
+        // If somebody has brought back the last old package by hand, its configuration remains to be restored.
+        let has_work = changes.iter().any(|change| !change.is_at(Side::Old, &installed))
+            || (kept.is_empty() && has_different_files);
         if !has_work {
             self.record_kept(context, record, &kept);
         }
@@ -92,15 +131,18 @@ impl Packages {
         let _ = context.notes.update(|report| report.notes.kept = names);
     }
 
-    /// Warns of each version that somebody has installed after the update, and that the restore replaces.
-    fn warn_of_later_versions(&self, context: &mut StepContext, changes: &[PackageChange]) -> Result<(), String> {
+    /// Warns of each version that somebody has installed after the update, and that the restore replaces. Returns
+    /// whether there is one.
+    fn warn_of_later_versions(&self, context: &mut StepContext, changes: &[PackageChange]) -> Result<bool, String> {
         let installed = self.0.installed_versions(context, changes)?;
+        let mut has_later_versions = false;
         for change in changes {
             for InstalledPackage { package, .. } in change.matching_installed(&installed) {
                 if package == change.new || Some(&package) == change.old.as_ref() {
                     continue;
                 }
 
+                has_later_versions = true;
                 let effect = change
                     .old
                     .as_ref()
@@ -112,7 +154,7 @@ impl Packages {
                 ));
             }
         }
-        Ok(())
+        Ok(has_later_versions)
     }
 
     /// Returns the transaction that undoes the changes. Unless `is_whole` is true, it leaves out the packages that are
@@ -126,7 +168,10 @@ impl Packages {
     ) -> Result<Transaction, String> {
         let installed = self.0.installed_versions(context, changes)?;
         let store = PackageStore::new(self.0, context, &record.ticket);
-        let mut transaction = Transaction::default();
+        let mut transaction = Transaction {
+            suspends_needrestart: record.release.no_needrestart,
+            ..Transaction::default()
+        };
         for change in changes {
             match &change.old {
                 // If the update reinstalled the same version, the old file is installed anyway, because two files of

@@ -11,9 +11,10 @@ use std::path::{Path, PathBuf};
 
 use control::installer::{Record, Side};
 use control::model::digest::Digest;
-use control::model::release::Release;
+use control::model::release::{Kind, Release};
 use control::model::step::Ticket;
 
+use super::etc::EtcCopy;
 use super::manager::{Package, PackageChange, PackageManager, WantedPackages};
 use crate::steps::cannot;
 use crate::steps::component::{create_folder, delete, list_names};
@@ -53,6 +54,10 @@ impl PackageStore {
         self.path.join("kept")
     }
 
+    pub(super) fn etc_copy(&self) -> EtcCopy {
+        EtcCopy::new(self.manager, self.path.join("etc"))
+    }
+
     pub(super) fn old_files<'a>(&self, changes: impl IntoIterator<Item = &'a PackageChange>) -> Vec<PathBuf> {
         changes
             .into_iter()
@@ -89,8 +94,8 @@ impl PackageStore {
     }
 
     /// Stores the file of the installed version of each package that changes. It looks among the files of earlier
-    /// updates, then in those given with `--previous`, and then in the manager's cache and repositories. Fails if a
-    /// file is missing, unless the update has `--no-rollback`.
+    /// updates, then in those given with `--previous`, and then in the manager's cache and repositories. With
+    /// `--repack` it rebuilds the rest. Fails if a file is missing, unless the update has `--no-rollback`.
     pub(super) fn fill_old(
         &self,
         context: &mut StepContext,
@@ -131,7 +136,34 @@ impl PackageStore {
         if missing.is_empty() || new.no_rollback {
             return Ok(());
         }
+        if new.repack && self.manager.kind() == Kind::Apt {
+            return self.repack_missing(context, changes);
+        }
+        Err(self.refuse_missing(context, new, &missing))
+    }
 
+    /// Rebuilds the old files that are still missing from the installed packages.
+    fn repack_missing(&self, context: &mut StepContext, changes: &[PackageChange]) -> Result<(), String> {
+        for PackageChange { old, new, .. } in changes {
+            let Some(old) = old.as_ref().filter(|old| !self.file(Side::Old, old).exists()) else {
+                continue;
+            };
+
+            let Package { name, version, .. } = old;
+            context
+                .shell
+                .log(&format!("rebuilding {name} {version} from its installed files"));
+            self.manager
+                .repack(context, old, &self.file(Side::New, new), &self.file(Side::Old, old))
+                .map_err(|error| {
+                    format!("cannot rebuild {name} {version}: {error}. Give its file with --previous FILE instead")
+                })?;
+        }
+        Ok(())
+    }
+
+    /// Warns of each missing old file, and returns the error with the user's choices.
+    fn refuse_missing(&self, context: &mut StepContext, new: &Release, missing: &[&Package]) -> String {
         let names: Vec<String> = missing
             .iter()
             .map(|package| format!("{} {}", package.name, package.version))
@@ -150,11 +182,15 @@ impl PackageStore {
         } else {
             ""
         };
-        Err(format!(
-            "a rollback would lack the installed {}{more}: give each file with --previous FILE, {exclude}or use \
-             --no-rollback",
+        let (repack, limit) = match self.manager.kind() {
+            Kind::Apt => ("rebuild them from the host with --repack, ", ""),
+            _ => ("", ". --repack cannot rebuild RPMs"),
+        };
+        format!(
+            "a rollback would lack the installed {}{more}: give each file with --previous FILE, {repack}{exclude}or \
+             use --no-rollback{limit}",
             names[..names.len().min(NAMED_PACKAGES_MAX)].join(", ")
-        ))
+        )
     }
 
     /// Links the old or the new files of the changes into the pool for later updates, and deletes the pool's files of
@@ -228,6 +264,18 @@ impl PackageStore {
         let file = context.download(artifact)?;
         move_into_folder(self.manager, context, &file, &self.folder(side))
     }
+}
+
+/// Returns whether the pool or an earlier update of this component has the file of a package.
+pub(super) fn is_stored(manager: &dyn PackageManager, context: &StepContext, package: &Package) -> bool {
+    let releases = context.component.releases();
+    let tickets = list_names(&releases).unwrap_or_default();
+    let earlier = tickets
+        .iter()
+        .flat_map(|ticket| ["old", "new"].map(|side| releases.join(ticket).join(side)));
+
+    let mut folders = earlier.chain([pool_folder(context)]);
+    folders.any(|folder| folder.join(manager.file_name(package)).exists())
 }
 
 /// Returns the folder of the pool, which all components share.

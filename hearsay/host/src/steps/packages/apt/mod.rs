@@ -1,12 +1,15 @@
 //! Implements the package manager's interface for Debian packages, for updates and patches. apt runs the transactions,
 //! and dpkg changes packages directly only to repair what an interrupted run has left.
 
+mod database;
+mod needrestart;
 mod output;
 mod relations;
+mod repack;
 mod resolve;
 mod transaction;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -40,6 +43,10 @@ impl PackageManager for Apt {
 
     fn tools(&self) -> [&'static str; 2] {
         ["apt-get", "dpkg"]
+    }
+
+    fn root(&self) -> PathBuf {
+        in_root("")
     }
 
     fn database_path(&self, _: &mut StepContext) -> Result<PathBuf, String> {
@@ -89,6 +96,22 @@ impl PackageManager for Apt {
         Ok(paths)
     }
 
+    fn scripts(&self, _: &mut StepContext, package: &Package) -> Result<String, String> {
+        database::scripts(package)
+    }
+
+    fn remembered_files(&self, context: &mut StepContext) -> BTreeSet<PathBuf> {
+        database::remembered_conffiles(context).unwrap_or_default()
+    }
+
+    fn forget_files(&self, context: &mut StepContext, deleted: &[PathBuf]) {
+        database::forget_in_ucf(context, deleted);
+    }
+
+    fn runs_needrestart(&self, context: &mut StepContext) -> bool {
+        needrestart::restarts_daemons(context)
+    }
+
     fn refresh(&self, context: &mut StepContext) -> Result<(), String> {
         context
             .shell
@@ -136,6 +159,29 @@ impl PackageManager for Apt {
             .filter(|package| !copy_from_cache(package))
             .collect();
         resolve::download_available(context, &uncached, folder)
+    }
+
+    fn unobtainable<'a>(
+        &self,
+        context: &mut StepContext,
+        packages: &[&'a Package],
+    ) -> Result<Vec<&'a Package>, String> {
+        let mut missing = packages.to_vec();
+        missing.retain(|package| !in_root(ARCHIVE_CACHE).join(self.file_name(package)).exists());
+
+        let available = resolve::available(context, &missing)?;
+        missing.retain(|package| !available.contains(package));
+        Ok(missing)
+    }
+
+    fn repack(
+        &self,
+        context: &mut StepContext,
+        package: &Package,
+        successor: &Path,
+        target: &Path,
+    ) -> Result<(), String> {
+        repack::repack(context, package, successor, target)
     }
 
     fn simulate(&self, context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {

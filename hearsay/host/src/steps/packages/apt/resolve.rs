@@ -260,10 +260,15 @@ pub(super) fn download_available(
     packages: &[&Package],
     folder: &Path,
 ) -> Result<(), String> {
-    let available = filter_by_policy(context, packages, |package, policy| {
-        policy.available.contains(&package.version)
-    })?;
+    let available = available(context, packages)?;
     download(context, &available, folder)
+}
+
+/// Returns those of the packages that a repository has, according to the package lists.
+pub(super) fn available<'a>(context: &mut StepContext, packages: &[&'a Package]) -> Result<Vec<&'a Package>, String> {
+    filter_by_policy(context, packages, |package, policy| {
+        policy.available.contains(&package.version)
+    })
 }
 
 fn download(context: &mut StepContext, packages: &[&Package], folder: &Path) -> Result<(), String> {

@@ -5,7 +5,7 @@ use std::fs;
 use std::process::Command;
 
 use super::resolve::COMMON_OPTIONS;
-use super::{Apt, in_root, output, qualified_name};
+use super::{Apt, in_root, needrestart, output, qualified_name};
 use crate::steps::kind::StepContext;
 use crate::steps::packages::manager::{
     Package, PackageChange, PackageManager as _, Transaction, UndoPlanner, removal_error,
@@ -38,6 +38,9 @@ fn install_command(transaction: &Transaction, options: &[&str]) -> Command {
     // Removing an essential package is allowed, because only packages that the update has added are ever removed.
     if !transaction.removed.is_empty() {
         apt.arg("--allow-remove-essential");
+    }
+    if transaction.suspends_needrestart {
+        apt.env(needrestart::SUSPEND_VARIABLE, "1");
     }
     apt.arg("--")
         .args(transaction.files())

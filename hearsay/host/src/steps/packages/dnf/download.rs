@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use super::output::obsoleted_package;
-use super::{Dnf, Frontend, RPM_UPGRADE_OPTIONS, full_name, query_file, transaction};
+use super::{Dnf, Frontend, RPM_UPGRADE_OPTIONS, full_name, is_install_only, query_file, transaction};
 use crate::steps::cannot;
 use crate::steps::component::{create_folder, delete, list_names};
 use crate::steps::kind::StepContext;
@@ -57,8 +57,7 @@ pub(super) fn resolve(
     let file = |change: &PackageChange| folder.join(Dnf.file_name(&change.new));
     for change in &mut changes {
         let provided = query_file(context, &file(change), "--provides")?;
-        // Such a package is installed beside its other versions instead of replacing them.
-        change.is_beside = change.new.name == "kernel" || provided.contains("installonlypkg(");
+        change.is_beside = is_install_only(&change.new.name, &provided);
     }
 
     // This test finds conflicts, a wrong architecture and a lack of disk space. It is skipped for packages that are

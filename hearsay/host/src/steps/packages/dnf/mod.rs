@@ -156,6 +156,11 @@ impl PackageManager for Dnf {
         Ok(paths)
     }
 
+    fn scripts(&self, context: &mut StepContext, package: &Package) -> Result<String, String> {
+        let mut query = tool_command("rpm", &["--query", "--scripts", "--", &full_name(package)]);
+        context.shell.capture("rpm", &mut query)
+    }
+
     fn refresh(&self, context: &mut StepContext) -> Result<(), String> {
         let name = Frontend::detect().name();
         context
@@ -206,6 +211,31 @@ impl PackageManager for Dnf {
             }
         }
         Ok(())
+    }
+
+    fn unobtainable<'a>(
+        &self,
+        context: &mut StepContext,
+        packages: &[&'a Package],
+    ) -> Result<Vec<&'a Package>, String> {
+        if Frontend::detect() == Frontend::Yum {
+            return Err("yum has no query for the files in its repositories".to_owned());
+        }
+
+        let format = "--queryformat=%{name}-%{evr}.%{arch}\n";
+        let mut query = tool_command("dnf", &["repoquery", "--quiet", "--available", format]);
+        let listing = context
+            .shell
+            .capture("dnf", query.args(packages.iter().copied().map(full_name)))?;
+
+        let is_missing = |package: &&Package| !listing.lines().any(|line| line == full_name(package));
+        Ok(packages.iter().copied().filter(is_missing).collect())
+    }
+
+    fn is_installed_beside(&self, context: &mut StepContext, name: &str) -> bool {
+        let mut query = tool_command("rpm", &["--query", "--provides", "--", name]);
+        let provided = context.shell.capture("rpm", &mut query).unwrap_or_default();
+        is_install_only(name, &provided)
     }
 
     fn simulate(&self, context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
@@ -341,6 +371,11 @@ fn query_file(context: &mut StepContext, file: &Path, option: &str) -> Result<St
         "rpm",
         tool_command("rpm", &["--query", "--package", "--nomanifest", option]).arg(file),
     )
+}
+
+/// Returns whether a package with these capabilities is installed beside its other versions instead of replacing them.
+fn is_install_only(name: &str, provided: &str) -> bool {
+    name == "kernel" || provided.contains("installonlypkg(")
 }
 
 /// Returns a package's full name, `name-version.architecture`, as rpm and dnf accept it.

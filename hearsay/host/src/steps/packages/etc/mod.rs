@@ -1,0 +1,121 @@
+//! Restores `/etc` when an update or patch of packages is rolled back. Installing the old packages is not enough for
+//! that, because their scripts do not undo what the scripts of the new ones did.
+//!
+//! The installation copies `/etc` (`snapshot`) before its transaction, and afterwards keeps only what has changed
+//! (`journal`). A restore brings that back in two passes, each of which is decided by `plan` and carried out by `apply`:
+//!
+//! 1. The first pass comes before the downgrade. The old packages' scripts and daemons then find the configuration that
+//!    they know, and dpkg forgets the configuration files that only the new versions had.
+//! 2. The second pass undoes what those scripts have changed, and restores the `accounts` that no `owners` of files
+//!    need. The `daemons` that the scripts have started then read their configuration again.
+
+mod accounts;
+mod apply;
+mod daemons;
+mod journal;
+mod owners;
+mod plan;
+mod restoration;
+mod snapshot;
+
+use std::path::{Path, PathBuf};
+
+use control::model::report::DifferentFile;
+
+use super::manager::{Package, PackageManager};
+use crate::steps::cannot;
+use crate::steps::component::create_folder;
+use crate::steps::kind::StepContext;
+use journal::Journal;
+use restoration::Restoration;
+
+/// The copy of `/etc` that belongs to one update.
+pub(super) struct EtcCopy {
+    manager: &'static dyn PackageManager,
+    /// The folder with the journal, which only the agent's user may enter.
+    folder: PathBuf,
+}
+
+/// The installed packages of an update, by what a restore does with them.
+#[derive(Default)]
+pub(super) struct RestoreScope {
+    pub(super) downgraded: Vec<Package>,
+    pub(super) removed: Vec<Package>,
+    pub(super) staying: Vec<Package>,
+    /// True if somebody has installed another version of a package that is downgraded or removed.
+    pub(super) has_later_versions: bool,
+}
+
+impl EtcCopy {
+    pub(super) fn new(manager: &'static dyn PackageManager, folder: PathBuf) -> Self {
+        Self { manager, folder }
+    }
+
+    /// Runs the transaction that installs the new packages, and saves what it does to `/etc`.
+    pub(super) fn record(&self, install: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+        let root = self.manager.root();
+        let file = self.journal_file();
+        let mut journal = Journal {
+            before: snapshot::read(&root),
+            ..Journal::default()
+        };
+        create_folder(&self.folder, 0o700)?;
+        journal.write(&file).map_err(cannot("copy /etc to", &file))?;
+
+        // After a failure, the scripts of packages may still be running. So the restore makes the comparison then.
+        journal::with_heartbeat(&file, install)?;
+
+        journal.compare(&snapshot::read(&root), i64::MAX);
+        journal.write(&file).map_err(cannot("write", &file))
+    }
+
+    /// Runs `undo`, which brings back the old packages, and restores `/etc` with them. It is safe to repeat.
+    pub(super) fn restore(
+        &self,
+        context: &mut StepContext,
+        scope: &RestoreScope,
+        undo: &dyn Fn(&mut StepContext) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let file = self.journal_file();
+        let problem = match Journal::read(&file) {
+            Ok(Some(journal)) => return Restoration::begin(self, context, journal, scope)?.run(context, undo),
+            // An agent of release 0.1.3 made no copy. Neither did an installation that ended before its transaction.
+            Ok(None) => "this update has saved no copy of /etc".to_owned(),
+            Err(error) => cannot("read", &file)(error),
+        };
+
+        if !scope.downgraded.is_empty() || !scope.removed.is_empty() {
+            context.warn(&format!("only the packages are restored, since {problem}"));
+        }
+        undo(context)
+    }
+
+    /// Reports the files that the last restore has left different, and returns whether there are any. That restore may
+    /// have been one that the agent began by itself, which reports nothing.
+    pub(super) fn report_again(&self, context: &mut StepContext) -> bool {
+        let Ok(Some(journal)) = Journal::read(&self.journal_file()) else {
+            return false;
+        };
+        report(context, &journal.progress.different);
+        !journal.progress.different.is_empty()
+    }
+
+    fn journal_file(&self) -> PathBuf {
+        self.folder.join("journal")
+    }
+}
+
+fn report(context: &mut StepContext, different: &[DifferentFile]) {
+    // The log names the files too, so a full disk must not fail the restore here.
+    let _ = context
+        .notes
+        .update(|report| report.notes.different_files = different.to_vec());
+}
+
+/// Returns whether a path is below `/etc`, and not one of the few others that a snapshot has.
+fn is_in_etc(path: &Path) -> bool {
+    path.starts_with("/etc")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,123 @@
+//! Tests what `--into` does with the data that a program writes into its release, and with the owners of an archive.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+use std::process::Command;
+
+use rustix::process::geteuid;
+
+use crate::jobs::Demo;
+
+/// A demo whose only host installs an archive with the files `app` and `var/seed` below `opt`.
+struct IntoHost(Demo);
+
+impl IntoHost {
+    fn up() -> Self {
+        let host = Self(Demo::up("1"));
+        fs::create_dir_all(host.path("source/var")).unwrap();
+        host.write("source/app", "program");
+        host.write("source/var/seed", "seed");
+        host.pack(&["--owner=builder-of-the-test:61000", "--mode=a+r"]);
+        host
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        let Self(Demo(sandbox)) = self;
+        sandbox.path(name)
+    }
+
+    fn write(&self, name: &str, content: &str) {
+        fs::write(self.path(name), content).unwrap();
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_default()
+    }
+
+    fn pack(&self, options: &[&str]) {
+        let mut tar = Command::new("tar");
+        tar.args(["-cf", "../app.tar"]).args(options).arg(".");
+        assert!(tar.current_dir(self.path("source")).status().unwrap().success());
+    }
+
+    /// Installs the archive as a version, and returns all output.
+    fn update(&self, version: u32, flags: &str) -> String {
+        let line = format!("update app={version} --on h1 --soak 0s --ready 0s {flags}");
+        let [archive, folder] = ["app.tar", "opt"].map(|name| self.path(name).display().to_string());
+        let paths = ["--archive", &archive, "--into", &folder];
+
+        let ended = self.0.run(&Vec::from_iter(line.split_whitespace().chain(paths)));
+        ended.stdout + &ended.stderr
+    }
+}
+
+#[track_caller]
+fn assert_says(output: &str, expected: &str) {
+    assert!(output.contains(expected), "{output}");
+}
+
+#[test]
+fn data_in_a_release_is_named_long_before_it_is_deleted() {
+    let host = IntoHost::up();
+    assert!(!host.update(1, "").contains("warning"));
+    host.write("opt/current/var/app.sqlite", "rows");
+
+    let second = host.update(2, "");
+    assert_says(&second, "a later update deletes");
+    assert_says(&second, "across versions): var/app.sqlite\n");
+    assert!(!host.update(3, "").contains("warning"));
+    assert_eq!(host.read("opt/releases/1/var/app.sqlite"), "rows");
+
+    assert_says(&host.update(4, ""), "this update deletes files in");
+}
+
+#[test]
+fn a_shared_folder_takes_over_the_data_and_outlasts_rollbacks_and_releases() {
+    let host = IntoHost::up();
+    host.update(1, "");
+    host.write("opt/current/var/app.sqlite", "rows");
+
+    let shared = "--shared var --shared log/app/";
+    let failed = host.update(2, &format!("{shared} --check false"));
+    assert!(
+        failed.contains("ROLLED_BACK") && !failed.contains("warning"),
+        "{failed}"
+    );
+    assert_eq!(host.read("opt/current/var/app.sqlite"), "rows");
+
+    host.write("opt/current/var/app.sqlite", "more rows");
+    for version in 2..=5 {
+        let output = host.update(version, shared);
+        assert!(output.contains("SUCCESSFUL") && !output.contains("warning"), "{output}");
+    }
+    assert!(!host.path("opt/releases/1").exists() && host.path("opt/current/log/app").is_dir());
+    assert_eq!(host.read("opt/current/var/app.sqlite"), "more rows");
+
+    assert_says(&host.update(6, "--shared var"), "drops --shared log/app");
+    assert_says(&host.update(6, "--shared ../var"), "use a path within the release");
+    assert_says(&host.update(6, "--shared var --shared var/a"), "overlap");
+    assert_says(&host.update(6, &format!("{shared} --shared app/a")), "leads through");
+    assert_says(&host.update(5, shared), "1 unchanged");
+}
+
+#[test]
+fn the_owners_of_an_archive_are_kept_or_missed() {
+    let host = IntoHost::up();
+    assert_says(&host.update(1, "--keep-owners"), "has no user builder-of-the-test");
+
+    host.pack(&["--owner=0", "--group=61000", "--mode=u=rwX,g=rwX,o="]);
+    assert_says(&host.update(1, ""), "to root:61000: --keep-owners keeps those");
+
+    let kept = host.update(1, "--keep-owners");
+    if geteuid().is_root() {
+        let file = fs::metadata(host.path("opt/current/app")).unwrap();
+        assert_eq!(
+            (file.uid(), file.gid(), file.mode() & 0o777),
+            (0, 61000, 0o660),
+            "{kept}"
+        );
+    } else {
+        assert_says(&kept, "needs an agent as root");
+    }
+}
