@@ -21,6 +21,9 @@ STATE_QUERY="IDENTIFY_SYSTEM;
 # This file exists if a standby has streamed since its start, and has not lost its primary for good.
 HAS_STREAMED=$HEARSAY_ROOT/has-streamed
 
+# How much of the WAL `has_other_wal` compares. Commits and checkpoints have their time in it, so two histories differ.
+COMPARED_WAL_BYTES=1048576
+
 # What to do about a standby that cannot follow its primary.
 REBUILD="to copy the primary anew, shrink $HEARSAY_HOST and grow it again"
 
@@ -105,6 +108,29 @@ has_diverged() {
 is_ahead_of_primary() {
     [[ ${primary[role]} = primary && "${own[system]} ${own[timeline]}" = "${primary[system]} ${primary[timeline]}" ]] &&
         is_after "${own[replayed]}" "${primary[received]}"
+}
+
+# Returns whether this member's last WAL differs from the primary's at the same position: has_other_wal ADDRESS PORT
+#
+# An older copy that has run as the primary writes another history on the same timeline, which no position reveals.
+# Ask before this member streams, since streaming overwrites its last WAL file from the beginning.
+has_other_wal() {
+    local position file_size files_per_id file end length ours theirs
+    [[ ${primary[role]} = primary && ${own[system]} = "${primary[system]}" ]] || return 1
+
+    position=$(lsn_bytes "${own[replayed]}")
+    file_size=$(control_field 'Bytes per WAL segment')
+    files_per_id=$(((1 << 32) / file_size))
+    printf -v file 'pg_wal/%08X%08X%08X' "${own[timeline]}" $((position >> 32)) $((position / file_size % files_per_id))
+    end=$((position % file_size))
+    length=$((end < COMPARED_WAL_BYTES ? end : COMPARED_WAL_BYTES))
+
+    # If one of the two no longer has the file, nothing can be said.
+    [ -e "$DATA/$file" ] || return 1
+    ours=$(head -c "$end" "$DATA/$file" | tail -c "$length" | sha256sum)
+    theirs=$(sql_at "$1" "$2" "SELECT encode(sha256(pg_read_binary_file('$file', $end - $length, $length)), 'hex')") ||
+        return 1
+    [ "${ours%% *}" != "$theirs" ]
 }
 
 # Returns whether the primary has deleted the WAL that this member needs next: is_too_far_behind ADDRESS PORT

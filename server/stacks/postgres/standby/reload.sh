@@ -16,6 +16,7 @@ read_own_state
 if read_state primary "${PRIMARY[@]}"; then
     [ "${own[system]}" = "${primary[system]}" ] || fail 'the primary has another database'
     ! has_diverged "${PRIMARY[@]}" || fail 'it has writes that the primary lacks'
+    ! has_other_wal "${PRIMARY[@]}" || fail 'it has another history than the primary'
     ! is_too_far_behind "${PRIMARY[@]}" || fail 'the primary no longer has the WAL that it needs'
     rm -f "$DIVERGED"
 fi

@@ -14,6 +14,8 @@ declare -A own=(
     [timeline]=$(control_field "Min recovery ending loc's timeline")
     [replayed]=$(control_field 'Minimum recovery ending location')
 )
-if read_state primary "${PRIMARY[@]}" && is_ahead_of_primary; then touch "$DIVERGED"; fi
+if read_state primary "${PRIMARY[@]}" && { is_ahead_of_primary || has_other_wal "${PRIMARY[@]}"; }; then
+    touch "$DIVERGED"
+fi
 
 serve
