@@ -10,6 +10,7 @@ import time
 from typing import Any
 
 from lib.harness import Failure, expect, poll
+from services.psql import Postgres
 
 # All the ports that members can have. A client is given these, as it would be given all hosts.
 HOSTS = 6
@@ -120,7 +121,7 @@ class ZooKeeper:
 class Writer(threading.Thread):
     """Writes numbers for the length of a `with`, and notes those that were acknowledged."""
 
-    def __init__(self, store: Redis | ZooKeeper) -> None:
+    def __init__(self, store: Redis | ZooKeeper | Postgres) -> None:
         super().__init__(daemon=True)
         self.store, self.is_done = store, False
         self.acknowledged: list[int] = []

@@ -1,0 +1,327 @@
+#!/usr/bin/env -S python3 -B
+"""A service of Debian's PostgreSQL in daily use: settings, passwords, promotions, failures, and the guide's backup."""
+# programs: hearsay
+# needs: isolated apt:pg_ctlcluster=postgresql
+# minutes: 7
+
+import contextlib
+import os
+import signal
+
+from lib.harness import Failure, Scene, equal, expect, main, proc_files, run, until
+from services.clients import HOSTS, Writer
+from services.psql import Postgres
+from services.service import PASSWORD, Service, starts
+
+PORT = 15432
+
+
+class Database(Service):
+    """The service `db`, with its primary on h1, and standbys on h2 and h3."""
+
+    def __init__(self, scene: Scene, *settings: str) -> None:
+        # If root runs this check, the members run as the user postgres.
+        scene.folder.chmod(0o711)
+        super().__init__(scene, "db", PORT)
+        self.write_secrets(POSTGRES_PASSWORD=PASSWORD)
+
+        self.flags = ["--stack", "postgres", "--env-file", str(self.secrets), f"--set=port={PORT}"]
+        self.flags += [f"--set={setting}" for setting in settings]
+        self.run("add", *self.flags, "--on", "h1,h2,h3")
+        self.client = Postgres([f"127.0.0.1:{PORT + offset}" for offset in range(HOSTS)], PASSWORD)
+
+    def sql(self, host: str, statement: str) -> str:
+        return self.client.query(f"127.0.0.1:{self.port + self.members('offset')[host]}", statement)
+
+    def accepts(self, host: str, password: str) -> bool:
+        own, self.client.password = self.client.password, password
+        try:
+            return self.sql(host, "SELECT 1") == "1"
+        except Failure:
+            return False
+        finally:
+            self.client.password = own
+
+    def fill(self, first: int) -> None:
+        """Inserts 1,000 numbers."""
+        self.sql(self.host_of("primary"), f"INSERT INTO numbers SELECT generate_series({first}, {first + 999})")
+
+    def count(self, host: str) -> int:
+        return int(self.sql(host, "SELECT count(*) FROM numbers"))
+
+    def await_rows(self, count: int) -> None:
+        self.settle()
+        hosts = list(self.members("role"))
+        until(lambda: [self.count(host) for host in hosts], [count] * len(hosts), f"the rows of {hosts}")
+
+    def postmaster(self, host: str) -> int:
+        return int((self.storage(host) / "data/postmaster.pid").read_text().split()[0])
+
+    def signal_server(self, host: str, number: signal.Signals) -> None:
+        """Sends a signal to all processes of a member's server. SIGKILL is a crash without any farewell."""
+        postmaster = self.postmaster(host)
+        children = [pid for pid, status in proc_files("status") if f"\nPPid:\t{postmaster}\n" in status]
+        for pid in (postmaster, *children):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, number)
+
+    def cut_stream(self, host: str) -> None:
+        """Keeps a standby from streaming until `mend_stream`."""
+        self.sql(host, "ALTER SYSTEM SET primary_conninfo = ''; SELECT pg_reload_conf()")
+        until(lambda: self.sql(host, "SELECT count(*) FROM pg_stat_wal_receiver"), "0", f"the streams of {host}")
+
+    def mend_stream(self, host: str) -> None:
+        self.sql(host, "ALTER SYSTEM RESET primary_conninfo; SELECT pg_reload_conf()")
+
+    def set_primary_back(self) -> None:
+        """Leaves the service stopped, with 1,000 rows on the standbys, and an earlier copy without them on h1."""
+        data = self.storage("h1") / "data"
+        self.run("stop")
+        run("cp", "-a", data, self.demo.folder / "older")
+        self.run("start")
+        self.fill(0)
+        self.await_rows(1000)
+
+        self.run("stop")
+        data.rename(self.demo.folder / "newer")
+        (self.demo.folder / "older").rename(data)
+
+    def set_aside(self) -> list[str]:
+        """Returns the hosts that have set data aside."""
+        return [host for host in self.members("role") if any(self.storage(host).glob("set-aside-*/data"))]
+
+
+def changes(scene: Scene) -> None:
+    """A client loses no write through a restart, good and bad settings, a new standby, and planned promotions."""
+    db = Database(scene)
+    with Writer(db.client) as writer:
+        writer.take_pause()
+        equal(starts(db.run("restart")), ["h2", "h3", "h1"], "the order of a restart")
+        print(f"the longest pause in a restart: {writer.take_pause():.1f} s")
+
+        # A standby needs at least the primary's max_connections, so the order depends on the direction.
+        equal(starts(db.run("set", "conf.max_connections=150")), ["h2", "h3", "h1"], "the order of a rise")
+        equal(starts(db.run("set", "conf.max_connections=50")), ["h1", "h2", "h3"], "the order of a fall")
+        equal([db.sql(host, "SHOW max_connections") for host in ("h1", "h3")], ["50", "50"], "the setting")
+
+        equal(starts(db.run("set", "conf.work_mem=much", state="FAILED", says='"work_mem"')), [], "the restarts")
+        db.run("set", "hba=host all all nonsense", state="ROLLED_BACK", says="end-of-line before authentication")
+        db.run("set", "conf.port=1", state="", says="port")
+        db.run("grow", "--role", "standby=h4")
+
+        writer.take_pause()
+        for host in ("h4", "h2", "h1"):
+            db.run("promote", host, says="no write was lost")
+        print(f"the longest pause in a promotion: {writer.take_pause():.1f} s")
+
+        db.run("shrink", "--on", "h3")
+        db.settle()
+        writer.verify([0, 1, 3])
+    equal(db.set_aside(), [], "the members that needed a new copy")
+
+
+def passwords(scene: Scene) -> None:
+    """A new password is rolled back with its change, and ends the old one. All members also follow a new port."""
+    db = Database(scene)
+    db.write_secrets(POSTGRES_PASSWORD="second:*")
+    db.run("set", "hba=nonsense", state="ROLLED_BACK")
+    db.settle()
+    equal([db.accepts("h1", it) for it in (PASSWORD, "second:*")], [True, False], "the passwords after a rollback")
+
+    db.run("restart")
+    db.client.password = "second:*"
+    db.fill(0)
+    db.await_rows(1000)
+    equal([db.accepts(host, PASSWORD) for host in ("h1", "h2", "h3")], [False] * 3, "the old password")
+    expect("second" not in db.demo.run("service", "logs", "db", "-n", "1000"), "the log has the password")
+
+    db.run("promote", "h3", says="no write was lost")
+    equal(starts(db.run("set", "port=15532")), ["h3", "h1", "h2"], "the order of a new port")
+    db.port = 15532
+    db.fill(1000)
+    db.await_rows(2000)
+
+    db.write_secrets()
+    db.run("set", "bind=0.0.0.0", state="FAILED", says="needs a password")
+
+
+def synchronous(scene: Scene) -> None:
+    """With a synchronous standby, no change stalls the commits, and a crash of the primary loses none."""
+    db = Database(scene, "synchronous_standbys=1")
+    db.run("set", "synchronous_standbys=3", state="FAILED", says="no commit would end")
+
+    with Writer(db.client) as writer:
+        # The primary still lists this standby as streaming.
+        db.signal_server("h2", signal.SIGSTOP)
+        try:
+            db.run("restart", "--on", "h3", "--ready", "1s", state="ROLLED_BACK", says="0 other standbys confirm")
+        finally:
+            db.signal_server("h2", signal.SIGCONT)
+
+        db.run("set", "synchronous_standbys=2")
+        db.run("restart", "--on", "h3", "--ready", "1s", state="ROLLED_BACK", says="needs all its standbys")
+        db.run("set", "synchronous_standbys=1")
+
+        db.cut_stream("h2")
+        writer.take_pause()
+        db.disconnect("h1")
+        db.signal_server("h1", signal.SIGKILL)
+        db.mend_stream("h2")
+        db.run("promote", "h2", state="ROLLED_BACK", says="the standby on h3 has more data")
+        db.run("promote", "h3", says="has all its synchronous commits")
+
+        writer.take_pause()
+        db.revive()
+        db.settle()
+        writer.verify([0, 1, 2])
+
+
+def death(scene: Scene) -> None:
+    """A promotion after a death names the loss, and the former primary returns as a standby with its data aside."""
+    db = Database(scene)
+    db.fill(0)
+    db.await_rows(1000)
+
+    for host in ("h2", "h3"):
+        db.cut_stream(host)
+    db.fill(1000)
+    db.disconnect("h1")
+    db.signal_server("h1", signal.SIGKILL)
+    for host in ("h2", "h3"):
+        db.mend_stream(host)
+
+    # systemd runs this step before it starts a member.
+    guard = [scene.program, "step", "guard-member", db.storage("h1").parent]
+    run(*guard, env={"HEARSAY_HOST": "h1"})
+    db.run("promote", "h2", says="writes that h1 acknowledged after WAL position")
+    expect("0 standbys confirm" in run(*guard, code=1, env={"HEARSAY_HOST": "h1"}), "the former primary would start")
+
+    db.fill(2000)
+    db.revive()
+    db.await_rows(2000)
+    equal(db.members("role"), {"h1": "standby", "h2": "primary", "h3": "standby"}, "the roles")
+    equal(db.set_aside(), ["h1"], "the members that have set data aside")
+
+
+def hung_primary(scene: Scene) -> None:
+    """A primary that hangs is not taken for dead, and one that wakes after a promotion stops accepting writes."""
+    db = Database(scene)
+    db.fill(0)
+    db.await_rows(1000)
+
+    db.signal_server("h1", signal.SIGSTOP)
+    try:
+        db.run("promote", "h2", state="ROLLED_BACK", says="may still run, but does not respond")
+        db.disconnect("h1")
+        db.run("promote", "h2", says="may be lost")
+    finally:
+        db.signal_server("h1", signal.SIGCONT)
+
+    def is_standby() -> bool:
+        return db.accepts("h1", PASSWORD) and db.sql("h1", "SELECT pg_is_in_recovery()") == "t"
+
+    until(is_standby, True, "the former primary has stepped down without its agent", 90)
+    db.revive()
+    db.fill(1000)
+    db.await_rows(2000)
+
+
+def added_again(scene: Scene) -> None:
+    """After a promotion and `rm`, the first `add` is refused, and one with the present roles serves the data."""
+    db = Database(scene)
+    db.fill(0)
+    db.run("promote", "h2")
+    db.fill(1000)
+    db.run("stop")
+    db.run("start")
+    db.run("rm")
+
+    db.run("add", *db.flags, "--on", "h1,h2,h3", state="FAILED", says="--role primary=h2")
+    db.run("rm")
+    db.run("add", *db.flags, "--role", "primary=h2", "--role", "standby=h1,h3")
+    db.fill(2000)
+    db.await_rows(3000)
+
+
+def lost_storage(scene: Scene) -> None:
+    """An empty primary does not replace the standbys' data, and a standby that fell too far behind says what to do."""
+    db = Database(scene, "wal_keep_size=0")
+    db.fill(0)
+    db.await_rows(1000)
+
+    db.cut_stream("h3")
+    for first in (1000, 2000, 3000):
+        db.fill(first)
+        db.sql("h1", "SELECT pg_switch_wal()")
+        until(lambda: db.count("h2"), db.count("h1"), "the rows of h2")
+        db.sql("h1", "CHECKPOINT")
+    db.mend_stream("h3")
+    until(lambda: "shrink h3 and grow it again" in db.members("detail")["h3"], True, "the advice for h3", 90)
+    db.run("shrink", "--on", "h3")
+    db.run("grow", "--role", "standby=h3")
+    db.await_rows(4000)
+
+    db.signal_server("h1", signal.SIGKILL)
+    os.rename(db.storage("h1") / "data", scene.folder / "lost")
+    until(lambda: db.members("state")["h1"], "unhealthy", "the primary without data", 60)
+    db.run("start", state="FAILED", says="is lost")
+    db.run("start", "--force", state="FAILED", says="hearsay service promote db h2")
+    db.run("promote", "h2")
+    db.await_rows(4000)
+
+
+def older_primary(scene: Scene) -> None:
+    """Standbys keep their data from a primary that is an older copy, and an interrupted promotion can be repeated."""
+    db = Database(scene)
+    db.set_primary_back()
+    db.run("start", "--ready", "15s", state="FAILED", says="it has writes that the primary lacks")
+    db.run("promote", "h2", state="ROLLED_BACK", says="may each have writes that the other lacks")
+    db.run("promote", "h2", "--force")
+    db.await_rows(1000)
+    equal(db.set_aside(), ["h1"], "the members that have set data aside")
+
+    # This is the state after a promotion that has ended once the primary had stepped down.
+    db.fill(1000)
+    (db.storage("h2") / "data/standby.signal").touch()
+    os.kill(db.postmaster("h2"), signal.SIGINT)
+    until(lambda: "it has stepped down" in db.members("detail")["h2"], True, "the advice for h2", 90)
+    db.run("promote", "h3", says="no write was lost")
+    db.await_rows(2000)
+
+
+def forked_primary(scene: Scene) -> None:
+    """A standby does not follow an older copy of its primary, even if that has written more than it had lost."""
+    db = Database(scene)
+    db.set_primary_back()
+    for host in ("h2", "h3"):
+        db.disconnect(host)
+    db.run("start", "--skip-absent")
+    for first in (1000, 2000):
+        db.fill(first)
+
+    db.revive()
+    db.run("start", "--ready", "15s", state="FAILED", says="it has writes that the primary lacks")
+    equal(db.sql("h2", "SELECT min(number), max(number) FROM numbers"), "0|999", "the rows of the standby")
+
+
+def backup(scene: Scene) -> None:
+    """The guide's steps back the data up from a standby, and restore it on all members."""
+    db = Database(scene)
+    db.run("promote", "h2")
+    db.fill(0)
+    db.await_rows(1000)
+    db.follow_guide("Back PostgreSQL up", PGPASSWORD=PASSWORD)
+
+    db.sql("h2", "TRUNCATE numbers")
+    db.run("promote", "h3")
+    db.follow_guide("Restore PostgreSQL")
+    db.await_rows(1000)
+
+    db.fill(1000)
+    db.run("promote", "h1", says="no write was lost")
+    db.await_rows(2000)
+
+
+if __name__ == "__main__":
+    failures = [death, hung_primary, lost_storage, older_primary, forked_primary]
+    main(changes, passwords, synchronous, *failures, added_again, backup)
