@@ -16,24 +16,30 @@ fn the_promises_hold_among_faults() {
 
 #[test]
 fn updates_end_all_new_or_all_old_among_faults() {
-    let mut tally = Tally::default();
-    for seed in 0..size(30, 50) {
-        let outcome = run_updates(seed, None);
-        assert_eq!(outcome.violation, None, "gossip-sim updates replay {seed}");
-        tally.add(&outcome.tally);
-    }
-
     // The seeds must between them cover each of these outcomes. An update is "widened" if some of its hosts had the
     // release already.
-    for kind in [
+    let kinds = [
         "updates that succeeded",
         "updates that were rolled back",
         "agents restore by themselves",
         "patches that succeeded",
         "widened updates that succeeded",
-    ] {
-        assert!(tally.counts.contains_key(kind), "{kind}:\n{}", tally.report());
+        "steps stop a member",
+        "patches that rebooted hosts",
+    ];
+    let seeds_max = 300;
+
+    let mut tally = Tally::default();
+    for seed in 0..seeds_max {
+        let outcome = run_updates(seed, None);
+        assert_eq!(outcome.violation, None, "gossip-sim updates replay {seed}");
+        tally.add(&outcome.tally);
+
+        if seed + 1 >= size(30, 50) && kinds.iter().all(|kind| tally.counts.contains_key(kind)) {
+            return;
+        }
     }
+    panic!("one of {kinds:?} is missing:\n{}", tally.report());
 }
 
 #[test]

@@ -12,6 +12,7 @@ use crate::model::action::Action;
 use crate::model::event::What;
 use crate::model::host::LABELS_MAX;
 use crate::model::job::{JobId, Task};
+use crate::model::step::Step;
 use crate::model::time::Now;
 use crate::model::{host, text};
 
@@ -284,8 +285,10 @@ impl Engine {
     /// rebooting host only seems dead.
     pub(super) fn on_host_dead(&mut self, now: Now, name: &str) {
         let Some(host) = self.hosts.get(name) else { return };
-        let is_reboot =
-            |place: &TaskPlace| matches!(self.jobs[&place.job].stages[place.stage].row.action, Action::Reboot(_));
+        let is_reboot = |place: &TaskPlace| {
+            let stage = &self.jobs[&place.job].stages[place.stage];
+            matches!(stage.row.action, Action::Reboot(_)) || matches!(stage.step, Some(Step::Reboot(_)))
+        };
         let running: BTreeSet<TaskPlace> = host
             .running
             .values()

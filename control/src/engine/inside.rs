@@ -4,11 +4,12 @@
 //! A *step* is an action that the agent's own program carries out, such as an installation. A task is *due* when its
 //! turn has come and it waits for a session, the connection of its host's agent.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Answer, Effect, Engine, Refusal};
+use super::{Answer, Effect, Engine, Refusal, TaskPlace};
 use crate::model::host::Host;
-use crate::model::job::{JobId, Task};
+use crate::model::job::{JobId, State, Task};
 use crate::model::step::Step;
 use crate::model::time::Now;
 
@@ -47,6 +48,43 @@ impl Engine {
 
     pub(crate) fn is_job_open(&self, id: JobId) -> bool {
         self.jobs.get(&id).is_some_and(|job| job.row.state.is_open())
+    }
+
+    /// Returns whether a job has started and not ended. An exclusive job that waits for another has not started.
+    pub(crate) fn is_job_running(&self, id: JobId) -> bool {
+        self.jobs.get(&id).is_some_and(|job| job.row.state == State::Running)
+    }
+
+    /// Returns whether the present stage of a job installs an update.
+    pub(crate) fn is_installing(&self, id: JobId) -> bool {
+        let stage = self.jobs.get(&id).and_then(|job| job.stages.get(job.current_stage));
+        stage.is_some_and(|stage| matches!(stage.step, Some(Step::Install(_))))
+    }
+
+    /// Returns the step of a job's running stage, and the hosts that wait for their turn in it. Returns `None` unless
+    /// the stage leaves the turns to the fleet.
+    pub(crate) fn waiting_for_turns(&self, id: JobId) -> Option<(&Step, BTreeSet<&str>)> {
+        let job = self.jobs.get(&id).filter(|job| !job.is_cancelled())?;
+        let stage = job.stages.get(job.current_stage)?;
+        let step = stage.step.as_ref().filter(|step| step.takes_turns())?;
+
+        let waiting = stage.tasks.iter().filter(|task| is_waiting(task));
+        (stage.row.state == State::Running).then(|| (step, waiting.map(|task| &*task.host).collect()))
+    }
+
+    /// Gives their turn to these hosts, which must come from [`waiting_for_turns`](Self::waiting_for_turns).
+    pub(crate) fn give_turns(&mut self, now: Now, id: JobId, hosts: &BTreeSet<String>) {
+        let Some(job) = self.jobs.get(&id).filter(|_| !hosts.is_empty()) else {
+            return;
+        };
+
+        let stage = job.current_stage;
+        let tasks = job.stages[stage].tasks.iter().enumerate();
+        let chosen = tasks.filter(|(_, task)| is_waiting(task) && hosts.contains(&task.host));
+        let places = Vec::from_iter(chosen.map(|(task, _)| TaskPlace { job: id, stage, task }));
+        for place in places {
+            self.make_due(now, place);
+        }
     }
 
     /// Returns whether a host has a due or running task of a job.
@@ -93,4 +131,9 @@ impl Engine {
         self.jobs_to_advance.insert(id);
         self.advance_jobs(now);
     }
+}
+
+/// Returns whether a task has yet to get its turn. A task gets the deadline `start_by` with its turn.
+fn is_waiting(task: &Task) -> bool {
+    task.state == State::Pending && task.start_by.is_none()
 }

@@ -157,10 +157,11 @@ impl StageEntry {
         }
     }
 
-    /// Takes the index of the next task to get its turn. Returns `None` if no task is left, or the limit `parallel` is
-    /// reached.
+    /// Takes the index of the next task to get its turn. Returns `None` if no task is left, if the limit `parallel` is
+    /// reached, or if the fleet gives the turns of this stage.
     fn take_next_task(&mut self) -> Option<usize> {
-        if self.row.parallel != 0 && self.active >= self.row.parallel as usize {
+        let is_full = self.row.parallel != 0 && self.active >= self.row.parallel as usize;
+        if is_full || self.step.as_ref().is_some_and(Step::takes_turns) {
             return None;
         }
 

@@ -102,21 +102,14 @@ impl Fleet {
     /// Takes a host out of an update that skips hosts with a newer version, if `installed` is one. The host's remaining
     /// steps do nothing.
     fn skip_if_newer(&mut self, id: JobId, host: &str, installed: &str) {
-        let rollout = &self.rollouts[&id];
-        if !rollout.row.release.skips(installed) {
+        if !self.rollouts[&id].row.release.skips(installed) {
             return;
         }
 
-        let has_later_hosts = rollout.hosts.values().any(|member| !member.row.canary);
         self.change_update_host(id, host, |row| {
-            let mut reason = format!("keeps the newer {}", text::clean(installed, TEXT_BYTES_MAX));
-            if row.canary && has_later_hosts {
-                reason += ", so it tests nothing as a canary";
-            }
-
             row.state = HostState::Skipped;
             row.unchanged = false;
-            row.reason = Some(reason);
+            row.reason = Some(format!("keeps the newer {}", text::clean(installed, TEXT_BYTES_MAX)));
         });
         self.updates_to_advance.insert(id);
     }

@@ -14,7 +14,10 @@
 //! `rollback` handles the request to undo an update that has ended. `sync` plans the installation of the latest release
 //! on hosts that lag, and `rolled_back` finds the releases that it must not spread again.
 //!
-//! `tests/updates.rs` has a test case for each rule.
+//! `turns` lets the hosts of one service change one at a time, `reboots` reboots the hosts of a patch, and `tested`
+//! finds the package versions that earlier patches have installed.
+//!
+//! `tests/updates/` has a test case for each rule.
 
 mod api;
 pub mod batches;
@@ -22,6 +25,7 @@ mod compat;
 mod components;
 mod driving;
 mod patches;
+mod reboots;
 mod requests;
 mod restores;
 mod rollback;
@@ -30,8 +34,11 @@ pub mod rolled_back;
 mod rollout;
 mod services;
 pub mod sync;
+#[doc(hidden)]
+pub mod tested;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 pub use api::{Change, Event, HostComponent, Request, Start};
 pub use driving::{Decisions, Input, Save, Saved};
@@ -72,6 +79,8 @@ pub struct Fleet {
     rollouts: BTreeMap<JobId, Rollout>,
     /// For each open restore job, the update to which it belongs.
     restore_jobs: BTreeMap<JobId, JobId>,
+    /// For each open job that reboots a host, the patch to which it belongs.
+    reboot_jobs: BTreeMap<JobId, JobId>,
     /// The updates that the current input has affected, and that have yet to be advanced.
     updates_to_advance: BTreeSet<JobId>,
     /// The installed components, by host and then by component name.
@@ -217,6 +226,7 @@ impl Fleet {
                 self.engine.handle(now, input);
                 self.on_facts(now, &host);
                 self.on_service_facts(now, &host);
+                self.on_member_facts(&host);
                 self.batches.on_facts(&host);
             }
 
@@ -267,6 +277,7 @@ impl Fleet {
         loop {
             self.read_effects(now);
             if self.advance_services(now) {
+                self.wake_updates();
                 continue;
             }
             let Some(id) = self.updates_to_advance.pop_first() else {
@@ -295,6 +306,12 @@ impl Fleet {
                 }
                 engine::Change::Task(task) if self.restore_jobs.contains_key(&task.job) && !task.state.is_open() => {
                     self.on_restore_ended(now, &task.clone());
+                }
+                engine::Change::Task(task) if self.reboot_jobs.contains_key(&task.job) && !task.state.is_open() => {
+                    self.on_reboot_task_ended(&task.clone());
+                }
+                engine::Change::Job(job) if self.reboot_jobs.contains_key(&job.id) && !job.state.is_open() => {
+                    self.on_reboot_ended(job.id);
                 }
                 engine::Change::Event(event) => {
                     let handler: fn(&mut Self, Now, &str) = match event.what {

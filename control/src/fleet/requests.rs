@@ -9,12 +9,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::components::parse_facts;
+use super::services::Placement;
+use super::turns::{member_rules, time_for_members};
 use super::{Change, Fleet, Start};
 use crate::engine::{Problem, Refusal, StageHosts, list_hosts, refuse};
 use crate::model::component::Health;
 use crate::model::job::{self, JobId};
 use crate::model::patch;
-use crate::model::release::{Kind, Release};
+use crate::model::release::{self, Kind, Release};
 use crate::model::report::Notes;
 use crate::model::spec::Parallel;
 use crate::model::step::{self, Step, Target};
@@ -26,7 +28,7 @@ const PARALLEL_PREPARES_MAX: u32 = 32;
 
 /// The time that a step gets in addition to the time limits of its release, for individual health checks and for the
 /// disk.
-const TIMEOUT_MARGIN: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT_MARGIN: Duration = Duration::from_secs(60);
 
 impl Fleet {
     /// Checks an update, and returns what it would do, without starting it.
@@ -88,10 +90,19 @@ impl Fleet {
             failed_restores: 0,
             jobs: Vec::new(),
             packages: None,
+            services: Vec::new(),
+            reboot_job: None,
+            rebooted: false,
             notes: Notes::default(),
         };
 
-        let hosts = chosen.iter().map(host_row).collect();
+        let mut hosts = Vec::from_iter(chosen.iter().map(host_row));
+        if update.release.may_stop_members() {
+            let placement = self.placement();
+            for row in hosts.iter_mut().filter(|row| row.state != HostState::Skipped) {
+                self.note_services(row, &placement, update.ignore_services);
+            }
+        }
         let waits_for = self.engine.blocking_jobs(present.iter());
         Ok(Preview {
             release: update.release.clone(),
@@ -99,6 +110,28 @@ impl Fleet {
             hosts,
             waits_for,
         })
+    }
+
+    /// Lists in a host's row the services that have a member there, and warns if the update cannot protect them.
+    fn note_services(&self, row: &mut UpdateHost, placement: &Placement, ignore_services: bool) {
+        let mut names = Vec::from_iter(placement.services_on(&row.host).map(|(_, name)| name.clone()));
+        names.dedup();
+        if names.is_empty() {
+            return;
+        }
+
+        let listed = names.join(", ");
+        if ignore_services {
+            let warning = format!("--ignore-services may stop the member of {listed} although the service needs it");
+            return row.notes.warnings.push(warning);
+        }
+
+        let facts = self.engine.host_row(&row.host).and_then(parse_facts);
+        if facts.is_some_and(|facts| facts.updates < release::LEVEL) {
+            let warning = format!("the agent is too old to ask whether {listed} can spare its member: upgrade it");
+            row.notes.warnings.push(warning);
+        }
+        row.services = names;
     }
 
     /// Refuses the update if one of these connected hosts cannot take part in it.
@@ -204,51 +237,16 @@ impl Fleet {
         }
 
         let Preview { release, parallel, hosts, .. } = self.preview(&update)?;
-        let target = Target::new(&release, &ticket);
-        let hosts_where = |predicate: fn(&UpdateHost) -> bool| -> Vec<String> {
-            let hosts = hosts
-                .iter()
-                .filter(|row| row.state != HostState::Skipped && predicate(row));
-            hosts.map(|row| row.host.clone()).collect()
-        };
-
-        // The health check must pass within the time `ready`, and then keep passing for the time `soak`.
-        // A new version of Hearsay's own agent gets the time `ready` a second time, to connect. A patch may install
-        // such a version too.
-        let ready = release.ready * (1 + u32::from(release.is_hearsay() || release.is_patch()));
-        // An install step may wait for the host's lock, then install, and then restore.
-        let install_timeout = release.timeout * 2 + ready + release.soak + restore_timeout(&release);
-
-        // For an update of Hearsay itself, `with_agent_check` adds a check that the agent is running.
-        let prepare = Step::Prepare(ticket.clone(), Box::new(super::compat::with_agent_check(&release)));
-        let install = Step::Install(target.clone());
-        let stages = [
-            step_stage(
-                &prepare,
-                PARALLEL_PREPARES_MAX,
-                release.timeout + TIMEOUT_MARGIN,
-                hosts_where(|_| true),
-            ),
-            step_stage(&install, parallel, install_timeout, hosts_where(|row| row.canary)),
-            step_stage(&install, parallel, install_timeout, hosts_where(|row| !row.canary)),
-            step_stage(&Step::Verify(target.clone()), 0, TIMEOUT_MARGIN, hosts_where(|_| true)),
-        ];
-        let stages = stages.into_iter().filter(|(_, hosts)| !hosts.is_empty()).collect();
-
-        let name = format!("{} {target}", if release.is_patch() { "apply" } else { "update" });
-        let exclusive = true;
-        let id = self.engine.submit_steps(now, &author, name, key, exclusive, stages);
-        let event = format!("{}.started", release.noun());
-        self.record_event(now, &author, &event, Some(id), None, target.to_string());
-
-        let row = Update {
-            id,
+        let mut row = Update {
+            // The update gets the number of its job.
+            id: 0,
             release,
             state: State::Running,
             reason: None,
             ticket,
             author,
             parallel,
+            ignore_services: update.ignore_services,
             unchanged: false,
             sync_of,
             inherited,
@@ -257,6 +255,16 @@ impl Fleet {
             succeeded_at: None,
             ended_at: None,
         };
+        let stages = update_stages(&row, &hosts, &self.placement_for(&row));
+
+        let title = row.release.title();
+        let name = format!("{} {title}", if row.release.is_patch() { "apply" } else { "update" });
+        let exclusive = true;
+        let id = self.engine.submit_steps(now, &row.author, name, key, exclusive, stages);
+        let event = format!("{}.started", row.release.noun());
+        self.record_event(now, &row.author, &event, Some(id), None, title);
+
+        row.id = id;
         self.save_and_add_update(SavedUpdate::new(row, hosts));
         Ok(id)
     }
@@ -285,6 +293,50 @@ impl Fleet {
         );
         self.add_update(saved);
     }
+}
+
+/// Returns the stages of an update's job. `placement` has the members of services that the update has to respect.
+fn update_stages(update: &Update, hosts: &[UpdateHost], placement: &Placement) -> Vec<StageHosts> {
+    let Update { release, ticket, parallel, .. } = update;
+    let hosts_where = |predicate: fn(&UpdateHost) -> bool| -> Vec<String> {
+        let hosts = hosts
+            .iter()
+            .filter(|row| row.state != HostState::Skipped && predicate(row));
+        hosts.map(|row| row.host.clone()).collect()
+    };
+    let all_hosts = hosts_where(|_| true);
+
+    let member_counts = all_hosts.iter().map(|host| placement.members_on(host).len());
+    let members_time = time_for_members(release, member_counts.max().unwrap_or(0));
+    let mut target = Target::new(release, ticket);
+    target.members = member_rules(update, placement, all_hosts.iter().map(String::as_str));
+    target.members.takes_turns = !members_time.is_zero() || release.reboot().is_some() || release.skip_newer;
+
+    // The health check must pass within the time `ready`, and then keep passing for the time `soak`.
+    // A new version of Hearsay's own agent gets the time `ready` a second time, to connect. A patch may install such a
+    // version too.
+    let ready = release.ready * (1 + u32::from(release.is_hearsay() || release.is_patch()));
+    // An install step may wait for the host's lock, then install, and then restore.
+    let install_timeout = release.timeout * 2 + ready + release.soak + restore_timeout(release) + members_time * 2;
+
+    // For an update of Hearsay itself, `with_agent_check` adds a check that the agent is running.
+    let prepare = Step::Prepare(ticket.clone(), Box::new(super::compat::with_agent_check(release)));
+    let prepare_timeout = release.timeout + members_time + TIMEOUT_MARGIN;
+    let install = Step::Install(target.clone());
+    // Hosts that take turns share one stage, because their canaries are chosen only after they have prepared.
+    let (canaries, others) = if target.members.takes_turns {
+        (Vec::new(), all_hosts.clone())
+    } else {
+        (hosts_where(|row| row.canary), hosts_where(|row| !row.canary))
+    };
+
+    let stages = [
+        step_stage(&prepare, PARALLEL_PREPARES_MAX, prepare_timeout, all_hosts.clone()),
+        step_stage(&install, *parallel, install_timeout, canaries),
+        step_stage(&install, *parallel, install_timeout, others),
+        step_stage(&Step::Verify(target), 0, members_time + TIMEOUT_MARGIN, all_hosts),
+    ];
+    stages.into_iter().filter(|(_, hosts)| !hosts.is_empty()).collect()
 }
 
 /// Returns the time limit of a restore. The old version may need longer to become ready than the new one.

@@ -10,9 +10,11 @@ use std::time::Duration;
 
 use super::Fleet;
 use super::requests::{restore_timeout, step_stage};
-use super::rollout::RolloutHost;
+use super::rollout::{Rollout, RolloutHost};
+use super::services::Placement;
+use super::turns::{leaders_last, member_rules, time_for_members};
 use crate::model::job::{self, JobId, Task};
-use crate::model::step::{LATER, Step, Target};
+use crate::model::step::{LATER, Step, Target, YIELDED};
 use crate::model::time::Now;
 use crate::model::update::HostState;
 
@@ -36,36 +38,35 @@ const LISTED_JOBS_MAX: usize = 10;
 
 impl Fleet {
     /// Starts the restores of an update that may start now, and sets the time of the next check.
-    ///
-    /// Hosts on which the update failed restore at once. Of the other hosts, at most `parallel` restore at a time.
     pub(super) fn start_due_restores(&mut self, now: Now, id: JobId) {
         let Some(rollout) = self.rollouts.get(&id) else { return };
 
-        let is_busy = |member: &RolloutHost| member.is_restoring || self.engine.has_active_task(&member.row.host, id);
+        let is_busy = |member: &RolloutHost| {
+            member.is_restoring || self.is_rebooting(member) || self.engine.has_active_task(&member.row.host, id)
+        };
         let owing = rollout
             .hosts
             .values()
             .filter(|member| member.row.state == HostState::Owed);
         let (busy, idle): (Vec<&RolloutHost>, Vec<&RolloutHost>) = owing.partition(|member| is_busy(member));
         let changing = busy.iter().filter(|member| !member.row.failed).count();
-        let mut free_slots = (rollout.row.parallel as usize).saturating_sub(changing);
+        let free_slots = (rollout.row.parallel as usize).saturating_sub(changing);
 
-        let mut starting = Vec::new();
+        let mut due = Vec::new();
         let mut absent = Vec::new();
         let mut wake_times = Vec::new();
-        for RolloutHost { row, retry_at, .. } in idle {
+        for member @ RolloutHost { row, retry_at, .. } in idle {
             match self.engine.absent_since(&row.host) {
                 Some(_) if row.deferred => {}
                 Some(since) if since + ABSENCE_TIMEOUT > now.steady => wake_times.push(since + ABSENCE_TIMEOUT),
                 Some(_) => absent.push(row.host.clone()),
                 None if *retry_at > now.steady => wake_times.push(*retry_at),
-                None if row.failed || free_slots > 0 => {
-                    free_slots -= usize::from(!row.failed);
-                    starting.push(row.host.clone());
-                }
-                None => {}
+                None => due.push(member),
             }
         }
+
+        let placement = self.placement_for(&rollout.row);
+        let starting = self.next_restores(rollout, due, free_slots, &placement);
 
         for host in absent {
             self.change_update_host(id, &host, |row| {
@@ -74,7 +75,7 @@ impl Fleet {
             });
         }
         for host in starting {
-            self.start_restore(now, id, &host);
+            self.start_restore(now, id, &host, &placement);
         }
 
         if let Some(rollout) = self.rollouts.get_mut(&id) {
@@ -82,19 +83,70 @@ impl Fleet {
         }
     }
 
-    fn start_restore(&mut self, now: Now, id: JobId, host: &str) {
+    /// Chooses the hosts that restore now, among those whose restore is `due`.
+    ///
+    /// Hosts on which the update failed need no free slot. The hosts of one service take turns, with its leader last.
+    fn next_restores(
+        &self,
+        rollout: &Rollout,
+        mut due: Vec<&RolloutHost>,
+        mut free_slots: usize,
+        placement: &Placement,
+    ) -> Vec<String> {
+        // A host that has tried already lets the other hosts of its services go first, since its member may be unable
+        // to recover before they have.
+        due.sort_by_key(|host| {
+            let has_members = !placement.members_on(&host.row.host).is_empty();
+            has_members.then_some((host.row.failed_restores + host.postponements, !host.row.failed))
+        });
+        // The installations have moved the leaders, so only what a host has found since then counts.
+        let contenders = due.iter().map(|host| {
+            let leads = if host.has_yielded { &*host.row.notes.leads } else { &[] };
+            (&*host.row.host, leads)
+        });
+
+        let mut taken = self.busy_services(placement);
+        let mut starting = Vec::new();
+        for host in leaders_last(contenders, placement) {
+            // The restore of a host that had the release already changes nothing.
+            let row = &rollout.hosts[host].row;
+            let services = Vec::from_iter(placement.services_on(host).filter(|_| !row.unchanged));
+
+            // Members that are down need not take turns. A lost quorum can form again only if they do not.
+            let is_free = services
+                .iter()
+                .all(|service| !taken.contains(*service) || self.is_down_in(service, host));
+            taken.extend(services.into_iter().cloned());
+
+            if is_free && (row.failed || free_slots > 0) {
+                free_slots -= usize::from(!row.failed);
+                starting.push(host.to_owned());
+            }
+        }
+        starting
+    }
+
+    fn start_restore(&mut self, now: Now, id: JobId, host: &str, placement: &Placement) {
+        let mut out_of_turn = Vec::new();
+        if !placement.members_on(host).is_empty() {
+            let busy = self.busy_services(placement);
+            let shared = placement.services_on(host).filter(|service| busy.contains(*service));
+            out_of_turn.extend(shared.map(|(_, name)| name.clone()));
+        }
+
         let Some(rollout) = self.rollouts.get_mut(&id) else {
             return;
         };
         let row = &rollout.row;
-        let step = Step::Restore(Target::new(&row.release, &row.ticket));
+        let mut target = Target::new(&row.release, &row.ticket);
+        target.members = member_rules(row, placement, [host].into_iter());
+        target.members.yields_if_leader = rollout.should_yield(host, placement);
+        target.members.out_of_turn = out_of_turn;
+
+        let step = Step::Restore(target);
         let no_parallel_limit = 0;
-        let stages = vec![step_stage(
-            &step,
-            no_parallel_limit,
-            restore_timeout(&row.release),
-            vec![host.to_owned()],
-        )];
+        let timeout = restore_timeout(&row.release) + time_for_members(&row.release, placement.members_on(host).len());
+        let stages = vec![step_stage(&step, no_parallel_limit, timeout, vec![host.to_owned()])];
 
         let name = format!("{step} ({} {id})", row.release.noun());
         // The job is not exclusive, so that no other job delays it.
@@ -121,6 +173,8 @@ impl Fleet {
         let Some(id) = self.restore_jobs.remove(&task.job) else {
             return;
         };
+        self.wake_updates();
+
         let Some(rollout) = self.rollouts.get_mut(&id) else {
             return;
         };
@@ -129,15 +183,19 @@ impl Fleet {
         };
 
         member.is_restoring = false;
-        self.updates_to_advance.insert(id);
         if member.row.state != HostState::Owed {
+            return;
+        }
+        if task.exit_code == Some(YIELDED.into()) {
+            member.has_yielded = true;
             return;
         }
 
         // With the exit code `LATER`, the host asks for the restore to be repeated later.
         let is_postponed = task.exit_code == Some(LATER.into());
         let reason = if is_postponed {
-            Some("another step is changing the host".to_owned())
+            let for_service = member.row.notes.waits.clone();
+            for_service.or_else(|| Some("another step is changing the host".to_owned()))
         } else {
             task.reason.clone()
         };
@@ -170,6 +228,38 @@ impl Fleet {
         }
     }
 
+    /// Reacts to new facts of a host. If they show that its member is down, its restore may no longer have to wait.
+    pub(super) fn on_member_facts(&mut self, host: &str) {
+        let is_owed = |member: &RolloutHost| member.row.state == HostState::Owed;
+        let owing = self
+            .rollouts
+            .iter()
+            .filter(|(_, rollout)| rollout.hosts.get(host).is_some_and(is_owed));
+        self.updates_to_advance.extend(owing.map(|(&id, _)| id));
+    }
+
+    /// Lets the postponed restores of an update try again at once, because somebody has repeated the request for its
+    /// rollback. They have probably repaired a service since, or now want to ignore it.
+    pub(super) fn repeat_restores(&mut self, id: JobId, ignore_services: bool) {
+        self.change_update(id, |row| row.ignore_services = ignore_services);
+        self.updates_to_advance.insert(id);
+
+        let hosts = self
+            .rollouts
+            .get_mut(&id)
+            .into_iter()
+            .flat_map(|rollout| rollout.hosts.values_mut());
+        let mut postponed = Vec::new();
+        for member in hosts.filter(|member| member.row.state == HostState::Owed && member.postponements > 0) {
+            member.retry_at = Duration::ZERO;
+            member.postponements = 0;
+            postponed.push(member.row.host.clone());
+        }
+        for host in postponed {
+            self.change_update_host(id, &host, |row| row.deferred = false);
+        }
+    }
+
     /// Reacts to the start or end of a host's session. A host that reconnects need not wait for the delay of its
     /// postponed restore.
     pub(super) fn on_session_changed(&mut self, _: Now, host: &str) {
@@ -194,5 +284,23 @@ impl Fleet {
             }
             self.updates_to_advance.insert(id);
         }
+    }
+}
+
+impl Rollout {
+    /// Returns whether a host that leads a service should let others restore first. It does so only once, and only if
+    /// the update has not failed there.
+    fn should_yield(&self, host: &str, placement: &Placement) -> bool {
+        let own = &self.hosts[host];
+        let shares_service = |other: &str| {
+            let mut services = placement.services_on(other);
+            services.any(|service| placement.services_on(host).any(|known| known == service))
+        };
+        let is_rival = |other: &RolloutHost| {
+            other.row.state == HostState::Owed && other.row.host != host && shares_service(&other.row.host)
+        };
+
+        let has_members = !placement.members_on(host).is_empty();
+        has_members && !own.has_yielded && !own.row.failed && self.hosts.values().any(is_rival)
     }
 }

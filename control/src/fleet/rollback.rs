@@ -16,7 +16,8 @@ use crate::model::update::{HostState, SavedUpdate, State, Update, UpdateHost};
 
 impl Fleet {
     /// Reopens an ended update, so that its hosts restore their old version. `later` has the later updates of the same
-    /// component and the later patches, if they share a host with it.
+    /// component and the later patches, if they share a host with it. The field `ignore_services` of `saved` applies to
+    /// the rollback.
     pub(super) fn roll_back_update(
         &mut self,
         now: Now,
@@ -32,7 +33,10 @@ impl Fleet {
             .map_or(saved.update.state, |rollout| rollout.row.state);
         let obstacle = match state {
             // A repeated request succeeds, because the response to the first one may have been lost.
-            State::RollingBack => return Ok(id),
+            State::RollingBack => {
+                self.repeat_restores(id, saved.update.ignore_services);
+                return Ok(id);
+            }
             State::Running => Some(format!(
                 "is running: `hearsay {noun} cancel {id}` stops it and rolls it back"
             )),

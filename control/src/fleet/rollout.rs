@@ -40,6 +40,8 @@ pub(super) struct RolloutHost {
     /// The number of consecutive restores that ended without a verdict: cancelled, not reported, or put off by the
     /// host.
     pub(super) postponements: u32,
+    /// True once the host has let others restore first, because it leads a service.
+    pub(super) has_yielded: bool,
 }
 
 impl Rollout {
@@ -59,18 +61,22 @@ impl Rollout {
 }
 
 impl Fleet {
-    /// Adds an open update to memory, and finds its open restore jobs.
+    /// Adds an open update to memory, and finds its open restore and reboot jobs.
     pub(super) fn add_update(&mut self, saved: SavedUpdate) {
         let SavedUpdate { update: row, hosts, .. } = saved;
         let mut members = BTreeMap::new();
         for host in hosts {
             let restore = host.jobs.last().copied().filter(|&job| self.engine.is_job_open(job));
             self.restore_jobs.extend(restore.map(|job| (job, row.id)));
+            let reboot = host.reboot_job.filter(|&job| self.engine.is_job_open(job));
+            self.reboot_jobs.extend(reboot.map(|job| (job, row.id)));
+
             let member = RolloutHost {
                 row: host,
                 is_restoring: restore.is_some(),
                 retry_at: Duration::ZERO,
                 postponements: 0,
+                has_yielded: false,
             };
             members.insert(member.row.host.clone(), member);
         }
@@ -122,7 +128,7 @@ impl Fleet {
         }
 
         if !task.state.is_open() {
-            self.updates_to_advance.insert(task.job);
+            self.wake_updates();
         }
     }
 
@@ -218,7 +224,10 @@ impl Fleet {
         let has_open_job = rollout.has_open_job;
 
         let Some(reason) = rollout.row.reason.clone() else {
-            if !has_open_job {
+            if has_open_job {
+                self.start_due_reboots(now, id);
+                self.give_due_turns(now, id);
+            } else {
                 self.end_update(now, id, State::Successful);
             }
             return;
@@ -240,7 +249,8 @@ impl Fleet {
 
         let rollout = &self.rollouts[&id];
         let has_host_in = |state| rollout.hosts.values().any(|member| member.row.state == state);
-        if has_host_in(HostState::Owed) || has_open_job {
+        let is_rebooting = rollout.hosts.values().any(|member| self.is_rebooting(member));
+        if has_host_in(HostState::Owed) || has_open_job || is_rebooting {
             return;
         }
 

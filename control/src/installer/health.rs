@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
-use super::{CANCELLED, Record, Side, Surroundings};
+use super::{CANCELLED, Record, Side, Surroundings, members};
 
 /// The interval between two health checks. While a version is starting, the interval begins at
 /// `FIRST_CHECK_INTERVAL` and doubles up to this value.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const FIRST_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const FIRST_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Requires the new version to pass its health check within the release's `ready` time, and then every second for its
 /// `soak` time.
@@ -32,7 +32,7 @@ pub(super) async fn await_ready_and_soak(host: &mut impl Surroundings, record: &
             return Err(CANCELLED.to_owned());
         }
         host.sleep(CHECK_INTERVAL.min(end.saturating_sub(host.now()))).await;
-        host.check(record, Side::New).await.map_err(failed)?;
+        check(host, record, Side::New).await.map_err(failed)?;
     }
     Ok(())
 }
@@ -44,7 +44,7 @@ pub(super) async fn await_ready(host: &mut impl Surroundings, record: &Record, s
 
     let mut interval = FIRST_CHECK_INTERVAL;
     loop {
-        let health = host.check(record, side).await;
+        let health = check(host, record, side).await;
         if health.is_ok() || host.now() >= deadline || (side == Side::New && is_abandoned(host, record)) {
             return health;
         }
@@ -52,6 +52,12 @@ pub(super) async fn await_ready(host: &mut impl Surroundings, record: &Record, s
         host.sleep(interval.min(deadline.saturating_sub(host.now()))).await;
         interval = CHECK_INTERVAL.min(interval * 2);
     }
+}
+
+/// Checks a version once, together with the members of services that were healthy on this host before the change.
+async fn check(host: &mut impl Surroundings, record: &Record, side: Side) -> Result<(), String> {
+    host.check(record, side).await?;
+    members::check(host, record).await
 }
 
 /// Returns whether the installation is cancelled and the new version will therefore be undone, whatever its health.

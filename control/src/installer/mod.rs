@@ -12,14 +12,21 @@
 //! exactly its release was installed already.
 //!
 //! `succession` compares a new release with the one that the host has, and `tracker` follows the health of components
-//! between updates.
+//! between updates. `members` protects the members of services on the host, and `reboot` has the steps around the
+//! reboot that a patch may ask for.
 
 mod health;
+mod members;
+mod reboot;
 mod record;
 mod succession;
 mod surroundings;
 mod tracker;
 
+#[doc(hidden)]
+pub use members::{HostMember, MemberCheck, Sparing};
+#[doc(hidden)]
+pub use reboot::{prepare_reboot, resume};
 pub use record::{FORMAT, FORMAT_NEWEST, FORMAT_WITH_OPTIONS, Findings, Phase, Record, Side, current, unfinished};
 pub use surroundings::Surroundings;
 pub use tracker::{Duty, Tracker, Verdict, describe};
@@ -28,6 +35,7 @@ use std::time::Duration;
 
 use crate::model::release::Release;
 use crate::model::step::Ticket;
+use members::Direction;
 
 /// The maximum number of restores of one update that an agent begins by itself, without the server.
 pub const RECOVERIES_MAX: u32 = 3;
@@ -49,8 +57,12 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Failure {
-    /// Another step is installing or restoring, so this step has done nothing and should be repeated later.
+    /// The step should be repeated later, because another step is installing or restoring, or because a service cannot
+    /// spare its member on this host.
     Later,
+    /// The restore has done nothing, because a member on this host leads its service, and other hosts should go first.
+    #[doc(hidden)]
+    Yielded,
     /// The step failed for this reason.
     Failed(String),
 }
@@ -96,7 +108,9 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
         // The mark identifies the processes of a step that installs or restores.
         mark: None,
         recoveries: 0,
+        members: Vec::new(),
     };
+    record.members = members::survey(host, &record).await;
 
     if record.is_skipped() {
         host.say("this host has a newer version, and is skipped");
@@ -159,15 +173,7 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
         return Ok(());
     }
 
-    let lock_deadline = host.now() + find_record(&host.records().await?, ticket)?.release.timeout;
-    while !host.lock().await? {
-        if host.is_cancelled() || host.now() >= lock_deadline {
-            return Err("another update is changing this host: nothing was installed"
-                .to_owned()
-                .into());
-        }
-        host.sleep(LOCK_RETRY_INTERVAL).await;
-    }
+    await_lock(host, ticket).await?;
 
     let records = host.records().await?;
     let mut record = find_record(&records, ticket)?;
@@ -179,6 +185,12 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
 
     // The component must still be as it was when the update was prepared.
     host.confirm(&record).await?;
+    if !record.findings.is_identical || host.has_restarts(&record).await? {
+        members::await_clearance(host, &mut record).await?;
+    } else {
+        // Nothing is stopped here, so the health of members is no concern of this update.
+        record.members.clear();
+    }
     abandon_unfinished(host, &records).await?;
 
     let title = record.release.title();
@@ -195,6 +207,7 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
         host.say(&finding);
         // The installed version is kept, but the release may ask for further work, such as restarting units.
         host.keep(&record).await?;
+        members::restart_stale(host, &record, Direction::Forward).await?;
         health::await_ready_and_soak(host, &record)
             .await
             .map_err(|reason| format!("{reason}. {remedy}"))?;
@@ -210,15 +223,29 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
 
     host.say(&reason);
     let undone = if record.release.no_rollback {
-        enter_phase(host, &mut record, Phase::Failed).await
+        enter_phase(host, &mut record, Phase::Failed)
+            .await
+            .map_err(Failure::from)
     } else {
         restore_old_version(host, record).await
     };
-    if let Err(error) = undone {
+    if let Err(Failure::Failed(error)) = undone {
         host.say(&error);
     }
 
     Err(reason.into())
+}
+
+/// Takes the lock for installing and restoring, and waits for it for up to the time limit of the ticket's release.
+async fn await_lock(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), String> {
+    let deadline = host.now() + find_record(&host.records().await?, ticket)?.release.timeout;
+    while !host.lock().await? {
+        if host.is_cancelled() || host.now() >= deadline {
+            return Err("another update is changing this host: this step has done nothing".to_owned());
+        }
+        host.sleep(LOCK_RETRY_INTERVAL).await;
+    }
+    Ok(())
 }
 
 /// Installs the new version, waits until it has stayed healthy, and makes it durable.
@@ -226,6 +253,7 @@ async fn install_and_commit(host: &mut impl Surroundings, record: &mut Record) -
     host.install(record)
         .await
         .map_err(|reason| format!("installation failed: {reason}"))?;
+    members::restart_stale(host, record, Direction::Forward).await?;
     health::await_ready_and_soak(host, record).await?;
     host.commit(record)
         .await
@@ -258,6 +286,9 @@ pub async fn verify(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(),
     host.check(&record, Side::New)
         .await
         .map_err(|reason| format!("health check failed: {reason}"))?;
+    // The members get time, because the change of the last host may just have caused an election.
+    members::await_healthy(host, &record).await?;
+
     let title = if record.release.is_patch() {
         "this host".to_owned()
     } else {
@@ -272,6 +303,7 @@ pub async fn verify(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(),
 /// # Errors
 /// The old version is not back, or is not as healthy as it was.
 pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), Failure> {
+    host.note(|notes| notes.waits = None);
     if !host.lock().await? {
         return Err(Failure::Later);
     }
@@ -313,11 +345,13 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
         _ => {}
     }
 
+    kill_leftovers(host, &record).await?;
+    let broken = members::await_clearance_for_restore(host, &mut record).await?;
+
     for repetition in repetitions {
         enter_phase(host, &mut repetition.clone(), Phase::Dropped).await?;
     }
-    kill_leftovers(host, &record).await?;
-    Ok(restore_old_version(host, record).await?)
+    restore_cleared(host, record, &broken).await
 }
 
 /// Restores the old version after a step was interrupted, without an order from the server.
@@ -341,7 +375,7 @@ pub async fn recover(host: &mut impl Surroundings) -> Result<(), Failure> {
 
     record.recoveries += 1;
     kill_leftovers(host, &record).await?;
-    Ok(restore_old_version(host, record).await?)
+    restore_old_version(host, record).await
 }
 
 /// Kills the processes that the interrupted step of an unfinished update has left behind.
@@ -354,18 +388,36 @@ async fn kill_leftovers(host: &mut impl Surroundings, record: &Record) -> Result
     }
 }
 
-/// Restores the old version, and requires it to be healthy again if it was healthy before the update.
-async fn restore_old_version(host: &mut impl Surroundings, mut record: Record) -> Result<(), String> {
+/// Restores the old version, if the services can spare their members on this host.
+async fn restore_old_version(host: &mut impl Surroundings, mut record: Record) -> Result<(), Failure> {
+    let broken = members::await_clearance_for_restore(host, &mut record).await?;
+    restore_cleared(host, record, &broken).await
+}
+
+/// Restores the old version, and requires it to be healthy again if it was healthy before the update. `broken` has the
+/// members of services that the update may have broken.
+async fn restore_cleared(
+    host: &mut impl Surroundings,
+    mut record: Record,
+    broken: &[HostMember],
+) -> Result<(), Failure> {
     enter_phase(host, &mut record, Phase::Restoring).await?;
     host.say(&format!("rolling back {}", record.release.title()));
     host.restore(&record)
         .await
         .map_err(|reason| format!("restore failed: {reason}"))?;
 
-    if record.was_healthy {
-        let health = health::await_ready(host, &record, Side::Old).await;
-        health.map_err(|reason| format!("the old version fails its health check: {reason}"))?;
-    }
+    members::restart_stale(host, &record, Direction::Back)
+        .await
+        .map_err(|reason| members::postpone(host, reason))?;
+    members::revive(host, &record, broken).await;
+
+    let health = if record.was_healthy {
+        health::await_ready(host, &record, Side::Old).await
+    } else {
+        members::await_healthy(host, &record).await
+    };
+    health.map_err(|reason| format!("the old version fails its health check: {reason}"))?;
 
     enter_phase(host, &mut record, Phase::Restored).await?;
     host.say(&restored_message(&record));

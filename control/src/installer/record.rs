@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::HostMember;
 use crate::model::release::Release;
 use crate::model::step::Ticket;
 
@@ -108,6 +109,10 @@ pub struct Record {
     pub mark: Option<String>,
     /// Number of restores that the agent began by itself.
     pub recoveries: u32,
+    /// The members of services that were healthy on this host before the change, and must be healthy after it.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<HostMember>,
 }
 
 impl Record {

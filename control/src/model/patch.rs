@@ -102,6 +102,12 @@ pub enum Manager {
 }
 
 impl Choice {
+    /// Returns whether the patch changes no package, and only reboots its hosts.
+    #[must_use]
+    pub fn is_only_reboot(&self) -> bool {
+        self.reboot.is_some() && self.exclude == ["*"]
+    }
+
     pub(super) fn check(&self) -> Result<(), String> {
         for (field, list, punctuation) in [
             ("packages", &self.packages, "._+-~:^="),
@@ -129,6 +135,17 @@ impl Choice {
                     ));
                 }
             }
+        }
+
+        if let Some((name, version)) = self.pinned().next().filter(|_| self.like.is_some()) {
+            return Err(format!(
+                "`packages` has {name}={version}, and `like` chooses the versions: write only the name"
+            ));
+        }
+        // The server has taken these from the reports of hosts, and other hosts pass them to their package manager.
+        for (name, version) in self.tested.values().flatten() {
+            check_word("tested", name, "._+-", PATTERN_BYTES_MAX)?;
+            check_word("tested", version, "._+-~:^", PATTERN_BYTES_MAX)?;
         }
 
         check_units("restart", &self.restart)
@@ -287,6 +304,8 @@ pub struct NewPatch {
     timeout: Option<Duration>,
     #[serde(default)]
     skip_absent: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    ignore_services: bool,
     #[serde(default)]
     no_rollback: bool,
     #[serde(default)]
@@ -297,9 +316,11 @@ impl Release {
     /// Returns the release of a patch, with the default times.
     #[must_use]
     pub fn of_patch(choice: Choice) -> Self {
+        // Released clients know only these three words.
         let version = match &choice {
             Choice { security: true, .. } => "security",
-            Choice { packages, .. } if packages.is_empty() => "all",
+            Choice { like: Some(_), .. } => "selected",
+            Choice { packages, .. } if packages.is_empty() && !choice.is_only_reboot() => "all",
             Choice { .. } => "selected",
         };
         Self {
@@ -354,6 +375,7 @@ impl From<NewPatch> for NewUpdate {
             canary: patch.canary.unwrap_or(defaults.canary),
             parallel: patch.parallel,
             skip_absent: patch.skip_absent,
+            ignore_services: patch.ignore_services,
             ..defaults
         }
     }

@@ -200,7 +200,11 @@ impl Release {
     /// Returns its name and version for people, such as `web 2.0` or `security patches`.
     #[must_use]
     pub fn title(&self) -> String {
-        title(&self.name, &self.version)
+        match &self.patch {
+            Some(choice) if choice.is_only_reboot() => "a rolling reboot".to_owned(),
+            Some(choice) if choice.like.is_some() => "tested patches".to_owned(),
+            _ => title(&self.name, &self.version),
+        }
     }
 
     /// Returns whether the release forbids downgrades, and `installed` is a newer version.
@@ -300,6 +304,14 @@ impl Release {
             .into_iter()
             .find(|(_, fields)| !fields.is_empty())
             .unwrap_or_default()
+    }
+
+    /// Returns whether installing or restoring this release may stop a member of a service. Nobody can foresee what the
+    /// scripts of a package or the hooks of an archive restart, so only a release that runs no script and stops no unit
+    /// is harmless.
+    pub(crate) fn may_stop_members(&self) -> bool {
+        let runs_no_script = self.kind == Kind::Container || self.into.is_some();
+        !runs_no_script || !self.services.is_empty()
     }
 
     /// Returns when a patch reboots its hosts, or `None` if it never does.

@@ -49,6 +49,15 @@ pub struct Notes {
     /// The files below `/etc` that the last restore has not brought back to their state before the update.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub different_files: Vec<DifferentFile>,
+    /// The services that a member on the host was leading, when the host last asked. Such a host changes last.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub leads: Vec<String>,
+    /// The reason why the host's restore has to wait for a service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waits: Option<String>,
+    /// For a patch that reboots where needed: true if the host has found that it needs no reboot.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stays_up: bool,
     /// The processes that still use replaced files.
     #[serde(flatten)]
     pub staleness: Staleness,
@@ -112,6 +121,9 @@ impl Notes {
             restarted: truncate_lines(&self.restarted),
             kept: truncate_lines(&self.kept),
             different_files: truncate_files(&self.different_files),
+            leads: truncate_lines(&self.leads),
+            waits: self.waits.map(|reason| text::clean(&reason, LINE_BYTES_MAX)),
+            stays_up: self.stays_up,
             staleness: self.staleness.cleaned(),
         }
     }

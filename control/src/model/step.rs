@@ -12,6 +12,7 @@ pub mod patterns;
 pub mod service;
 pub mod transfer;
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,11 @@ pub const LEVEL: u64 = 1;
 
 /// Exit code of a step that cannot run now, and asks to be repeated (`EX_TEMPFAIL` of sysexits.h).
 pub const LATER: u8 = 75;
+
+/// Exit code of a restore that has done nothing, because a member on its host leads a service and other hosts should go
+/// first. See [`MemberRules::yields_if_leader`].
+#[doc(hidden)]
+pub const YIELDED: u8 = 76;
 
 /// The words of a step's command that come before its verb. The program is named by `/proc/self/exe`, because an
 /// upgrade may have removed it from its usual path.
@@ -56,6 +62,10 @@ pub enum Step {
     Service(Box<ServiceStep>),
     /// Searches for updates of the installed packages, which the host then lists in its facts.
     Scan(Scan),
+    /// Reboots a host that has installed a patch, as soon as its services can spare it.
+    Reboot(Target),
+    /// Waits until a host that a patch has rebooted is healthy again, with its units and its members of services.
+    Resume(Target),
 }
 
 /// The random name that identifies an update, or an operation of a service, on the hosts.
@@ -75,6 +85,36 @@ pub struct Target {
     pub version: String,
     /// Ticket of the update.
     pub ticket: Ticket,
+    /// How the step treats the members of services on its host. Agents of release 0.1.3 ignore this.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "MemberRules::is_default")]
+    pub members: MemberRules,
+}
+
+/// How a step of an update treats the members of services on its host. A *member* is one role of a service on one host.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct MemberRules {
+    /// True if the step neither asks whether a service can spare its member, nor checks the member's health.
+    pub ignore: bool,
+    /// The members that their service can never spare, such as its only one, by host. Each is written `SERVICE/FOLDER`.
+    pub indispensable: BTreeMap<String, Vec<String>>,
+    /// True if a restore should do nothing, and exit with [`YIELDED`], when a member on its host leads a service.
+    pub yields_if_leader: bool,
+    /// For a restore: the services in which another host has its turn. The server has ordered the restore anyway,
+    /// because it takes this host's member to be down. If the member is not, the restore has to wait.
+    pub out_of_turn: Vec<String>,
+    /// True if the hosts of the step's stage do not start in the order of their names, but when the server's logic for
+    /// updates gives each its turn.
+    pub takes_turns: bool,
+}
+
+impl MemberRules {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 impl Step {
@@ -123,9 +163,11 @@ impl Step {
 
         match &step {
             Self::Prepare(_, release) => release.check()?,
-            Self::Install(target) | Self::Verify(target) | Self::Restore(target) => {
-                release::check_folder_name(&target.name)?;
-            }
+            Self::Install(target)
+            | Self::Verify(target)
+            | Self::Restore(target)
+            | Self::Reboot(target)
+            | Self::Resume(target) => release::check_folder_name(&target.name)?,
             Self::Scan(_) => {}
             Self::Put(put) => put.check()?,
             Self::Get(get) => get.check()?,
@@ -141,7 +183,8 @@ impl Step {
         match self {
             // The previous files are the packages of the installed version, which a rollback may need.
             Self::Prepare(_, release) => release.artifact.iter().chain(release.previous_files()).collect(),
-            Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Get(_) | Self::Scan(_) => Vec::new(),
+            Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Reboot(_) | Self::Resume(_) => Vec::new(),
+            Self::Get(_) | Self::Scan(_) => Vec::new(),
             Self::Put(put) => vec![&put.artifact],
             Self::Service(step) => step.artifacts(),
         }
@@ -150,10 +193,12 @@ impl Step {
     /// Returns whether the step belongs to an update, or to an operation of a service.
     #[must_use]
     pub fn is_update(&self) -> bool {
-        matches!(
-            self,
-            Self::Prepare(..) | Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Service(_)
-        )
+        !matches!(self, Self::Put(_) | Self::Get(_) | Self::Scan(_))
+    }
+
+    /// Returns whether the hosts of the step's stage wait until the fleet gives each its turn.
+    pub(crate) fn takes_turns(&self) -> bool {
+        matches!(self, Self::Install(target) | Self::Verify(target) if target.members.takes_turns)
     }
 
     /// Returns the feature level that an agent needs for this step, as a key of the host's facts and the minimum value
@@ -166,6 +211,7 @@ impl Step {
                 (level, _) => ("updates", level),
             },
             Self::Scan(_) => ("updates", release::PATCHES_LEVEL),
+            Self::Reboot(_) | Self::Resume(_) => ("updates", release::LEVEL),
             Self::Put(put) if put.has_newer_options() => ("files", transfer::LEVEL),
             Self::Get(get) if get.is_archive() => ("files", transfer::LEVEL),
             _ => ("steps", LEVEL),
@@ -186,7 +232,7 @@ impl Step {
     pub fn is_uninterruptible(&self) -> bool {
         match self {
             Self::Service(step) => step.verb.is_uninterruptible(),
-            step => matches!(step, Self::Install(_) | Self::Restore(_)),
+            step => matches!(step, Self::Install(_) | Self::Restore(_) | Self::Reboot(_)),
         }
     }
 }
@@ -200,6 +246,8 @@ impl fmt::Display for Step {
             Self::Install(target) => write!(f, "install {target}"),
             Self::Verify(target) => write!(f, "verify {target}"),
             Self::Restore(target) => write!(f, "roll back {target}"),
+            Self::Reboot(_) => f.write_str("reboot"),
+            Self::Resume(_) => f.write_str("wait for units and members"),
             Self::Put(put) => put.fmt(f),
             Self::Service(step) => step.fmt(f),
             Self::Get(get) => get.fmt(f),
@@ -215,6 +263,7 @@ impl Target {
             name: release.name.clone(),
             version: release.version.clone(),
             ticket: ticket.clone(),
+            members: MemberRules::default(),
         }
     }
 }

@@ -35,6 +35,9 @@ pub struct NewUpdate {
     pub parallel: Option<Parallel>,
     /// True if hosts that are not connected are left out. Otherwise they prevent the update.
     pub skip_absent: bool,
+    /// True if hosts change without regard to the services that have members there.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ignore_services: bool,
 }
 
 /// The keys of a request for an update. They repeat the release's fields, because serde cannot refuse unknown keys
@@ -91,6 +94,8 @@ struct RequestFields {
     #[serde(default)]
     skip_absent: bool,
     #[serde(default)]
+    ignore_services: bool,
+    #[serde(default)]
     no_rollback: bool,
     #[serde(default)]
     force: bool,
@@ -106,6 +111,7 @@ impl NewUpdate {
             canary: 1,
             parallel: None,
             skip_absent: false,
+            ignore_services: false,
         }
     }
 }
@@ -147,6 +153,7 @@ impl From<RequestFields> for NewUpdate {
             canary: fields.canary.unwrap_or(defaults.canary),
             parallel: fields.parallel,
             skip_absent: fields.skip_absent,
+            ignore_services: fields.ignore_services,
             ..defaults
         }
     }
@@ -251,6 +258,9 @@ pub struct Update {
     pub author: String,
     /// The maximum number of hosts that are changed at once.
     pub parallel: u32,
+    /// True if its hosts change, or are restored, without regard to the services that have members there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignore_services: bool,
     /// True if the update succeeded, and all its hosts already had its release. Such an update has nothing to roll
     /// back.
     #[serde(default)]
@@ -318,6 +328,15 @@ pub struct UpdateHost {
     /// For a patch: the positions of the host's changes in [`Update::packages`], once the host has prepared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub packages: Option<Vec<usize>>,
+    /// The services that had a member on the host when the update was accepted, if the update respects them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub services: Vec<String>,
+    /// For a patch: the job that reboots the host, once it has begun.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reboot_job: Option<JobId>,
+    /// For a patch: true once the host has rebooted, and is healthy again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rebooted: bool,
     /// The host's warnings and findings, in addition to the results of its steps.
     #[serde(flatten)]
     pub notes: Notes,

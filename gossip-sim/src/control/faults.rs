@@ -53,6 +53,8 @@ enum FaultKind {
     StepDies,
     /// Suspends a process that performs a step of an update.
     StepStalls,
+    /// Makes a host's member of a service exit, for a while.
+    MemberCrashes,
 }
 
 /// The faults that are enabled in one run.
@@ -81,6 +83,10 @@ impl Faults {
         self.kinds.push((FaultKind::StepDies, 40, "a step dies"));
         if draw.chance(60) {
             self.kinds.push((FaultKind::StepStalls, 60, "a step stalls"));
+        }
+
+        if draw.chance(60) {
+            self.kinds.push((FaultKind::MemberCrashes, 20, "a member crashes"));
         }
 
         let divisor = draw.pick(&[1, 1, 2, 4]);
@@ -149,6 +155,7 @@ impl World {
                 }
                 return has_step;
             }
+            FaultKind::MemberCrashes => return host.machine.borrow().update_site.crash_member(until),
             FaultKind::MachineLosesPower => host.lose_power(context, network),
             FaultKind::LinkBreaks => network.cut(&host.name, now, &mut context.draw),
             FaultKind::HostIsCutOff => {

@@ -149,6 +149,13 @@ impl Host {
         runners.retain_mut(|runner| runner.step(context, &self.machine));
         self.runners = runners;
 
+        if std::mem::take(&mut self.machine.borrow_mut().is_shutting_down) {
+            context.count_event("patches reboot a machine", &self.name);
+            self.machine.borrow().update_site.shut_down();
+            // A reboot must be safe even if the shutdown flushes nothing.
+            self.lose_power(context, network);
+        }
+
         self.machine
             .borrow_mut()
             .update_site

@@ -5,7 +5,7 @@
 //! its command.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -27,6 +27,10 @@ pub(super) struct Machine {
     pub(super) commands: BTreeMap<PathBuf, Command>,
     /// The runners that the agent has just started, each as the folder and the open file of its order.
     pub(super) new_runners: Vec<(PathBuf, File)>,
+    /// True if a runner has asked for a reboot, which follows in the same simulation step.
+    pub(super) is_shutting_down: bool,
+    /// The folders of the orders for which the machine has rebooted.
+    pub(super) reboot_orders: BTreeSet<PathBuf>,
 }
 
 impl Machine {
@@ -36,6 +40,8 @@ impl Machine {
             disk: Disk::new(),
             commands: BTreeMap::new(),
             new_runners: Vec::new(),
+            is_shutting_down: false,
+            reboot_orders: BTreeSet::new(),
         }
     }
 
@@ -221,9 +227,9 @@ impl System for Process {
         Ok(killed_command || killed_step)
     }
 
-    /// Returns `None`, which means that the order has not asked the machine to reboot.
-    fn has_restarted(&self, _: &Path) -> io::Result<Option<bool>> {
-        Ok(None)
+    /// Returns `None` if the order has not asked the machine to reboot. No agent runs between that and the reboot.
+    fn has_restarted(&self, folder: &Path) -> io::Result<Option<bool>> {
+        Ok(self.machine.borrow().reboot_orders.contains(folder).then_some(true))
     }
 
     /// Does nothing. A real system undoes here what the dead runner of an order has left half done.
@@ -235,6 +241,7 @@ impl System for Process {
         let mut facts = serde_json::json!(self.machine.borrow().update_site.facts());
         // `LEVEL` tells the server which options of a task this host supports.
         facts["options"] = LEVEL.into();
+        facts["services"] = serde_json::json!(self.machine.borrow().update_site.member_reports());
         facts.to_string()
     }
 }

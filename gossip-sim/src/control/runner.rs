@@ -12,7 +12,7 @@ use std::time::Duration;
 use control::host::{Folder, without_code};
 use control::installer::Failure;
 use control::model::options::Work;
-use control::model::step::LATER;
+use control::model::step::{LATER, Step, YIELDED};
 use control::session::{Order, Outcome, TaskResult};
 
 use super::base::SimContext;
@@ -37,6 +37,8 @@ pub(super) struct Runner {
     bytes_written: usize,
     /// True until a write to the log fails because the disk is full.
     is_logging: bool,
+    /// True if the runner reboots the machine once its step has succeeded.
+    reboots: bool,
 }
 
 enum RunnerState {
@@ -66,6 +68,7 @@ impl Runner {
             state,
             bytes_written: 0,
             is_logging: true,
+            reboots: false,
         })
     }
 
@@ -124,7 +127,17 @@ impl Runner {
             RunnerState::RunningStep(begin, is_interruptible) => {
                 let is_late = now >= begin + Duration::from_secs(self.order.timeout_seconds.into());
                 let result = self.poll_update_step(&mut machine.borrow_mut(), is_cancelled, is_interruptible, is_late);
-                result.is_none_or(|result| self.finish(context, &result))
+                match result {
+                    None => true,
+                    // The runner ends without a result, and the agent reports one after the boot.
+                    Some(TaskResult { outcome: Outcome::Successful, .. }) if self.reboots => {
+                        let mut machine = machine.borrow_mut();
+                        machine.reboot_orders.insert(self.folder.clone());
+                        machine.is_shutting_down = true;
+                        false
+                    }
+                    Some(result) => self.finish(context, &result),
+                }
             }
 
             RunnerState::Stopping(stopped_at, ..) if stopped_at > now => true,
@@ -157,6 +170,10 @@ impl Runner {
         let result = match machine.update_site.take_result(&step_key) {
             Some(Ok(())) => without_code(number, Outcome::Successful, "", 0),
             Some(Err(Failure::Failed(reason))) => without_code(number, Outcome::Failed, &reason, 0),
+            Some(Err(Failure::Yielded)) => TaskResult {
+                exit_code: YIELDED.into(),
+                ..without_code(number, Outcome::Failed, "", 0)
+            },
             // The exit code `LATER` asks the server to try the step again later.
             Some(Err(_)) => TaskResult {
                 exit_code: LATER.into(),
@@ -204,6 +221,7 @@ impl Runner {
             .ok()
             .and_then(|work| work.action.view().into_step())
         {
+            self.reboots = matches!(step, Step::Reboot(_));
             self.state = RunnerState::RunningStep(now, !step.is_uninterruptible());
             return machine.update_site.start_step(&self.folder.to_string_lossy(), step);
         }

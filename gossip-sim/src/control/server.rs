@@ -81,6 +81,7 @@ impl Server {
             let engine = Engine::load_with(context.now, self.store.load(), self.store.open_options());
             let mut saved = fleet::Saved::default();
             (saved.updates, saved.components) = self.store.updates.load();
+            saved.services.extend(self.store.updates.service.clone());
             (saved.batches, saved.last_batch) = self.store.batches.load();
             self.fleet = Some(Fleet::resume(context.now, engine, saved));
         }

@@ -21,7 +21,7 @@ use super::faults::Faults;
 use super::host::Host;
 use super::network::Network;
 use super::server::Server;
-use super::updates::UpdateChecker;
+use super::updates::{UpdateChecker, WatchedEnsemble};
 
 /// The number of simulation steps in which faults happen.
 const FAULT_STEPS: u32 = 500;
@@ -49,6 +49,8 @@ pub(super) struct World {
     pub(super) faults: Faults,
     /// The checker of updates, in runs in which users start updates.
     update_checker: Option<UpdateChecker>,
+    /// The service with a quorum that the hosts have in half of the runs with updates.
+    pub(super) ensemble: Option<WatchedEnsemble>,
     workload: Workload,
 }
 
@@ -66,7 +68,7 @@ impl World {
         }
 
         let alive = vec![true; hosts.len()];
-        Self {
+        let mut world = Self {
             context,
             network: Network::default(),
             server: Server::default(),
@@ -74,8 +76,14 @@ impl World {
             alive,
             faults,
             update_checker: has_updates.then(UpdateChecker::default),
+            ensemble: None,
             workload,
+        };
+
+        if has_updates && world.context.draw.chance(50) {
+            world.add_ensemble();
         }
+        world
     }
 
     /// Runs until a property is violated, or the system has recovered from the faults.
@@ -180,6 +188,8 @@ impl World {
             let verdict = context.checkers.ended.on_report(&task, is_alive);
             context.checkers.record("ended", verdict);
         }
+
+        self.step_ensemble();
     }
 
     /// Lets a user submit, cancel or retry a job at random. In most steps, nothing happens.

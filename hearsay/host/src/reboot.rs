@@ -13,11 +13,33 @@ use base::stored;
 use super::command::CommandSpec;
 use super::machine::OrderFolder;
 use super::processes;
+use super::steps::members::maintenance::started_members;
 use super::task::{Task, TaskStop};
+
+/// Performs the action `reboot`, which does not ask the services whether they can spare their members on this host.
+pub(super) fn run(task: &mut Task<'_>) -> Result<i32, TaskStop> {
+    // An order's folder lies two levels below the agent's data folder.
+    let data_folder = task.folder.path().ancestors().nth(2);
+    let members = data_folder.and_then(|data| started_members(data, &[]).ok());
+    for member in members.unwrap_or_default() {
+        task.warn(&format!(
+            "this reboot stops {member}, without asking whether the service can spare it"
+        ));
+    }
+    task.flush();
+
+    reboot_machine(task)
+}
+
+/// Reboots for a patch, whose step has already waited for the services.
+pub(super) fn run_for_patch(task: &mut Task<'_>) -> Result<i32, TaskStop> {
+    task.flush();
+    reboot_machine(task)
+}
 
 /// Runs `reboot`, and waits for the shutdown. Returns only if the machine does not reboot, with the exit code of
 /// `reboot` or another reason.
-pub(super) fn run(task: &mut Task<'_>) -> Result<i32, TaskStop> {
+fn reboot_machine(task: &mut Task<'_>) -> Result<i32, TaskStop> {
     let machine_id = fs::read_to_string("/etc/machine-id").unwrap_or_default();
     refuse_shared_machine(task.folder, &machine_id)?;
     save_boot_identity(task.folder)

@@ -75,6 +75,10 @@ fn run_action(task: &mut Task<'_>) -> Result<i32, TaskStop> {
         // `None` says that the content is the text in the action, and not an artifact on the server.
         ActionView::File(file) => file::run(file, None, options.owner.as_deref(), options.parents, task).map(|()| 0),
         ActionView::Reboot => reboot::run(task),
+        ActionView::Step(step @ Step::Reboot(_), exec) => match exec::run_step(step, exec, &options, task)? {
+            0 => reboot::run_for_patch(task),
+            code => Ok(code),
+        },
         // The runner performs these two steps itself, without a command, so it could not honour an option such as
         // `user`.
         ActionView::Step(step @ (Step::Put(_) | Step::Get(_)), _) if !options.names().is_empty() => {

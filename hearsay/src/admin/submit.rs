@@ -6,6 +6,7 @@
 //! `Error::Lost` means that the response did not arrive, so the request may have taken effect. `Error::Outdated` means
 //! that the server is too old to know the request.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use control::model::spec::JobSpec;
@@ -44,6 +45,11 @@ pub(crate) struct SubmitFlags {
 }
 
 impl SubmitFlags {
+    /// Returns the idempotency key of the request, and whether the command ends without waiting.
+    pub(super) fn into_key_and_detach(self) -> (Option<String>, bool) {
+        (self.key, self.detach)
+    }
+
     /// Submits a job and, unless `--detach` is given, follows it to its end.
     ///
     /// `private_files` lists the local files that the job copies and that not all users may read. The user is warned
@@ -215,13 +221,6 @@ pub(super) async fn fetch_plan(client: &Client, spec: &JobSpec) -> Result<String
 
 /// Prints the hosts of each stage, and what the job would wait for.
 pub(super) async fn print_plan(client: &Client, spec: &JobSpec, json: bool) -> Result<(), Error> {
-    #[derive(Deserialize)]
-    struct Plan {
-        /// The hosts of each stage.
-        hosts: Vec<Vec<String>>,
-        waits_for: Vec<String>,
-    }
-
     let text = fetch_plan(client, spec).await?;
     if json {
         return output::print_json(&text);
@@ -253,4 +252,18 @@ pub(super) async fn print_plan(client: &Client, spec: &JobSpec, json: bool) -> R
     waits_for
         .iter()
         .try_for_each(|what| output::print(format_args!("would wait for {what}")))
+}
+
+/// The server's response to the dry run of a job.
+#[derive(Deserialize)]
+struct Plan {
+    /// The hosts of each stage.
+    hosts: Vec<Vec<String>>,
+    waits_for: Vec<String>,
+}
+
+/// Returns the hosts on which a job would run now.
+pub(super) async fn planned_hosts(client: &Client, spec: &JobSpec) -> Result<BTreeSet<String>, Error> {
+    let Plan { hosts, .. } = parse(&fetch_plan(client, spec).await?)?;
+    Ok(hosts.into_iter().flatten().collect())
 }

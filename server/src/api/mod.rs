@@ -33,6 +33,7 @@ mod sources;
 mod statistics;
 mod streams;
 pub(crate) mod sync;
+mod tested;
 pub(crate) mod updates;
 mod upload;
 mod webhooks;

@@ -29,7 +29,7 @@ use serde_json::{Value, json};
 use super::access::Account;
 use super::components::choose_visible_hosts;
 use super::jobs::{self, DryRunQuery};
-use super::updates::{RouteFamily, StartedUpdate, UpdateView};
+use super::updates::{RollbackQuery, RouteFamily, StartedUpdate, UpdateView};
 use super::{App, AppState, Routes};
 use crate::store::Store;
 use crate::store::readers::ReadKind;
@@ -148,8 +148,11 @@ async fn roll_back(
     State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
+    Parameters(query): Parameters<RollbackQuery>,
 ) -> PatchResponse {
-    let view = app.roll_back_update(account, (RouteFamily::Patches, &id)).await?;
+    let view = app
+        .roll_back_update(account, (RouteFamily::Patches, &id), query)
+        .await?;
     Ok((StatusCode::ACCEPTED, Json(patch_json(view))))
 }
 

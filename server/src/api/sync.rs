@@ -42,6 +42,8 @@ pub(crate) struct SyncRequest {
     /// it is set, so that the idempotency keys of earlier releases stay valid.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) skip_newer: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) ignore_services: bool,
 }
 
 /// The response to a sync.
@@ -189,6 +191,7 @@ impl App {
         update.parallel = request.parallel.or(update.parallel);
         update.skip_absent = request.skip_absent;
         update.release.skip_newer = request.skip_newer && update.release.no_downgrade;
+        update.ignore_services = request.ignore_services;
         start.key = key;
 
         let replayed = false;

@@ -19,7 +19,7 @@ use control::model::step::Ticket;
 use control::model::update::{NewUpdate, Preview, SavedUpdate};
 use control::session::grpc::transfer::UpdateRequest;
 use gossip_node::http::{Body, Parameters, Problem, Segment};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::access::Account;
@@ -39,7 +39,7 @@ const LISTED_UPDATES_MAX: u64 = 100;
 pub(crate) struct UpdateView {
     #[serde(flatten)]
     pub(super) saved: SavedUpdate,
-    /// The update's own job, and the latest restore jobs of its hosts.
+    /// The update's own job, and the reboot jobs and latest restore jobs of its hosts.
     jobs: Vec<JobId>,
     /// True if the request repeated an idempotency key, and so returned an existing update.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -77,12 +77,21 @@ impl StartedUpdate {
     }
 }
 
+/// The query of a request for a rollback. Other parameters are ignored, as they were in earlier releases.
+#[derive(Deserialize)]
+pub(super) struct RollbackQuery {
+    /// True if hosts are restored without regard to the services that have members there.
+    #[serde(default)]
+    ignore_services: bool,
+}
+
 type UpdateResponse = Result<(StatusCode, Json<UpdateView>), Problem>;
 
 impl From<SavedUpdate> for UpdateView {
     fn from(saved: SavedUpdate) -> Self {
         let restores = saved.hosts.iter().flat_map(|host| host.jobs.iter().copied());
-        let mut jobs: Vec<JobId> = restores.chain([saved.update.id]).collect();
+        let reboots = saved.hosts.iter().filter_map(|host| host.reboot_job);
+        let mut jobs: Vec<JobId> = restores.chain(reboots).chain([saved.update.id]).collect();
         jobs.sort_unstable();
         Self { saved, jobs, replayed: false, copies: Vec::new() }
     }
@@ -196,8 +205,12 @@ impl App {
             }
         }
 
+        if let Some(choice) = update.release.patch.as_mut().filter(|_| dry_run || earlier.is_none()) {
+            self.add_tested_versions(&account, choice).await?;
+        }
+
         // With `inherit`, the systemd units, health check and container options come from the previous release.
-        let inherited = if release.inherit {
+        let inherited = if update.release.inherit {
             Some(self.inherited_settings(&account, &update).await?)
         } else {
             None
@@ -251,9 +264,11 @@ impl App {
         self: &Arc<Self>,
         account: Account,
         id: (RouteFamily, &str),
+        RollbackQuery { ignore_services }: RollbackQuery,
     ) -> Result<UpdateView, Problem> {
         let update = self.check_update(&account, id, Role::Operator).await?;
-        self.ask_driver(|reply| DriverMessage::RollBack(account.name.clone(), update, reply))
+        let who = account.name.clone();
+        self.ask_driver(|reply| DriverMessage::RollBack { who, update, ignore_services, reply })
             .await?;
         self.update_with_copies(account, update).await
     }
@@ -358,7 +373,10 @@ pub(super) async fn roll_back(
     State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
+    Parameters(query): Parameters<RollbackQuery>,
 ) -> UpdateResponse {
-    let view = app.roll_back_update(account, (RouteFamily::Updates, &id)).await?;
+    let view = app
+        .roll_back_update(account, (RouteFamily::Updates, &id), query)
+        .await?;
     Ok((StatusCode::ACCEPTED, Json(view)))
 }

@@ -40,7 +40,13 @@ pub(crate) enum DriverMessage {
     /// A request about a service, or about a stack, which is the template that services are made from.
     Service(super::services::ServiceCommand, Reply<Answer>),
     /// Rolls back an update.
-    RollBack(String, JobId, Reply<Answer>),
+    RollBack {
+        who: String,
+        update: JobId,
+        /// True if hosts are restored without regard to the services that have members there.
+        ignore_services: bool,
+        reply: Reply<Answer>,
+    },
     /// Asks what an update would do.
     Preview(Box<NewUpdate>, Reply<Preview>),
     /// A request about a batch, which runs one command for each of many items.

@@ -201,7 +201,9 @@ impl Driver {
             DriverMessage::RemoveJob(who, id, reply) => self.remove_job(&who, id, reply)?,
             DriverMessage::Update(request, reply) => self.request_update(request, reply)?,
             DriverMessage::Service(request, reply) => self.request_service(request, reply)?,
-            DriverMessage::RollBack(who, id, reply) => self.request_rollback(who, id, reply)?,
+            DriverMessage::RollBack { who, update, ignore_services, reply } => {
+                self.request_rollback(who, update, ignore_services, reply)?;
+            }
             // A preview says what an update would do.
             DriverMessage::Preview(update, reply) => drop(reply.send(self.fleet.preview(&update))),
             DriverMessage::Batch(message, reply) => self.handle_batch_message(message, reply)?,

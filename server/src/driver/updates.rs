@@ -32,13 +32,22 @@ impl Driver {
         Ok(())
     }
 
-    pub(super) fn request_rollback(&mut self, who: String, id: JobId, reply: Reply<Answer>) -> store::Result<()> {
+    pub(super) fn request_rollback(
+        &mut self,
+        who: String,
+        id: JobId,
+        ignore_services: bool,
+        reply: Reply<Answer>,
+    ) -> store::Result<()> {
         // Save pending changes first, so that the rows read below are current.
         self.flush();
-        let Some(update) = self.store.update(id)? else {
+        let Some(mut update) = self.store.update(id)? else {
             let _ = reply.send(Err(no_such_update(id)));
             return Ok(());
         };
+
+        // Each request for a rollback decides this anew, whatever the update itself has done.
+        update.update.ignore_services = ignore_services;
 
         // These are the later patches (upgrades of installed packages), and the later updates of the same component,
         // that share a host with this one.

@@ -30,14 +30,28 @@ export const Preview = {
     const [canaries, rest] = [true, false].map(isCanary => chosen.filter(host => host.canary === isCanary))
     const versions = [...new Set(chosen.map(host => host.previous))]
       .map(version => [version, chosen.filter(host => host.previous === version)])
-    return { skipped, chosen, canaries, rest, versions, clean, counted, titleOf }
+    const services = [...new Set(chosen.flatMap(host => host.services ?? []))]
+      .map(service => [service, chosen.filter(host => host.services?.includes(service))])
+    const tested = Object.entries(preview.patch?.tested ?? {})
+      .map(([system, versions]) => [system, Object.entries(versions).map(pair => pair.join('='))])
+    return { skipped, chosen, canaries, rest, services, tested, versions, clean, counted, titleOf }
   },
   template: `
     <h2>{{ titleOf(preview) }} on {{ counted(chosen.length, 'host') }}</h2>
     <dl>
       <dt>Canaries</dt>
-      <dd><names v-if="canaries.length" :hosts="canaries"></names><span v-else class="warning">none</span></dd>
-      <template v-if="rest.length"><dt>Then</dt><dd><names :hosts="rest"></names></dd></template>
+      <dd v-if="!canaries.length" class="warning">none</dd>
+      <dd v-else-if="services.length">{{ canaries.length }}, chosen once the leaders are known</dd>
+      <dd v-else><names :hosts="canaries"></names></dd>
+      <template v-if="rest.length && !services.length"><dt>Then</dt><dd><names :hosts="rest"></names></dd></template>
+      <dt v-if="services.length">Take turns</dt>
+      <dd v-if="services.length">
+        <div v-for="[service, hosts] in services"><b>{{ service }}</b> on <names :hosts="hosts"></names></div>
+      </dd>
+      <dt v-if="tested.length">Tested</dt>
+      <dd v-if="tested.length">
+        <div v-for="[system, packages] in tested"><b>{{ clean(system) }}</b>: <names :hosts="packages"></names></div>
+      </dd>
       <template v-if="skipped.length">
         <dt>Skipped</dt><dd class="warning">not connected: <names :hosts="skipped"></names></dd>
       </template>

@@ -67,6 +67,12 @@ function count(text) {
   return Number(text)
 }
 
+// The API takes the number of a patch, or a choice of hosts.
+const like = {
+  parse: text => /^\d+$/.test(text) ? { patch: Number(text) } : { hosts: text },
+  format: ({ patch, hosts }) => String(patch ?? hosts),
+}
+
 const rollout = timeout => [
   { name: 'on', label: 'Hosts', isRequired: true, hint: 'Such as all, web-* or role=front,!h3.' },
   { name: 'canary', label: 'Canaries', initial: '1', parse: count, hint: 'So many hosts go first.' },
@@ -87,6 +93,8 @@ export const sections = kind => kind === 'patch' ? {
     { name: 'packages', label: 'Packages', placeholder: 'all', ...names,
       hint: 'Such as openssl, libssl* or NAME=VERSION.' },
     { name: 'exclude', label: 'Except', ...names, hint: 'Such as linux-*.' },
+    { name: 'like', label: 'Versions tested by', placeholder: 'nobody: the newest', ...like,
+      hint: 'The number of a successful patch, or hosts such as env=test.' },
     { name: 'restart', label: 'Restart', ...names, hint: 'Units of systemd, where they run.' },
     PREVIOUS,
   ],
@@ -112,6 +120,8 @@ export const switches = kind => ({
   ...kind === 'patch' ? {
     security: 'Only security updates',
     restart_stale: 'Restart the units that use replaced libraries',
+    reboot: 'Reboot the hosts that need it',
+    reboot_always: 'Reboot every host',
     no_refresh: 'Use the package lists as they are',
     ...APT_SWITCHES,
   } : {
@@ -119,13 +129,15 @@ export const switches = kind => ({
     ...KINDS[kind].switches,
   },
   skip_absent: 'Skip hosts that are not connected',
+  ignore_services: 'Ignore services: a quorum may be lost',
   force: 'Install over an inconsistent component',
   no_rollback: 'Never roll back: a failure leaves each host as it is',
 })
 
 // Returns the texts and the stored files of the form for an earlier update or patch, or for its next version.
 export function earlier(update, isNext) {
-  const values = { ...update, ...update.patch, force: false }
+  const values = { ...update, ...update.patch, force: false, ignore_services: false }
+  values.reboot_always = values.reboot === 'always'
   values.on = update.hosts.map(({ host }) => host).join(',')
   values.canary = update.hosts.filter(({ canary }) => canary).length
   const form = { kind: update.kind }
@@ -164,7 +176,10 @@ export function request(form) {
     }
   }
   for (const name in switches(form.kind)) body[name] = !!form[name]
-  return body
+
+  // Two check boxes stand for the one field `reboot`.
+  const { reboot, reboot_always, ...rest } = body
+  return reboot || reboot_always ? { ...rest, reboot: reboot_always ? 'always' : 'needed' } : rest
 }
 
 // The settings of an update or a preview.
@@ -178,6 +193,9 @@ export const Settings = {
       Except: update.patch?.exclude.join(', '),
       Restarts: update.patch &&
         [...update.patch.restart, ...update.patch.restart_stale ? ['stale units'] : []].join(', '),
+      Versions: update.patch?.like && (update.patch.like.hosts
+        ? `as tested on ${update.patch.like.hosts}` : `as tested by patch ${update.patch.like.patch}`),
+      Reboots: { needed: 'the hosts that need it', always: 'every host' }[update.patch?.reboot],
       'SHA-256': update.artifact,
       'Installed files': [update.previous, ...update.more_previous ?? []].filter(Boolean).join(', '),
       'Missing files': update.repack && 'rebuilt from the hosts',
@@ -194,6 +212,7 @@ export const Settings = {
       'At once': update.parallel,
       Health: `within ${update.ready}, for ${update.soak}${update.patch ? '' : `, then every ${update.every}`}`,
       'Time limit': update.timeout,
+      Ignores: update.ignore_services && 'the services on its hosts',
       Force: update.force && 'installs over an inconsistent component',
     }).filter(([, value]) => value),
   }),

@@ -22,7 +22,11 @@ export const UpdateState = {
 // Patches are updates with their own routes and words.
 export const familyOf = ({ kind }) => kind === 'patch' ? 'patches' : 'updates'
 export const nounOf = ({ kind }) => kind === 'patch' ? 'patch' : 'update'
-export const titleOf = ({ kind, name, version }) => kind === 'patch' ? `${version} patches` : `${name} ${version}`
+export const isOnlyReboot = ({ patch }) => !!patch?.reboot && patch.exclude.join() === '*'
+export function titleOf({ kind, name, version, patch }) {
+  if (kind !== 'patch') return `${name} ${version}`
+  return isOnlyReboot({ patch }) ? 'rolling reboot' : `${patch?.like ? 'tested' : version} patches`
+}
 
 export const isActive = ({ state }) => state === 'RUNNING' || state === 'ROLLING_BACK'
 
@@ -34,10 +38,12 @@ const TONES = {
   'not fully restored': 'DOUBTFUL',
   'to restore': 'RUNNING',
   installing: 'RUNNING',
+  rebooting: 'RUNNING',
   removed: 'CANCELED',
   skipped: 'SKIPPED',
   restored: 'UNDONE',
   updated: 'SUCCESSFUL',
+  rebooted: 'SUCCESSFUL',
   unchanged: 'SKIPPED',
   waiting: 'PENDING',
   untouched: 'CANCELED',
@@ -47,8 +53,9 @@ const rank = word => Object.keys(TONES).indexOf(word)
 // Returns whether the restore of a host has left packages.
 export const hasLeftovers = ({ state, kept }) => state === 'restored' && kept?.length > 0
 
-function hostWord({ state, failed, deferred, unchanged, kept }, update) {
+function hostWord({ state, failed, deferred, unchanged, kept, reboot_job, rebooted }, update) {
   if (hasLeftovers({ state, kept })) return 'not fully restored'
+  if (state === 'updated' && reboot_job && !failed) return rebooted ? 'rebooted' : 'rebooting'
   if (unchanged && !failed && ['updated', 'restored'].includes(state)) return 'unchanged'
   if (state === 'owed') return deferred ? 'restore delayed' : 'to restore'
   if (failed && ['untouched', 'touched', 'updated'].includes(state)) return 'failed'

@@ -18,15 +18,17 @@ const HostLogs = {
   components: { TaskLog },
   props: { row: Object, job: Object, back: String },
   setup(props) {
-    const [restores, frame] = [shallowRef([]), ref()]
+    const [others, frame] = [shallowRef([]), ref()]
+    // The jobs beside the update's own: the host's reboot, and its restores.
+    const numbers = computed(() => [props.row.reboot_job, ...props.row.jobs].filter(Boolean))
     const { problem, refresh } = live(async () => {
-      const ended = id => restores.value.find(job => job.id === id && !isOpen(job))
-      restores.value = (await Promise.all(props.row.jobs.map(id => ended(id) ?? getJob(id)))).filter(Boolean)
-    }, event => props.row.jobs.includes(event.job))
-    watch(() => props.row.jobs.at(-1), () => refresh())
+      const ended = id => others.value.find(job => job.id === id && !isOpen(job))
+      others.value = (await Promise.all(numbers.value.map(id => ended(id) ?? getJob(id)))).filter(Boolean)
+    }, event => numbers.value.includes(event.job))
+    watch(() => numbers.value.at(-1), () => refresh())
     // A task that waits would hold one of the browser's few connections.
     const hasBegun = task => task.started_at !== null || task.state === 'FAILED'
-    const steps = computed(() => [props.job, ...restores.value].flatMap(job => job?.stages ?? []).flatMap(stage =>
+    const steps = computed(() => [props.job, ...others.value].flatMap(job => job?.stages ?? []).flatMap(stage =>
       stage.tasks.filter(task => task.host === props.row.host && hasBegun(task)).map(task => [stage.step, task])))
     onMounted(() => {
       frame.value.focus({ preventScroll: true })

@@ -4,7 +4,9 @@ import { ask, attempt, get, live, sleep } from './api.js'
 import { Notes, Packages } from './packages.js'
 import { Settings } from './release.js'
 import { operator } from './roles.js'
-import { UpdateState, changedHosts, familyOf, hasLeftovers, isActive, nounOf, replaces, titleOf } from './rollout.js'
+import {
+  UpdateState, changedHosts, familyOf, hasLeftovers, isActive, isOnlyReboot, nounOf, replaces, titleOf,
+} from './rollout.js'
 import { clean } from './terminal.js'
 import { ago, counted, isOpen, moment, took } from './texts.js'
 import { UpdateHosts, getJob } from './update-hosts.js'
@@ -25,19 +27,21 @@ async function successor(update) {
 }
 
 // Says what a state means for the hosts.
-function meaning({ kind, state, reason, hosts, no_rollback }) {
+function meaning({ kind, state, reason, hosts, no_rollback, patch }) {
   const count = (...states) => hosts.filter(host => states.includes(host.state)).length
   const some = (...states) => counted(count(...states), 'host')
   const isWaiting = hosts.some(host => host.state === 'owed' && host.deferred)
   const unchanged = hosts.filter(host => host.state === 'updated' && host.unchanged).length
   const changed = counted(count('updated') - unchanged, 'host')
   const result = `${kind === 'patch' ? 'Packages were upgraded' : 'The new version was installed'} on ${changed}`
-  const rest = [[unchanged, 'unchanged'], [count('skipped'), 'skipped']].filter(([n]) => n).map(it => it.join(' '))
+  const rebooted = hosts.filter(host => host.rebooted).length
+  const rest = [[unchanged, 'unchanged'], [count('skipped'), 'skipped'], [rebooted, 'rebooted']]
+    .filter(([n]) => n).map(it => it.join(' '))
   const incomplete = hosts.filter(hasLeftovers)
   const kept = clean([...new Set(incomplete.flatMap(host => host.kept))].join(', '))
   return {
     RUNNING: reason && 'It is stopping. Installations that have begun run to their end.',
-    SUCCESSFUL: `${[result, ...rest].join('; ')}.`,
+    SUCCESSFUL: isOnlyReboot({ patch }) ? `${counted(rebooted, 'host')} rebooted.` : `${[result, ...rest].join('; ')}.`,
     FAILED: no_rollback && count('touched', 'updated')
       ? `It changed ${some('touched', 'updated')}, and was started without rollback.` : 'No host was changed.',
     ROLLING_BACK: `${some('owed')} must still be restored.${isWaiting ? ' The server keeps trying by itself.' : ''}`,
@@ -79,6 +83,10 @@ export const Update = {
     const mayAct = computed(() => operates(update.value.hosts.map(({ host }) => host)))
     const mayCancel = computed(() => mayAct.value && update.value.state === 'RUNNING' && !update.value.reason)
     const mayRollBack = computed(() => mayAct.value && canBeUndone(update.value) && !later.value)
+    // A restore waits for a service that cannot spare its member, and fails if it would remove a member's program.
+    const isHeldByService = ({ state, waits, reason }) =>
+      state === 'owed' && waits || state === 'inconsistent' && reason?.includes('--ignore-services')
+    const mayIgnore = computed(() => mayAct.value && update.value.hosts.some(isHeldByService))
     const { failure, isBusy, act } = attempt()
     const order = (what, question) => act(async () => {
       if (!confirm(question)) return
@@ -98,8 +106,10 @@ export const Update = {
       const question = `Roll back ${titleOf(update.value)} on ${counted(changed.length, 'host')}?`
       order('rollback', `${question}${removal} This restores software, not data.`)
     }
+    const ignoreServices = () => order('rollback?ignore_services=true',
+      'Restore the hosts without regard to their services? A service may lose its quorum or its program.')
     return { update, job, later, problem, mayAct, mayCancel, mayRollBack, failure, isBusy, cancel, rollBack,
-      ago, clean, isActive, meaning, moment, nounOf, phases, titleOf, took }
+      mayIgnore, ignoreServices, ago, clean, isActive, meaning, moment, nounOf, phases, titleOf, took }
   },
   template: `
     <div class="title">
@@ -112,6 +122,7 @@ export const Update = {
         <button v-if="mayCancel" class="danger" :disabled="isBusy" @click="cancel">Cancel</button>
         <button v-if="mayRollBack" class="danger" :disabled="isBusy" @click="rollBack">
           {{ update.state === 'SUCCESSFUL' ? 'Roll back' : 'Roll back again' }}</button>
+        <button v-if="mayIgnore" class="danger" :disabled="isBusy" @click="ignoreServices">Ignore services</button>
       </template>
     </div>
     <p v-if="problem" class="problem" role="alert">{{ problem }}</p>

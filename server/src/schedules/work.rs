@@ -40,9 +40,23 @@ pub(crate) struct SyncOptions {
     pub(crate) skip_absent: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) skip_newer: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) ignore_services: bool,
 }
 
 impl ScheduledWork {
+    /// Returns whether the work has an option that release 0.1.3 lacks.
+    pub(crate) fn has_maintenance_options(&self) -> bool {
+        match self {
+            Self::Job(_) => false,
+            Self::Patch(patch) => {
+                let update = NewUpdate::from((**patch).clone());
+                update.ignore_services || !update.release.level_3_fields().is_empty()
+            }
+            Self::Sync(options) => options.skip_newer || options.ignore_services,
+        }
+    }
+
     pub(crate) fn kind(&self) -> WorkKind {
         match self {
             Self::Job(_) => WorkKind::Job,

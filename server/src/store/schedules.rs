@@ -19,6 +19,9 @@ use crate::schedules::{Schedule, ScheduledWork};
 /// The version of the JSON format of a schedule and of its work.
 const FORMAT_VERSION: u32 = 1;
 
+/// The version of work that has an option which readers of version 1 refuse.
+const FORMAT_WITH_MAINTENANCE: u32 = 2;
+
 /// A stored value with the version of its format.
 #[derive(Serialize, Deserialize)]
 struct Versioned<T> {
@@ -65,7 +68,7 @@ pub(super) fn write(database: &Database, schedule: &Schedule, change: &ScheduleC
     let ScheduleChange::Work(work) = change else {
         return Ok(());
     };
-    let encrypted = database.encrypt_json(&Versioned { format: FORMAT_VERSION, value: work })?;
+    let encrypted = database.encrypt_json(&Versioned { format: format_of(work), value: work })?;
     upsert(database, "schedule_work", 1, "name, work", params![name, encrypted])?;
 
     database.execute("DELETE FROM schedule_artifact WHERE name = ?1", params![name])?;
@@ -85,9 +88,18 @@ pub(super) fn sees_schedule_event(account: &str) -> String {
     )
 }
 
+/// Returns the oldest format that has all options of this work.
+fn format_of(work: &ScheduledWork) -> u32 {
+    if work.has_maintenance_options() {
+        FORMAT_WITH_MAINTENANCE
+    } else {
+        FORMAT_VERSION
+    }
+}
+
 /// Checks the format of a stored value, and deserialises it.
 fn decode_versioned<T: DeserializeOwned>(Versioned { format, value }: Versioned<serde_json::Value>) -> Result<T> {
-    if format != FORMAT_VERSION {
+    if !(FORMAT_VERSION..=FORMAT_WITH_MAINTENANCE).contains(&format) {
         return Err(StoreError::Other(format!(
             "a schedule has the format {format}: install the version that wrote it"
         )));
@@ -240,12 +252,24 @@ mod tests {
             .iter()
             .for_each(|work| assert_eq!(reopen::<ScheduledWork>(work).unwrap(), *work));
 
-        rows[1]["format"] = 2.into();
+        rows[1]["format"] = 3.into();
         assert!(
             reopen::<ScheduledWork>(&rows[1])
                 .unwrap_err()
                 .to_string()
-                .contains("has the format 2")
+                .contains("has the format 3")
         );
+    }
+
+    #[test]
+    fn work_has_format_2_only_with_the_options_of_maintenance() {
+        let read = |text| serde_json::from_str::<Vec<Value>>(text).unwrap();
+        let mut rows = read(include_str!("schedule-1.json")).split_off(1);
+        rows.extend(read(include_str!("schedule-2.json")));
+
+        for stored in rows {
+            let work: ScheduledWork = decode_versioned(serde_json::from_value(stored.clone()).unwrap()).unwrap();
+            assert_eq!(json!(Versioned { format: format_of(&work), value: &work }), stored);
+        }
     }
 }

@@ -133,8 +133,8 @@ impl Store {
         Ok(Some(saved))
     }
 
-    /// Returns the update that a job installs or restores, or `None` for any other job. The first step of such a job
-    /// has the update's ticket, the random name by which hosts know the update.
+    /// Returns the update that a job installs, restores or reboots for, or `None` for any other job. The first step
+    /// of such a job has the update's ticket, the random name by which hosts know the update.
     pub(crate) fn update_of_job(&self, saved: &SavedJob) -> Result<Option<Update>> {
         self.update_of_action(saved.job.id, saved.stages.first().map(|stage| &stage.action))
     }
@@ -143,7 +143,7 @@ impl Store {
     pub(crate) fn update_of_action(&self, id: JobId, action: Option<&Action>) -> Result<Option<Update>> {
         let (name, ticket, earliest) = match action.and_then(|action| action.view().into_step()) {
             Some(Step::Prepare(ticket, release)) => (release.name, ticket, id),
-            Some(Step::Restore(target)) => (target.name, target.ticket, 0),
+            Some(Step::Restore(target) | Step::Reboot(target)) => (target.name, target.ticket, 0),
             _ => return Ok(None),
         };
 
@@ -236,6 +236,13 @@ impl Store {
             history.extend(self.visible_updates(&successful_since, name, account)?);
         }
         Ok(history)
+    }
+
+    /// Returns the successful patches that have changed a package, and of which an account sees all hosts.
+    pub(crate) fn successful_patches(&self, account: &str) -> Result<Vec<SavedUpdate>> {
+        let mut patches = self.visible_updates("name = ?1 AND state = 'SUCCESSFUL'", patch::NAME, account)?;
+        patches.retain(|saved| !saved.update.unchanged);
+        Ok(patches)
     }
 
     /// Returns the updates that meet an SQL condition, and of which an account sees all hosts, the newest first. In the

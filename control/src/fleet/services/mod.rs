@@ -9,7 +9,7 @@
 //! `requests` begins an operation, `plan` and `stages` build its job, `members` updates the list of members, and
 //! `rollback` undoes a failure. `comparison` lets Redis members compare their data, and `voters` protects the data of a
 //! quorum. `catch_up` applies what a host has missed while it was absent, and `dependencies` checks the services that
-//! use each other.
+//! use each other. `placement` tells updates where the members are.
 //!
 //! An exclusive job waits for earlier exclusive jobs on its hosts. A host's *facts* are what its agent reports.
 
@@ -17,6 +17,7 @@ mod catch_up;
 mod comparison;
 mod dependencies;
 mod members;
+mod placement;
 mod plan;
 mod requests;
 mod rollback;
@@ -25,6 +26,8 @@ mod voters;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
+
+pub(super) use placement::Placement;
 
 use super::Fleet;
 use crate::engine;
@@ -78,7 +81,7 @@ pub enum ServiceChange {
 }
 
 /// Cluster and name of a service.
-type ServiceKey = (String, String);
+pub(super) type ServiceKey = (String, String);
 
 /// The part of the fleet that concerns services.
 #[derive(Debug, Default)]

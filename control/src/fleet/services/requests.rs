@@ -57,6 +57,17 @@ impl Fleet {
         }
 
         let (superseded, skipped) = self.check_operation(&draft)?;
+        // An update's own job is exclusive, so the operation would wait for it. The restores of a rollback are not.
+        let key = (draft.cluster.clone(), draft.name.clone());
+        if let Some(restore) = self
+            .restore_in(&key)
+            .filter(|_| draft.kind.is_rolling() && !draft.manner.force)
+        {
+            return Err(conflict(&format!(
+                "{restore}, which may stop its member: try again after that"
+            )));
+        }
+
         let all_members = || draft.members.iter().chain(&draft.leaving);
         let hosts: BTreeSet<&String> = all_members().map(|member| &member.host).collect();
         let is_outdated = |host: &&String| {

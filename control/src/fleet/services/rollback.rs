@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::{Fleet, Services, stages};
+use super::{Fleet, Services, service_key, stages};
 use crate::model::event::{Event, What};
 use crate::model::job::{self, JobId, Task};
 use crate::model::step::LATER;
@@ -86,7 +86,7 @@ impl Services {
         {
             let members = self
                 .rows
-                .get(&super::service_key(&open.row))
+                .get(&service_key(&open.row))
                 .map_or(&[][..], |service| &service.members);
             if members.iter().any(|member| Some(&member.host) == event.host.as_ref()) {
                 if event.what == What::HostConnected {
@@ -128,6 +128,11 @@ impl Fleet {
         // Connected hosts get a rollback job once the delay is over. If only absent hosts owe a restore, the rollback
         // is deferred after a while. If nothing is left to try, the operation ends.
         let wake_at = match last_disconnection {
+            // An update and this rollback must not each stop a member at the same time.
+            _ if !connected.is_empty() && self.is_changed_by_update(&service_key(&open.row)) => {
+                now.steady + RETRY_DELAY
+            }
+
             _ if !connected.is_empty() && open.retry_at <= now.steady => {
                 let author = open.row.author.clone();
                 let stages = stages::rollback_stages(&open.row, &connected);

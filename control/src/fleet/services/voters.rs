@@ -16,10 +16,8 @@ impl Fleet {
     /// Inserts the stage that saves the voters' data, if the operation may initialise storage. The stage follows the
     /// first of `stages`, which prepares the hosts.
     pub(super) fn insert_voter_backup_stage(&self, stages: &mut Vec<StageHosts>, draft: &Draft, operation: &Operation) {
-        let role = match &*draft.version.recipe.stack.manifest.name {
-            "zookeeper" => "server",
-            "kafka" => "controller",
-            _ => return,
+        let Some(role) = voting_role(&draft.version.recipe.stack.manifest.name) else {
+            return;
         };
 
         let voters = draft
@@ -36,5 +34,14 @@ impl Fleet {
             let backup = script_stage(operation, include_str!("voters.sh"), role, &absent, present.into_iter());
             stages.insert(1, backup);
         }
+    }
+}
+
+/// Returns the role whose members form a quorum in the stack with this name, if it has one.
+pub(super) fn voting_role(stack: &str) -> Option<&'static str> {
+    match stack {
+        "zookeeper" => Some("server"),
+        "kafka" => Some("controller"),
+        _ => None,
     }
 }

@@ -273,7 +273,9 @@ impl Rendered {
 }
 
 impl Release {
-    pub(super) fn has_script(&self, script: Script) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_script(&self, script: Script) -> bool {
         self.scripts.contains(&script)
     }
 

@@ -1,4 +1,4 @@
-//! Checks the six properties of updates in the control plane's simulation, by comparing what the server reports with
+//! Checks the properties of updates in the control plane's simulation, by comparing what the server reports with
 //! what the machines really did. An update installs new software on hosts, and a *patch* is an update of the installed
 //! packages. *Canaries* are the hosts that install first, and a *restore* takes one host back to its old version.
 //!
@@ -8,13 +8,17 @@
 //! - `install`: no install runs twice, at the same time as a restore, or after its own restore.
 //! - `debt`: each update ends, and every host that began to install is restored or reported.
 //! - `fixed`: all hosts of an update or a patch install the same version.
+//! - `leader`: the host of a service's leader installs after the other hosts of that service.
+//! - `members`: no step succeeds after its update has broken a member of a service that was serving.
+//! - `reboot`: a successful patch has rebooted the hosts that needed it, and no patch reboots a host twice.
 
 use std::collections::BTreeMap;
 
 use control::fleet::Change;
 use control::model::job::JobId;
+use control::model::patch::RebootRule;
 use control::model::step::Ticket;
-use control::model::update::{HostState, State, Update};
+use control::model::update::{HostState, State, Update, UpdateHost};
 
 use super::software::{FileVersions, MachineEvent};
 use super::{UpdateSite, UpdateTables};
@@ -33,6 +37,9 @@ struct HostProgress {
     is_restored: bool,
     /// True if the host's restore left the version of a later update in place.
     is_kept: bool,
+    /// True if the installed packages take effect only after a reboot.
+    needs_reboot: bool,
+    has_rebooted: bool,
     /// The host's state as the server last saved it.
     saved_state: Option<HostState>,
     /// The mark (the identifier of the process) of the step that last stopped the service.
@@ -51,9 +58,9 @@ pub(in super::super) struct UpdateChecker {
 }
 
 /// A verdict with the name of its property.
-type NamedVerdict = Result<(), (&'static str, String)>;
+pub(super) type NamedVerdict = Result<(), (&'static str, String)>;
 
-fn require(property: &'static str, holds: bool, violation: impl FnOnce() -> String) -> NamedVerdict {
+pub(super) fn require(property: &'static str, holds: bool, violation: impl FnOnce() -> String) -> NamedVerdict {
     if holds { Ok(()) } else { Err((property, violation())) }
 }
 
@@ -64,6 +71,16 @@ fn with_site<T>(hosts: &[Host], name: &str, inspect: impl FnOnce(&UpdateSite) ->
         .find(|host| host.name == name)
         .expect("a host of this world");
     inspect(&host.machine.borrow().update_site)
+}
+
+/// Returns whether the server still waits for the step with this mark.
+pub(super) fn is_task_open(store: &Store, host: &str, mark: &str) -> bool {
+    // The mark of a step is the folder of its order (the message that tells the host to run the task), which ends in
+    // the order's number.
+    let order = mark.rsplit_once('/').and_then(|(_, number)| number.parse().ok());
+    order
+        .and_then(|order| store.task_of_order(host, order))
+        .is_some_and(|saved| saved.task.state.is_open())
 }
 
 impl UpdateChecker {
@@ -99,6 +116,19 @@ impl UpdateChecker {
             MachineEvent::Installed => progress.is_installed = true,
             MachineEvent::Restored => progress.is_restored = true,
             MachineEvent::NewerVersionKept => progress.is_kept = true,
+            MachineEvent::RebootNeeded => progress.needs_reboot = true,
+            MachineEvent::Rebooted => {
+                let is_first = !std::mem::replace(&mut progress.has_rebooted, true);
+                require("reboot", is_first && progress.is_installed, || {
+                    format!("patch {id} reboots {host} twice, or before its installation")
+                })?;
+            }
+            MachineEvent::BrokenMemberAccepted => {
+                return Err((
+                    "members",
+                    format!("update {id} has broken the member on {host}, and goes on"),
+                ));
+            }
             MachineEvent::FileWritten(version) => {
                 require("install", !progress.is_restored, || {
                     format!("{host} installs {id} after its restore")
@@ -119,6 +149,7 @@ impl UpdateChecker {
                 progress.mark = Some(mark);
                 self.expected_files.remove(host);
                 self.check_order(&store.updates, update, host)?;
+                self.check_leader_last(&store.updates, update, host)?;
                 self.check_parallel(store, hosts, update)?;
             }
             MachineEvent::RestoreStarted(mark) => {
@@ -161,6 +192,40 @@ impl UpdateChecker {
         Ok(())
     }
 
+    /// Checks that `host` does not begin to install before the other hosts of its service, if it alone has reported
+    /// that it leads.
+    fn check_leader_last(&mut self, tables: &UpdateTables, update: &Update, host: &str) -> NamedVerdict {
+        let leaders = Vec::from_iter(tables.hosts(update.id).filter(|row| !row.notes.leads.is_empty()));
+        if !matches!(leaders[..], [leader] if leader.host == host) {
+            return Ok(());
+        }
+
+        let is_follower = |row: &&UpdateHost| !row.services.is_empty() && !row.unchanged && row.host != host;
+        for follower in tables.hosts(update.id).filter(is_follower) {
+            let is_installed = self.progress_mut(&update.ticket, &follower.host).is_installed;
+            require("leader", is_installed, || {
+                format!("the leader {host} installs {} before {}", update.id, follower.host)
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Checks that a host has rebooted if the server reports that, or if its patch has succeeded and asks for it.
+    fn check_reboot(&mut self, update: &Update, row: &UpdateHost) -> NamedVerdict {
+        let progress = self.progress_mut(&update.ticket, &row.host);
+        let is_wanted = match update.release.reboot() {
+            None => false,
+            Some(RebootRule::Needed) => progress.needs_reboot,
+            Some(_) => true,
+        };
+
+        let is_due = is_wanted && update.state == State::Successful && row.state == HostState::Updated;
+        let is_truthful = if row.rebooted { progress.has_rebooted } else { !is_due };
+        require("reboot", is_truthful, || {
+            format!("patch {} has ended without its reboot of {}", update.id, row.host)
+        })
+    }
+
     /// Checks that at most `parallel` healthy hosts are changing. A host is not healthy if it failed, or if the server
     /// gave up the task that changes it.
     fn check_parallel(&mut self, store: &Store, hosts: &[Host], update: &Update) -> NamedVerdict {
@@ -169,13 +234,7 @@ impl UpdateChecker {
             let Some(mark) = &self.progress_mut(&update.ticket, &row.host).mark else {
                 continue;
             };
-            // The mark of a step is the folder of its order (the message that tells the host to run the task), which
-            // ends in the order's number.
-            let order = mark.rsplit_once('/').and_then(|(_, number)| number.parse().ok());
-            let is_open = order
-                .and_then(|order| store.task_of_order(&row.host, order))
-                .is_some_and(|saved| saved.task.state.is_open());
-            if is_open && with_site(hosts, &row.host, |site| site.is_running(mark)) {
+            if is_task_open(store, &row.host, mark) && with_site(hosts, &row.host, |site| site.is_running(mark)) {
                 changing.push(&row.host);
             }
         }
@@ -236,6 +295,8 @@ impl UpdateChecker {
     fn check_end(&mut self, tables: &UpdateTables, hosts: &[Host], update: &Update) -> NamedVerdict {
         let Update { id, state, .. } = *update;
         for row in tables.hosts(id) {
+            self.check_reboot(update, row)?;
+
             let host = &row.host;
             let has_begun = self.progress_mut(&update.ticket, &row.host).has_begun;
             let allowed: &[HostState] = match state {

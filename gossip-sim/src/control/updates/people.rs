@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use control::engine;
 use control::fleet::{Request, Start};
-use control::model::patch::Choice;
+use control::model::patch::{Choice, RebootRule};
 use control::model::release::{Kind, Release};
 use control::model::spec::Parallel;
-use control::model::update::NewUpdate;
+use control::model::update::{NewUpdate, State};
 
 use super::COMPONENT_NAME;
 use crate::control::world::World;
@@ -34,10 +34,12 @@ impl World {
                 // Like the real server, save the pending decisions before reading the database.
                 self.server.flush(&mut self.context, &mut self.network);
                 let tables = &self.server.store.updates;
+                let mut saved = tables.saved_update(id);
+                saved.update.ignore_services = self.ensemble.is_some() && self.context.draw.chance(10);
                 // `later` lists the later updates and patches that share a host with this one.
                 Request::RollBackHosts {
                     who,
-                    update: Box::new(tables.saved_update(id)),
+                    update: Box::new(saved),
                     later: tables.later_updates(id),
                 }
             }
@@ -55,7 +57,13 @@ impl World {
         let ticket = draw.below(u64::MAX);
         let last = self.server.store.updates.updates.values().next_back();
         let is_patch = draw.chance(25);
-        let version = match last.filter(|last| !is_patch && !last.release.is_patch() && draw.chance(30)) {
+        // Few updates succeed, so those are repeated more often.
+        let repeat_percent = if last.is_some_and(|last| last.state == State::Successful) {
+            70
+        } else {
+            30
+        };
+        let version = match last.filter(|last| !is_patch && !last.release.is_patch() && draw.chance(repeat_percent)) {
             Some(last) => last.release.version.clone(),
             None => self.context.now.steady.as_millis().to_string(),
         };
@@ -70,6 +78,14 @@ impl World {
                 .insert(version.clone());
         }
 
+        // Some versions break the member of the service, on one host or on several.
+        if self.ensemble.is_some() && draw.chance(20) && last.is_none_or(|last| last.release.version != version) {
+            for host in self.hosts.iter().filter(|_| draw.chance(50)) {
+                let site = &host.machine.borrow().update_site;
+                site.software_mut().versions_that_break_member.insert(version.clone());
+            }
+        }
+
         // The hosts' package repositories offer a new version, possibly during an earlier rollout. Some repositories
         // lag behind.
         for host in self.hosts.iter().filter(|_| is_patch && !draw.chance(10)) {
@@ -82,12 +98,18 @@ impl World {
         }
 
         let mut release = if is_patch {
-            Release::of_patch(Choice::default())
+            let mut choice = Choice::default();
+            choice.reboot = draw.pick(&[None, None, Some(RebootRule::Needed), Some(RebootRule::Always)]);
+            Release::of_patch(choice)
         } else {
             Release::new(COMPONENT_NAME, &version, Kind::Apt)
         };
         // `ready` is the time that the service gets to become healthy, and `soak` how long it must then stay healthy.
         release.ready = Duration::from_secs(draw.below(5));
+        if self.ensemble.is_some() {
+            // A member needs some seconds to start.
+            release.ready += Duration::from_secs(draw.below(20));
+        }
         release.soak = Duration::from_secs(draw.below(4));
         release.timeout = Duration::from_secs(40);
         release.no_rollback = draw.chance(5);
@@ -103,6 +125,7 @@ impl World {
         // Canaries are the hosts that install before all others.
         update.canary = draw.below(3) as u32;
         update.skip_absent = draw.chance(20);
+        update.ignore_services = self.ensemble.is_some() && draw.chance(10);
         // This is the number of hosts that are changed at once, and 0 means all.
         update.parallel = Some(Parallel::Hosts(draw.below(4) as u32));
         Start::new(who, update, ticket.into())

@@ -1,4 +1,4 @@
-//! Runs the steps of updates (prepare, install, verify and restore) on a machine of the control plane's simulation.
+//! Runs the steps of updates (prepare, install, verify, restore, and those around a reboot) on a simulated machine.
 //! Each step is a future of the real `control::installer`, which the simulation polls, stalls or drops.
 //!
 //! The installer keeps a *record* of each update on the machine, under the update's unique name, its *ticket*. A
@@ -16,10 +16,13 @@ use control::installer::{self, Failure, RECOVERIES_MAX, Record, current, unfinis
 use control::model::component::{Component, Facts, Health};
 use control::model::patch;
 use control::model::release;
-use control::model::step::{self, Step};
+use control::model::step::{self, MemberRules, Step, Ticket};
+use control::services;
 
 use super::COMPONENT_NAME;
-use super::software::{MachineEvent, Software, StepProcess};
+use super::ensemble::{LocalMember, MemberState};
+use super::software::{MachineEvent, Software};
+use super::step::StepProcess;
 use crate::chaos::draw::RandomStream;
 use crate::control::base::SimContext;
 
@@ -80,28 +83,39 @@ impl UpdateSite {
     }
 
     pub(in super::super) fn start_step(&mut self, mark: &str, step: Step) {
-        let name = match &step {
-            Step::Prepare(_, release) => release.name.clone(),
-            Step::Install(target) | Step::Verify(target) | Step::Restore(target) => target.name.clone(),
+        let (name, order) = match &step {
+            Step::Prepare(ticket, release) => (&release.name, (ticket.clone(), MemberRules::default())),
+            Step::Install(target)
+            | Step::Verify(target)
+            | Step::Restore(target)
+            | Step::Reboot(target)
+            | Step::Resume(target) => (&target.name, (target.ticket.clone(), target.members.clone())),
             other => unreachable!("nobody submits {other}"),
         };
 
-        let mut process = StepProcess {
-            software: Rc::clone(&self.software),
-            mark: mark.to_owned(),
-            name,
-        };
+        let mut process = StepProcess::new(&self.software, mark, name, Some(order));
         let work = async move {
             let (target, event) = match step {
                 Step::Prepare(ticket, release) => return installer::prepare(&mut process, &ticket, &release).await,
                 Step::Verify(target) => return installer::verify(&mut process, &target.ticket).await,
                 Step::Install(target) => {
                     installer::install(&mut process, &target.ticket).await?;
+                    report_broken_member(&mut process.software.borrow_mut(), &target.ticket);
                     (target, MachineEvent::Installed)
                 }
                 Step::Restore(target) => {
                     installer::restore(&mut process, &target.ticket).await?;
                     (target, MachineEvent::Restored)
+                }
+                Step::Reboot(target) => {
+                    installer::prepare_reboot(&mut process, &target.ticket).await?;
+                    process.allow_reboot(&target.ticket);
+                    return Ok(());
+                }
+                Step::Resume(target) => {
+                    installer::resume(&mut process, &target.ticket).await?;
+                    report_broken_member(&mut process.software.borrow_mut(), &target.ticket);
+                    return Ok(());
                 }
                 other => unreachable!("nobody submits {other}"),
             };
@@ -115,14 +129,14 @@ impl UpdateSite {
     /// Advances the steps by one simulation step. If the agent is running, it may begin to restore a component that an
     /// interrupted step has left unfinished.
     pub(in super::super) fn poll_steps(&mut self, base: &mut SimContext, has_agent: bool) {
+        let now = base.now.steady;
+        self.software_mut().now = now;
         if self.is_idle() && self.software().records.is_empty() {
             return;
         }
 
-        let now = base.now.steady;
         let needs_recovery = {
             let mut software = self.software_mut();
-            software.now = now;
             software.draw = RandomStream::new(base.draw.below(u64::MAX), "software");
             software.failure_percent = u64::from(base.fault_per_mille(300));
             software.run_scripts();
@@ -147,11 +161,8 @@ impl UpdateSite {
             base.count_event("agents restore by themselves", "");
             self.recover_at = now + Duration::from_secs(60);
             let mark = format!("recovery {}", now.as_millis());
-            let mut process = StepProcess {
-                software: Rc::clone(&self.software),
-                mark: mark.clone(),
-                name: name.to_owned(),
-            };
+            let order = None;
+            let mut process = StepProcess::new(&self.software, &mark, name, order);
             self.running
                 .insert(mark, Box::pin(async move { installer::recover(&mut process).await }));
         }
@@ -210,6 +221,28 @@ impl UpdateSite {
         killed_step || killed_children
     }
 
+    /// Lets the member exit, if it runs. systemd starts it again at the given time. Returns whether it was running.
+    pub(in super::super) fn crash_member(&self, until: Duration) -> bool {
+        let software = self.software();
+        let running = software
+            .member
+            .as_ref()
+            .filter(|member| member.state() == MemberState::Running);
+        running
+            .inspect(|member| member.take_down(MemberState::Starting(until)))
+            .is_some()
+    }
+
+    /// Begins the reboot that a step has allowed, by stopping the member.
+    pub(in super::super) fn shut_down(&self) {
+        let mut software = self.software_mut();
+        let (ticket, cause) = software.allowed_reboot.take().expect("the step has succeeded");
+        if let Some(member) = &software.member {
+            member.stop(cause);
+        }
+        software.events.push((ticket, MachineEvent::Rebooted));
+    }
+
     /// Simulates a power failure and a reboot. Each file that was not synced may lose its change. The service starts
     /// with the machine if the installation is complete.
     pub(in super::super) fn lose_power(&mut self, draw: &mut RandomStream) {
@@ -226,11 +259,21 @@ impl UpdateSite {
 
         // A running service carries the mark of the step that started it, or `boot`.
         software.service = software.version().map(|_| "boot".to_owned());
+
+        if let Some(member) = &software.member {
+            member.take_down(MemberState::Stopped);
+        }
+        software.start_member();
     }
 
     /// Deletes the installer's records, as when the agent's data folder is lost. The software stays installed.
     pub(in super::super) fn lose_records(&self) {
         self.software_mut().records.clear();
+    }
+
+    /// Returns what the agent reports to the server about its member of a service.
+    pub(in super::super) fn member_reports(&self) -> Vec<services::Report> {
+        Vec::from_iter(self.software().member.as_ref().map(LocalMember::report))
     }
 
     /// Returns what the agent reports to the server about the installed software.
@@ -272,5 +315,18 @@ impl UpdateSite {
         facts.components = Some(components);
         facts.report.clone_from(&software.report);
         facts
+    }
+}
+
+/// Tells the checker if a step has succeeded although its update has broken the member.
+fn report_broken_member(software: &mut Software, ticket: &Ticket) {
+    let is_broken = software
+        .member
+        .as_ref()
+        .is_some_and(|member| member.state() == MemberState::Broken);
+    if is_broken && software.member_owed_by.as_ref() == Some(ticket) {
+        software
+            .events
+            .push((ticket.clone(), MachineEvent::BrokenMemberAccepted));
     }
 }

@@ -1,24 +1,22 @@
-//! The software of a machine in the control plane's simulation: one component with two files and a service.
-//! `StepProcess` implements [`Surroundings`] on it, through which the real steps of an update do their IO.
+//! The software of a machine in the control plane's simulation: one component with two files and a service. A machine
+//! may also have a *member*, its part of a service with a quorum.
 //!
 //! A *mark* is the string that identifies a step and the processes that it has started. A *patch* is an update of the
 //! installed packages, and a *restore* takes the machine back to the version that it had before an update.
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::future::poll_fn;
-use std::rc::Rc;
-use std::task::Poll;
 use std::time::Duration;
 
-use control::installer::{Findings, Record, Side, Surroundings};
-use control::model::patch::Upgrade;
-use control::model::release::Release;
-use control::model::report::{Plan, Report};
+use control::installer::Record;
+use control::model::report::Report;
 use control::model::step::Ticket;
 
 use super::COMPONENT_NAME;
+use super::ensemble::{LocalMember, MemberState, StopCause};
 use crate::chaos::draw::RandomStream;
+
+/// The longest time that a member needs to start.
+const MEMBER_START_TIME_MAX: Duration = Duration::from_secs(4);
 
 /// The versions of the component's two files. They differ while an installation is half done.
 pub(super) type FileVersions = [Option<String>; 2];
@@ -40,14 +38,20 @@ pub(super) enum MachineEvent {
     Installed,
     /// A restore step ended with success.
     Restored,
+    /// The installed packages take effect only after a reboot.
+    RebootNeeded,
+    /// The machine went down after a patch had asked it to reboot.
+    Rebooted,
+    /// A step ended with success, although its update has broken a member that was serving.
+    BrokenMemberAccepted,
 }
 
 /// A maintainer script, which writes the second file. It outlives a killed step.
 pub(super) struct Script {
     pub(super) mark: String,
     pub(super) ticket: Ticket,
-    version: String,
-    ends_at: Duration,
+    pub(super) version: String,
+    pub(super) ends_at: Duration,
 }
 
 /// The state of a machine's software, which all steps on the machine share.
@@ -67,10 +71,18 @@ pub(super) struct Software {
     pub(super) scripts: Vec<Script>,
     /// The version to which a patch would upgrade.
     pub(super) offered_version: String,
-    /// The plan of the patch that was prepared last.
+    /// The plan and the notes of the update whose step has last written any.
     pub(super) report: Option<Report>,
     /// Versions that fail their health check here.
     pub(super) broken_versions: BTreeSet<String>,
+    /// The machine's member, if it has one.
+    pub(super) member: Option<LocalMember>,
+    pub(super) versions_that_break_member: BTreeSet<String>,
+    /// The update that has last stopped the member, if the member was serving when that update began to change the
+    /// host.
+    pub(super) member_owed_by: Option<Ticket>,
+    /// The patch whose step has last allowed a reboot, and what that step knew.
+    pub(super) allowed_reboot: Option<(Ticket, StopCause)>,
     /// The mark of the step that holds the installer's lock.
     pub(super) lock: Option<String>,
     /// The marks of the steps that have been cancelled.
@@ -93,6 +105,10 @@ impl Software {
             offered_version: "0".to_owned(),
             report: None,
             broken_versions: BTreeSet::new(),
+            member: None,
+            versions_that_break_member: BTreeSet::new(),
+            member_owed_by: None,
+            allowed_reboot: None,
             lock: None,
             cancelled: BTreeSet::new(),
             events: Vec::new(),
@@ -114,13 +130,36 @@ impl Software {
 
     /// Changes the version in the component's records from `from` to `to`, because a patch has upgraded or restored the
     /// component.
-    fn replace_recorded_version(&mut self, from: Option<&String>, to: Option<&String>) {
+    pub(super) fn replace_recorded_version(&mut self, from: Option<&String>, to: Option<&String>) {
         for record in &mut self.records {
             // A record *stands* if its version was installed and has not been taken back.
             if record.release.name == COMPONENT_NAME && record.stands() && Some(&record.release.version) == from {
                 record.release.version = to.cloned().unwrap_or_default();
             }
         }
+    }
+
+    /// Starts the member with the software that is installed now, unless it is running or starting.
+    pub(super) fn start_member(&mut self) {
+        let is_down = |member: &&LocalMember| matches!(member.state(), MemberState::Stopped | MemberState::Broken);
+        let Some(member) = self.member.as_ref().filter(is_down) else {
+            return;
+        };
+
+        let breaking = &self.versions_that_break_member;
+        member.take_down(
+            if self.files.iter().flatten().any(|version| breaking.contains(version)) {
+                MemberState::Broken
+            } else {
+                MemberState::Starting(self.now + self.draw.duration_between(Duration::ZERO, MEMBER_START_TIME_MAX))
+            },
+        );
+    }
+
+    /// Returns the report of an update. Like a real host, the machine keeps only the newest one.
+    pub(super) fn report_of(&mut self, ticket: &Ticket) -> &mut Report {
+        self.report.take_if(|report| report.ticket != *ticket);
+        self.report.get_or_insert_with(|| Report::new(ticket.clone()))
     }
 
     /// Completes the scripts whose time has come.
@@ -137,275 +176,5 @@ impl Software {
     pub(super) fn kill(&mut self, mark: &str) -> bool {
         let scripts = self.scripts.extract_if(.., |script| script.mark == mark).count();
         self.service.take_if(|service| service == mark).is_some() || scripts > 0
-    }
-}
-
-/// The process of one step.
-pub(super) struct StepProcess {
-    pub(super) software: Rc<RefCell<Software>>,
-    pub(super) mark: String,
-    /// The name of the component that the step changes, or the name that all patches share.
-    pub(super) name: String,
-}
-
-impl Drop for StepProcess {
-    fn drop(&mut self) {
-        self.software.borrow_mut().lock.take_if(|owner| *owner == self.mark);
-    }
-}
-
-impl StepProcess {
-    /// Yields once, so that other processes and faults can intervene, and then calls `operation` on the software.
-    async fn with_software<T>(&self, operation: impl FnOnce(&mut Software) -> T) -> T {
-        let mut has_paused = false;
-        poll_fn(|_| {
-            if std::mem::replace(&mut has_paused, true) {
-                Poll::Ready(())
-            } else {
-                Poll::Pending
-            }
-        })
-        .await;
-        operation(&mut self.software.borrow_mut())
-    }
-
-    /// Works like [`with_software`](Self::with_software), but fails at random without calling `operation`.
-    async fn try_with_software<T>(&self, what: &str, operation: impl FnOnce(&mut Software) -> T) -> Result<T, String> {
-        let attempt = |software: &mut Software| {
-            let fails = software.draw.chance(software.failure_percent);
-            (!fails).then(|| operation(software))
-        };
-        self.with_software(attempt)
-            .await
-            .ok_or_else(|| format!("cannot {what}"))
-    }
-
-    async fn start_service(&self) {
-        self.with_software(|software| software.service = software.version().map(|_| self.mark.clone()))
-            .await;
-    }
-}
-
-/// Returns the files that the machine had when the record's update was prepared.
-fn old_files(record: &Record) -> FileVersions {
-    serde_json::from_value(record.findings.details["old"].clone()).expect("prepare wrote them")
-}
-
-/// Returns the version that the record's update installs. It is `None` for a patch on a machine without the component.
-fn new_version(record: &Record) -> Option<String> {
-    if record.release.is_patch() {
-        record.findings.details["new"].as_str().map(str::to_owned)
-    } else {
-        Some(record.release.version.clone())
-    }
-}
-
-impl Surroundings for StepProcess {
-    fn now(&self) -> Duration {
-        self.software.borrow().now
-    }
-
-    async fn sleep(&mut self, time: Duration) {
-        let end = self.now() + time;
-        while self.with_software(|software| software.now < end).await {}
-    }
-
-    fn say(&mut self, _: &str) {}
-
-    fn mark(&self) -> String {
-        self.mark.clone()
-    }
-
-    fn is_cancelled(&self) -> bool {
-        self.software.borrow().cancelled.contains(&self.mark)
-    }
-
-    async fn lock(&mut self) -> Result<bool, String> {
-        Ok(self
-            .with_software(|software| *software.lock.get_or_insert_with(|| self.mark.clone()) == self.mark)
-            .await)
-    }
-
-    async fn records(&mut self) -> Result<Vec<Record>, String> {
-        Ok(self.with_software(|software| software.records_of(&self.name)).await)
-    }
-
-    async fn write(&mut self, record: &Record) -> Result<(), String> {
-        self.try_with_software("write the record", |software| {
-            software.records.retain(|other| other.ticket != record.ticket);
-            software.records.push(record.clone());
-        })
-        .await
-    }
-
-    async fn remove(&mut self, record: &Record) -> Result<(), String> {
-        self.try_with_software("remove the record", |software| {
-            software.records.retain(|other| other.ticket != record.ticket);
-        })
-        .await
-    }
-
-    async fn kill(&mut self, mark: &str) -> Result<(), String> {
-        self.with_software(|software| software.kill(mark)).await;
-        Ok(())
-    }
-
-    async fn prepare(&mut self, ticket: &Ticket, release: &Release, _: Option<&Record>) -> Result<Findings, String> {
-        self.try_with_software("prepare", |software| {
-            let mut findings = Findings::default();
-            findings.previous.clone_from(&software.files[0]);
-            findings.is_identical = software.version() == Some(&release.version);
-            software.synced = software.files.clone();
-
-            // A patch upgrades the component only if it is installed, even if only half.
-            let planned = software
-                .files
-                .iter()
-                .any(Option::is_some)
-                .then(|| software.offered_version.clone());
-            if release.is_patch() {
-                findings.previous = Some("packages".to_owned());
-                findings.is_identical = software.files == [planned.clone(), planned.clone()];
-                let mut upgrade = Upgrade::default();
-                COMPONENT_NAME.clone_into(&mut upgrade.name);
-                upgrade.old.clone_from(&software.files[0]);
-                upgrade.new.clone_from(&software.offered_version);
-
-                let mut plan = Plan::default();
-                plan.packages.extend((!findings.is_identical).then_some(upgrade));
-                let mut report = Report::new(ticket.clone());
-                report.plan = Some(plan);
-                software.report = Some(report);
-            }
-
-            findings.details = serde_json::json!({ "old": software.files, "new": planned });
-            software
-                .events
-                .push((ticket.clone(), MachineEvent::Prepared(software.files.clone())));
-            findings
-        })
-        .await
-    }
-
-    async fn prune(&mut self, _: &[&Record]) -> Result<(), String> {
-        Ok(())
-    }
-
-    /// Fails if the files have changed since the update was prepared.
-    async fn confirm(&mut self, record: &Record) -> Result<(), String> {
-        let is_same = self.with_software(|software| software.files == old_files(record)).await;
-        if is_same {
-            Ok(())
-        } else {
-            Err("the version has changed".to_owned())
-        }
-    }
-
-    async fn install(&mut self, record: &Record) -> Result<(), String> {
-        let ticket = &record.ticket;
-        let version = &new_version(record).unwrap_or_default();
-        let mark = &self.mark;
-        self.with_software(|software| {
-            software.service = None;
-            software
-                .events
-                .push((ticket.clone(), MachineEvent::InstallStarted(mark.clone())));
-        })
-        .await;
-
-        self.try_with_software("unpack", |software| {
-            software.files[0] = Some(version.clone());
-            software
-                .events
-                .push((ticket.clone(), MachineEvent::FileWritten(version.clone())));
-            let ends_at = software.now + software.draw.duration_between(Duration::ZERO, Duration::from_secs(12));
-            software.scripts.push(Script {
-                mark: mark.clone(),
-                ticket: ticket.clone(),
-                version: version.clone(),
-                ends_at,
-            });
-        })
-        .await?;
-        while self
-            .with_software(|software| software.scripts.iter().any(|script| script.mark == *mark))
-            .await
-        {}
-
-        if record.release.is_patch() {
-            self.try_with_software("retrack", |software| {
-                software.replace_recorded_version(old_files(record)[0].as_ref(), Some(version));
-            })
-            .await?;
-        }
-        self.start_service().await;
-        Ok(())
-    }
-
-    async fn commit(&mut self, _: &Record) -> Result<(), String> {
-        self.try_with_software("sync", |software| software.synced = software.files.clone())
-            .await
-    }
-
-    async fn restore(&mut self, record: &Record) -> Result<(), String> {
-        self.with_software(|software| {
-            software.service = None;
-            software
-                .events
-                .push((record.ticket.clone(), MachineEvent::RestoreStarted(self.mark.clone())));
-        })
-        .await;
-
-        let old = old_files(record);
-        let new = new_version(record);
-        let has_other_version = |software: &mut Software| {
-            software.version().is_some() && software.files[0] != old[0] && software.files[0] != new
-        };
-        if record.release.is_patch() && self.with_software(has_other_version).await {
-            self.with_software(|software| {
-                software
-                    .events
-                    .push((record.ticket.clone(), MachineEvent::NewerVersionKept));
-            })
-            .await;
-        } else {
-            for (i, version) in old.iter().enumerate() {
-                self.try_with_software("restore a file", |software| software.files[i].clone_from(version))
-                    .await?;
-            }
-            if record.release.is_patch() {
-                self.try_with_software("retrack", |software| {
-                    software.replace_recorded_version(new.as_ref(), old[0].as_ref());
-                })
-                .await?;
-            }
-        }
-
-        self.start_service().await;
-        self.commit(record).await
-    }
-
-    async fn check(&mut self, record: &Record, side: Side) -> Result<(), String> {
-        let is_healthy = |software: &mut Software| {
-            // `side` says whether the update's new version or the old one is checked.
-            let wanted = match side {
-                Side::New => new_version(record),
-                _ if record.release.is_patch() => software.files[0].clone(),
-                _ => record.findings.previous.clone(),
-            };
-            let wanted = wanted.as_ref();
-            if record.release.is_patch() && wanted.is_none() {
-                return true;
-            }
-            software.service.is_some()
-                && software.version() == wanted
-                && wanted.is_some_and(|version| !software.broken_versions.contains(version))
-        };
-
-        if self.with_software(is_healthy).await {
-            Ok(())
-        } else {
-            Err("no response".to_owned())
-        }
     }
 }

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use control::fleet::{Change, HostComponent};
 use control::model::job::JobId;
 use control::model::step::Ticket;
-use control::model::update::{SavedUpdate, State, Update, UpdateHost};
+use control::model::update::{HostState, SavedUpdate, State, Update, UpdateHost};
+use control::services::Service;
 
 #[derive(Debug, Default, Clone)]
 pub(in super::super) struct UpdateTables {
@@ -14,6 +15,8 @@ pub(in super::super) struct UpdateTables {
     hosts: BTreeMap<JobId, BTreeMap<String, UpdateHost>>,
     /// The installed components, by the host's name and the component's name.
     pub(super) components: BTreeMap<(String, String), HostComponent>,
+    /// The service that updates have to respect, if the run has one. No user changes it.
+    pub(in super::super) service: Option<Service>,
 }
 
 impl UpdateTables {
@@ -32,6 +35,12 @@ impl UpdateTables {
 
     pub(super) fn hosts(&self, id: JobId) -> impl Iterator<Item = &UpdateHost> {
         self.hosts[&id].values()
+    }
+
+    /// Returns whether a host has this state in an open update.
+    pub(super) fn has_open_row(&self, host: &str, state: HostState) -> bool {
+        let mut open = self.updates.values().filter(|update| update.state.is_open());
+        open.any(|update| self.hosts[&update.id].get(host).is_some_and(|row| row.state == state))
     }
 
     /// Returns the update with this ticket, which is an update's unique random name.
@@ -63,6 +72,7 @@ impl UpdateTables {
     pub(in super::super) fn outcome_labels(&self) -> impl Iterator<Item = &'static str> {
         let is_widened = |update: &Update| !update.unchanged && self.hosts(update.id).any(|row| row.unchanged);
         self.updates.values().map(move |update| match update.state {
+            State::Successful if self.hosts(update.id).any(|row| row.rebooted) => "patches that rebooted hosts",
             State::Successful if update.release.is_patch() => "patches that succeeded",
             State::RolledBack if update.release.is_patch() => "patches that were rolled back",
             State::Successful if is_widened(update) => "widened updates that succeeded",

@@ -78,6 +78,15 @@ pub(super) trait UpdateKind {
         Ok(())
     }
 
+    /// Returns the installed files that a restore would delete, without putting an older version in their place.
+    fn removed_files(&self, context: &mut StepContext, record: &Record) -> Result<Footprint, String> {
+        if record.findings.previous.is_none() {
+            self.footprint(context, record)
+        } else {
+            Ok(Footprint::default())
+        }
+    }
+
     /// Returns true if a finished restore has left changes in place that a second restore could now undo.
     fn has_leftovers(&self, _context: &mut StepContext, _record: &Record) -> Result<bool, String> {
         Ok(false)

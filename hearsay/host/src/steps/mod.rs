@@ -7,6 +7,7 @@
 //! - The kinds are `archive`, `packages`, `container` and `driver`, which uses `module`.
 //! - `services` controls systemd units. `neighbours` keeps the units running that depend on a component, and `restarts`
 //!   restarts those that still use replaced files, which `stale` finds. `usage` reads which files processes use.
+//! - `boot` finds out whether the daemons have returned from the reboot that a patch has asked for.
 //! - `notes` saves warnings and results for the user.
 //! - `component` is a component's folder. It has the records of its updates, as `reserved` files that can be rewritten
 //!   on a full disk, and its `lock` files.
@@ -17,6 +18,7 @@
 //!   health checks and recoveries.
 
 mod archive;
+mod boot;
 mod component;
 mod container;
 mod driver;
@@ -49,7 +51,7 @@ use std::task::{Context, Poll, Waker};
 
 use base::log_lines::message_line;
 use control::installer::{self, Failure};
-use control::model::step::{LATER, Step};
+use control::model::step::{LATER, Step, Target, Ticket, YIELDED};
 use control::model::text;
 
 use super::processes::TASK_MARK;
@@ -105,6 +107,7 @@ pub fn run_if_requested() -> Option<Result<ExitCode, Error>> {
     Some(match outcome {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(Failure::Failed(reason)) => Err(Error::Failed(text::clean(&output::one_line(&reason), REASON_BYTES_MAX))),
+        Err(Failure::Yielded) => Ok(YIELDED.into()),
         Err(_) => {
             let line = message_line("this step cannot run now, and has to be repeated\n");
             let _ = io::stderr().write_all(line.as_bytes());
@@ -122,7 +125,10 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
         .ancestors()
         .nth(2)
         .ok_or_else(|| format!("{TASK_MARK} is not the folder of an order"))?;
-    let site = |name: &str, ticket| ComponentSite::new(ComponentFolder::new(data, name), Some((order, ticket)));
+    let site =
+        |name: &str, ticket: &Ticket| ComponentSite::new(ComponentFolder::new(data, name), Some((order, ticket)));
+    let site_for =
+        |target: &Target| site(&target.name, &target.ticket).map(|site| site.with_member_rules(target.members.clone()));
 
     match step {
         Step::Prepare(ticket, release) => {
@@ -136,18 +142,12 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
             }
             run_to_completion(installer::prepare(&mut site(&release.name, ticket)?, ticket, &release))
         }
-        Step::Install(target) => run_to_completion(installer::install(
-            &mut site(&target.name, &target.ticket)?,
-            &target.ticket,
-        )),
-        Step::Verify(target) => run_to_completion(installer::verify(
-            &mut site(&target.name, &target.ticket)?,
-            &target.ticket,
-        )),
-        Step::Restore(target) => run_to_completion(installer::restore(
-            &mut site(&target.name, &target.ticket)?,
-            &target.ticket,
-        )),
+        Step::Install(target) => run_to_completion(installer::install(&mut site_for(target)?, &target.ticket)),
+        Step::Verify(target) => run_to_completion(installer::verify(&mut site_for(target)?, &target.ticket)),
+        Step::Restore(target) => run_to_completion(installer::restore(&mut site_for(target)?, &target.ticket)),
+        // The runner, the parent of this process, reboots once this step has succeeded.
+        Step::Reboot(target) => run_to_completion(installer::prepare_reboot(&mut site_for(target)?, &target.ticket)),
+        Step::Resume(target) => run_to_completion(installer::resume(&mut site_for(target)?, &target.ticket)),
         // A scan searches for upgrades of packages, and saves the result.
         Step::Scan(scan) => Ok(packages::scan(data, scan)?),
         Step::Service(step) => members::run(step, data, order),

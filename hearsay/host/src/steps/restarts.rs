@@ -6,8 +6,10 @@
 
 use std::time::{Duration, Instant};
 
-use control::installer::Record;
+use control::installer::{Phase, Record};
+use control::model::patch::{Choice, RebootRule};
 use control::model::release::Kind;
+use control::model::report::Staleness;
 
 use super::kind::StepContext;
 use super::neighbours::Neighbours;
@@ -23,19 +25,29 @@ const SETTLING_INTERVAL: Duration = Duration::from_millis(100);
 /// Restarts the units that a patch asks for, and reports the processes that remain stale. Does nothing for other kinds
 /// of updates than packages.
 ///
+/// The `member_units` belong to members of services, which may restart only when their service can spare them. Those
+/// that need a restart are returned instead.
+///
 /// The restarted units are added to the saved `neighbours`, the units that must run after the change. A failed restart
 /// is therefore only logged here, and the health check reports a unit that does not come back.
 pub(super) fn restart_and_report(
     context: &mut StepContext,
     record: &Record,
     mut neighbours: Neighbours,
-) -> Result<(), String> {
+    member_units: &[String],
+) -> Result<Vec<String>, String> {
     let release = &record.release;
-    let is_identical = record.findings.is_identical;
-    let has_changed_packages = !is_identical && matches!(release.kind, Kind::Apt | Kind::Dnf);
+    let has_changed_packages = !record.findings.is_identical && matches!(release.kind, Kind::Apt | Kind::Dnf);
+    if !(release.is_patch() || has_changed_packages) {
+        return Ok(Vec::new());
+    }
     // Packages below another root folder (`DPKG_ROOT`) do not concern the processes of this machine.
-    if uses_dpkg_root() || !(release.is_patch() || has_changed_packages) {
-        return Ok(());
+    if uses_dpkg_root() {
+        let stays_up = release.reboot().is_some();
+        return context
+            .notes
+            .update(|report| report.notes.stays_up = stays_up)
+            .map(|()| Vec::new());
     }
 
     let mut stale = StaleProcesses::find();
@@ -45,14 +57,36 @@ pub(super) fn restart_and_report(
         .save(context, record)
         .unwrap_or_else(|error| context.shell.log(&format!("warning: {error}")));
 
-    let restarted: Vec<String> = units.into_iter().map(|unit| unit.name).collect();
+    let names = units.into_iter().map(|unit| unit.name);
+    let (postponed, restarted): (Vec<String>, Vec<String>) = names.partition(|name| member_units.contains(name));
     if !restarted.is_empty() {
         services::restart(&mut context.shell, &restarted).unwrap_or_else(|error| context.shell.log(&error));
         neighbours.start_stopped(context);
         stale = stale_after_restart(&restarted);
     }
+    if stale.hidden_count > 0 && rustix::process::geteuid().is_root() {
+        context.warn("the agent may not examine some processes, so further ones may use replaced files");
+    }
 
     let staleness = stale.staleness();
+    let stays_up = release.reboot().is_some() && !will_reboot(record, &staleness);
+    let _ = context.notes.update(|report| {
+        report.notes.restarted = restarted;
+        report.notes.stays_up = stays_up;
+    });
+    report_staleness(context, staleness);
+    Ok(postponed)
+}
+
+/// Adds a member's unit to those that are reported as restarted, and reports the processes that are still stale.
+pub(super) fn report_member_restart(context: &mut StepContext, unit: String) {
+    let staleness = stale_after_restart(std::slice::from_ref(&unit)).staleness();
+    let _ = context.notes.update(|report| report.notes.restarted.push(unit));
+    report_staleness(context, staleness);
+}
+
+/// Writes to the log and the notes which processes are stale, and why a reboot is needed.
+pub(super) fn report_staleness(context: &mut StepContext, staleness: Staleness) {
     if !staleness.stale.is_empty() {
         context
             .shell
@@ -61,15 +95,27 @@ pub(super) fn restart_and_report(
     if let Some(reason) = &staleness.reboot {
         context.shell.log(&format!("a reboot is needed: {reason}"));
     }
-    if stale.hidden_count > 0 && rustix::process::geteuid().is_root() {
-        context.warn("the agent may not examine some processes, so further ones may use replaced files");
-    }
 
-    let _ = context.notes.update(|report| {
-        report.notes.staleness = staleness;
-        report.notes.restarted = restarted;
-    });
-    Ok(())
+    let _ = context.notes.update(|report| report.notes.staleness = staleness);
+}
+
+/// Returns whether a patch that changes no package still restarts a unit.
+pub(super) fn has_restarts(context: &mut StepContext, record: &Record) -> Result<bool, String> {
+    let asks_for_restarts = |choice: &Choice| choice.restart_stale || !choice.restart.is_empty();
+    if uses_dpkg_root() || !record.release.patch.as_ref().is_some_and(asks_for_restarts) {
+        return Ok(false);
+    }
+    Ok(!units_to_restart(context, record, &StaleProcesses::find())?.is_empty())
+}
+
+/// Returns whether this host will reboot once the present step has succeeded. A restore never reboots.
+fn will_reboot(record: &Record, staleness: &Staleness) -> bool {
+    match record.release.reboot() {
+        _ if record.phase == Phase::Restoring => false,
+        None => false,
+        Some(RebootRule::Needed) => staleness.reboot.is_some(),
+        Some(_) => true,
+    }
 }
 
 /// Returns the stale processes once the restarted units have settled. Until a unit's new process has executed its
@@ -104,9 +150,16 @@ fn units_to_restart(context: &mut StepContext, record: &Record, stale: &StalePro
         .filter(|unit| unit.is_active() && needs_restart(unit))
         .collect();
 
+    // A reboot restarts every unit, so a restart before it would only add a pause. After a reboot the units run the new
+    // versions, so a restore has to restart them.
+    let restarts_stale = if record.phase == Phase::Restoring {
+        choice.restart_stale || choice.reboot.is_some()
+    } else {
+        choice.restart_stale && !will_reboot(record, &stale.staleness())
+    };
     let further = stale_units
         .into_iter()
-        .filter(|name| choice.restart_stale && units.iter().all(|listed| listed.name != *name));
+        .filter(|name| restarts_stale && units.iter().all(|listed| listed.name != *name));
     let further = services::show(&mut context.shell, &Vec::from_iter(further.map(str::to_owned)))?;
     // An occasional unit runs for one timer, connection or login. Starting it again would repeat its work.
     units.extend(

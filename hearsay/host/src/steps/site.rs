@@ -15,10 +15,11 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use control::installer::{Findings, Record, Side, Surroundings, unfinished};
+use control::installer::{Findings, HostMember, MemberCheck, Record, Side, Sparing, Surroundings, unfinished};
 use control::model::component::COMPONENTS_MAX;
 use control::model::release::Release;
-use control::model::step::Ticket;
+use control::model::report::Notes;
+use control::model::step::{MemberRules, Ticket};
 use rustix::fs::syncfs;
 use rustix::io::retry_on_intr;
 use rustix::process::getpid;
@@ -26,9 +27,10 @@ use rustix::process::getpid;
 use super::component::{ComponentFolder, delete, list_names};
 use super::health::{CHECK_TIMEOUT, CommonDetails};
 use super::kind::{self, StepContext, read_details, short_digest};
+use super::members::maintenance::{self, StartedMember};
 use super::neighbours::Neighbours;
 use super::shell;
-use super::{cannot, health, lock, own, packages, report, restarts, services};
+use super::{boot, cannot, health, lock, members, own, packages, report, restarts, services};
 use crate::machine::{Machine, OrderFolder};
 use crate::processes;
 
@@ -49,6 +51,10 @@ pub(super) struct ComponentSite {
     started_at: Instant,
     /// The lock files that this step holds until it ends.
     locks: Vec<File>,
+    /// How the server wants this step to treat the members of services on this host.
+    member_rules: MemberRules,
+    /// The members whose restart the release asks for, and that the installer has yet to restart.
+    stale_members: Vec<HostMember>,
 }
 
 impl ComponentSite {
@@ -61,7 +67,81 @@ impl ComponentSite {
             order_folder: order.map(|(folder, _)| folder.to_owned()),
             started_at: Instant::now(),
             locks: Vec::new(),
+            member_rules: MemberRules::default(),
+            stale_members: Vec::new(),
         })
+    }
+
+    pub(super) fn with_member_rules(self, member_rules: MemberRules) -> Self {
+        Self { member_rules, ..self }
+    }
+
+    /// Returns the members of services that this step has to respect.
+    fn started_members(&self) -> Result<Vec<HostMember>, String> {
+        if self.member_rules.ignore {
+            return Ok(Vec::new());
+        }
+
+        let indispensable = self.member_rules.indispensable.get(&members::host_name());
+        maintenance::started_members(
+            self.context.component.data_folder(),
+            indispensable.map_or(&[], Vec::as_slice),
+        )
+        .map_err(|error| format!("{error}. Repair that, or use --ignore-services"))
+    }
+
+    /// Gives an installation its whole time limit again after it has waited for members, for which the server has
+    /// allowed. Otherwise the deadline that `confirm` has set still applies, so that waiting for a lock and installing
+    /// together stay within the order's time limit.
+    fn renew_time_limit(&mut self, record: &Record) {
+        if !record.members.is_empty() {
+            self.context.shell.set_time_limit(record.release.timeout);
+        }
+    }
+
+    fn open_member(&self, member: &HostMember) -> Result<StartedMember, String> {
+        StartedMember::open(self.context.component.data_folder(), member)
+    }
+
+    /// Restarts the units that a patch asks for, except those of members, which are left to the installer.
+    fn restart_units(&mut self, record: &Record, neighbours: Neighbours) -> Result<(), String> {
+        let data = self.context.component.data_folder().to_owned();
+        let mut members = if record.release.is_patch() {
+            self.started_members()?
+        } else {
+            Vec::new()
+        };
+        let member_units = Vec::from_iter(members.iter().map(|member| maintenance::unit_of(&data, member)));
+
+        let postponed = restarts::restart_and_report(&mut self.context, record, neighbours, &member_units)?;
+        members.retain(|member| postponed.contains(&maintenance::unit_of(&data, member)));
+        self.stale_members = members;
+        Ok(())
+    }
+
+    /// Fails if a restore would delete a file that a member runs.
+    ///
+    /// A member that ran before an upgrade can do without the dependencies that the upgrade has added, because it will
+    /// get the old version again.
+    fn confirm_members_keep_programs(&mut self, record: &Record) -> Result<(), String> {
+        let is_upgrade = record.findings.previous.is_some();
+        let mut members = self.started_members()?;
+        members.retain(|member| !is_upgrade || member.find_in(&record.members).is_none());
+        if members.is_empty() {
+            return Ok(());
+        }
+
+        let removed = kind::for_release(&record.release)?.removed_files(&mut self.context, record)?;
+        for member in members {
+            let used = maintenance::files_in_use(self.context.component.data_folder(), &member);
+            if let Some(file) = used.iter().find(|file| removed.contains(file)) {
+                return Err(format!(
+                    "{member} runs {file}, which the rollback would remove: remove the service from this host, or \
+                     repeat the rollback with --ignore-services"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Releases the locks before the process ends.
@@ -99,7 +179,7 @@ impl ComponentSite {
         neighbours.record_woken(&mut self.context)?;
         // A daemon is unwatched if its unit stays active when it exits, as with an init script.
         neighbours.record_unwatched(&mut self.context, record)?;
-        restarts::restart_and_report(&mut self.context, record, neighbours)
+        self.restart_units(record, neighbours)
     }
 
     /// Finds the running units and containers that the change may stop as a side effect.
@@ -131,7 +211,7 @@ impl ComponentSite {
             // Newcomers are the units that began to run after the update, and that this restore has stopped.
             neighbours.start_newcomers(&mut self.context);
         }
-        restarts::restart_and_report(&mut self.context, record, neighbours)?;
+        self.restart_units(record, neighbours)?;
 
         // If the old version was healthy, the installer waits for its health check, which includes the neighbours.
         // Otherwise the neighbours have to be awaited here.
@@ -248,6 +328,7 @@ impl Surroundings for ComponentSite {
 
         self.context.component.create()?;
         self.context.shell.set_time_limit(new.timeout);
+        boot::ensure_possible(&mut self.context, new)?;
 
         let old_services = current.iter().flat_map(|record| &record.release.services);
         let names: Vec<String> = new
@@ -328,15 +409,15 @@ impl Surroundings for ComponentSite {
 
     /// Takes the place of an installation if the version is installed already.
     async fn keep(&mut self, record: &Record) -> Result<(), String> {
+        self.renew_time_limit(record);
         kind::for_release(&record.release)?.adopt_installed(&mut self.context, record)?;
         let neighbours = Neighbours::load(&self.context, record);
         neighbours.warn_of_empty_services(&mut self.context, record)?;
-        restarts::restart_and_report(&mut self.context, record, neighbours)
+        self.restart_units(record, neighbours)
     }
 
     async fn install(&mut self, record: &Record) -> Result<(), String> {
-        // The deadline that `confirm` has set still applies, so that waiting for a lock and installing together stay
-        // within the order's time limit.
+        self.renew_time_limit(record);
         let changed = self.install_and_restart(record);
         if changed.is_ok() {
             self.context.package_lock = None;
@@ -363,6 +444,7 @@ impl Surroundings for ComponentSite {
     async fn confirm_harmless(&mut self, record: &Record) -> Result<(), String> {
         self.context.shell.set_time_limit(record.release.timeout);
         kind::for_release(&record.release)?.confirm_restore_harmless(&mut self.context, record)?;
+        self.confirm_members_keep_programs(record)?;
 
         let present = self.find_neighbours(record)?;
         let neighbours = Neighbours::load(&self.context, record).for_rollback(&mut self.context, record, present)?;
@@ -401,5 +483,58 @@ impl Surroundings for ComponentSite {
     async fn check(&mut self, record: &Record, side: Side) -> Result<(), String> {
         let is_routine = self.order_folder.is_none() && !record.is_unfinished();
         health::check(&mut self.context, record, side, is_routine)
+    }
+
+    fn note(&mut self, change: impl FnOnce(&mut Notes)) {
+        // Notes only guide the server's order and explain a wait, so a full disk must not fail the step.
+        let _ = self.context.notes.update(|report| change(&mut report.notes));
+    }
+
+    async fn members(&mut self) -> Result<Vec<HostMember>, String> {
+        self.started_members()
+    }
+
+    async fn check_member(&mut self, member: &HostMember) -> MemberCheck {
+        self.open_member(member)
+            .map_or_else(MemberCheck::Failed, StartedMember::check)
+    }
+
+    async fn is_leader(&mut self, member: &HostMember) -> bool {
+        self.open_member(member).is_ok_and(StartedMember::is_leader)
+    }
+
+    fn member_rules(&self) -> MemberRules {
+        self.member_rules.clone()
+    }
+
+    async fn ask_to_spare(&mut self, member: &HostMember) -> Sparing {
+        self.open_member(member)
+            .map_or_else(Sparing::NotNow, StartedMember::ask_to_spare)
+    }
+
+    async fn has_restarts(&mut self, record: &Record) -> Result<bool, String> {
+        restarts::has_restarts(&mut self.context, record)
+    }
+
+    fn take_stale_members(&mut self) -> Vec<HostMember> {
+        std::mem::take(&mut self.stale_members)
+    }
+
+    async fn restart_member(&mut self, member: &HostMember) -> Result<(), String> {
+        self.open_member(member)?.restart(&mut self.context.shell)?;
+
+        if services::has_systemd() && !packages::uses_dpkg_root() {
+            let unit = maintenance::unit_of(self.context.component.data_folder(), member);
+            restarts::report_member_restart(&mut self.context, unit);
+        }
+        Ok(())
+    }
+
+    async fn save_boot_state(&mut self, record: &Record) -> Result<(), String> {
+        boot::save_daemons(&mut self.context, record)
+    }
+
+    async fn check_boot(&mut self, record: &Record) -> Result<(), String> {
+        boot::check_daemons(&mut self.context, record)
     }
 }

@@ -11,6 +11,9 @@ use super::own;
 /// does not make the process stale.
 const INSTALL_PREFIXES: [&str; 5] = ["/usr/", "/lib", "/bin/", "/sbin/", "/opt/"];
 
+/// What Linux appends in `/proc` to the path of a file that has been deleted or replaced.
+const DELETED_SUFFIX: &str = " (deleted)";
+
 /// A process, as a user of files.
 #[derive(Debug, Default)]
 pub(super) struct ProcessUsage {
@@ -78,9 +81,13 @@ fn read_process(pid: u32, only_services: bool) -> Option<ProcessUsage> {
         ..ProcessUsage::default()
     };
     process.add_maps(&maps.unwrap_or_default());
+    if process.name == "java" {
+        process.add_open_jars();
+    }
+    // A colon separates the entries of a class path.
     process.files.extend(
         cmdline
-            .split(['\0', ' '])
+            .split(['\0', ' ', ':'])
             .filter(|word| word.starts_with('/'))
             .map(str::to_owned),
     );
@@ -94,10 +101,26 @@ impl ProcessUsage {
             .lines()
             .filter(|line| line.split(' ').nth(1).is_some_and(|mode| mode.contains('x')));
         for path in executable.filter_map(|line| Some(&line[line.find('/')?..])) {
-            let deleted = path.strip_suffix(" (deleted)");
-            self.is_stale |= deleted.is_some() && INSTALL_PREFIXES.iter().any(|folder| path.starts_with(folder));
-            self.files.insert(deleted.unwrap_or(path).to_owned());
+            self.add_code(path);
         }
+    }
+
+    /// Adds the jar files that the process has open. Java reads its code from them, and does not map them.
+    fn add_open_jars(&mut self) {
+        let descriptors = fs::read_dir(format!("/proc/{}/fd", self.pid)).into_iter().flatten();
+        for target in descriptors.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok()) {
+            let path = target.to_string_lossy();
+            if path.trim_end_matches(DELETED_SUFFIX).ends_with(".jar") {
+                self.add_code(&path);
+            }
+        }
+    }
+
+    /// Adds a file of code, with its path as `/proc` shows it.
+    fn add_code(&mut self, path: &str) {
+        let deleted = path.strip_suffix(DELETED_SUFFIX);
+        self.is_stale |= deleted.is_some() && INSTALL_PREFIXES.iter().any(|folder| path.starts_with(folder));
+        self.files.insert(deleted.unwrap_or(path).to_owned());
     }
 }
 

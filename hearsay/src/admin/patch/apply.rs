@@ -5,16 +5,18 @@
 //! The server treats a patch as a kind of *update*: its *release* says what to install, and its *rollout* says on which
 //! hosts and in what order.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use control::model::duration;
+use control::model::job::JobId;
 use control::model::patch::NewPatch;
 use control::model::update::NewUpdate;
 use serde_json::{Value, json};
 
 use super::Sources;
 use crate::admin::artifact;
+use crate::admin::target::expand_host_files;
 use crate::admin::update::UpdateFamily;
 use crate::admin::update::rollout::{RolloutFlags, RolloutLimits};
 use crate::client::Client;
@@ -37,8 +39,18 @@ pub(crate) struct PatchApplyArguments {
     /// Rebuild the file of an installed Debian package from the host, if the hosts cannot get it any more.
     #[arg(long)]
     repack: bool,
+    /// Install the versions that this successful patch has installed, instead of the newest.
+    #[arg(long, value_name = "PATCH", conflicts_with = "like_hosts")]
+    like_patch: Option<JobId>,
+    /// Install the versions that patches have installed on these hosts, instead of the newest.
+    #[arg(long, value_name = "HOSTS")]
+    like_hosts: Option<String>,
     #[command(flatten)]
     sources: Sources,
+    /// Reboot each host that needs it, and wait for its units and members. --reboot=always reboots every host.
+    #[arg(long, value_name = "WHEN", help_heading = "Health", value_parser = ["needed", "always"])]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "needed")]
+    reboot: Option<String>,
     /// Restart the units that use replaced libraries, except those that would end sessions or containers.
     #[arg(long, help_heading = "Health")]
     restart_stale: bool,
@@ -91,6 +103,17 @@ impl PatchApplyArguments {
         // These flags say how the hosts find their package updates.
         self.sources.add_to(&mut body);
         rollout.add_to_body(&mut body)?;
+        // These fields are sent only if they are used, because a server of an earlier release would refuse them.
+        if let Some(rule) = &self.reboot {
+            body["reboot"] = json!(rule);
+        }
+        if let Some(patch) = self.like_patch {
+            body["like"] = json!({ "patch": patch });
+        }
+        if let Some(hosts) = &self.like_hosts {
+            let current_folder = Path::new("");
+            body["like"] = json!({ "hosts": expand_host_files(hosts, current_folder)? });
+        }
         for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", limits.timeout)] {
             if let Some(time) = time {
                 body[field] = duration::format(time).into();

@@ -11,6 +11,7 @@ use control::model::patch::{Manager, Upgrade};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::update::rollout::ServicesFlag;
 use super::update::{self, UpdateFamily, UpdateOperation};
 use crate::client::Client;
 use crate::error::Error;
@@ -20,6 +21,7 @@ pub(super) const EXAMPLES: &str = "\
 Examples:
   hearsay patch ls --on all
   hearsay patch apply --security --on all --restart-stale
+  hearsay patch apply --like-hosts env=test --on env=prod --restart-stale --reboot
   hearsay patch apply openssl 'libssl*' --on role=front --check 'curl -f localhost'";
 
 #[derive(Debug, clap::Subcommand)]
@@ -51,6 +53,8 @@ pub(crate) enum PatchCommand {
     Rollback {
         /// Number of the patch.
         id: JobId,
+        #[command(flatten)]
+        services: ServicesFlag,
     },
 }
 
@@ -65,7 +69,7 @@ impl PatchCommand {
             }
             Self::Show { id, follow } => (id, UpdateOperation::Show { follow }),
             Self::Cancel { id } => (id, UpdateOperation::Cancel),
-            Self::Rollback { id } => (id, UpdateOperation::RollBack),
+            Self::Rollback { id, services } => (id, UpdateOperation::RollBack(services)),
         };
 
         operation.run(client, UpdateFamily::Patches, id, json).await

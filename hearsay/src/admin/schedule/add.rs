@@ -58,7 +58,7 @@ fn adapt_patch_flag(flag: Arg) -> Arg {
             .help("Check the schedule and print its next runs, but do not save it")
             .help_heading(None),
         "key" | "detach" => flag.hide(true).conflicts_with_all(["job", "patch", "sync"]),
-        "on" | "canary" | "parallel" | "skip_absent" => flag.required(false).conflicts_with("job"),
+        "on" | "canary" | "parallel" | "skip_absent" | "ignore_services" => flag.required(false).conflicts_with("job"),
         _ if flag.is_positional() => flag.conflicts_with_all(["job", "sync"]),
         _ => flag.conflicts_with_all(["job", "sync"]).help_heading("Patch"),
     }

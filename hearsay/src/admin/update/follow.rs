@@ -239,9 +239,17 @@ fn describe_host(row: &UpdateHost, release: &Release) -> Option<String> {
     Some(match (row.state, &row.previous, &row.reason) {
         (HostState::Owed, _, Some(reason)) if row.deferred => format!("owes a restore: {reason}"),
         (HostState::Owed, _, Some(reason)) if row.failed_restores > 0 => format!("will try again: {reason}"),
+        (HostState::Owed, _, Some(reason)) if row.notes.waits.as_ref() == Some(reason) => format!("waits: {reason}"),
         (HostState::Skipped | HostState::Inconsistent, _, Some(reason)) => format!("{}: {reason}", row.state.name()),
-        (HostState::Updated | HostState::Restored, ..) if row.unchanged && is_patch => "unchanged".to_owned(),
-        (HostState::Updated | HostState::Restored, ..) if row.unchanged => format!("unchanged: had {version} already"),
+        (HostState::Updated, ..) if row.rebooted => "rebooted, and healthy".to_owned(),
+        (HostState::Updated, ..) if row.reboot_job.is_some() && !row.failed => "rebooting".to_owned(),
+        (HostState::Updated | HostState::Restored, ..) if row.unchanged && is_patch && !row.failed => {
+            "unchanged".to_owned()
+        }
+        (HostState::Restored, ..) if row.unchanged && is_patch => "unchanged".to_owned(),
+        (HostState::Updated | HostState::Restored, ..) if row.unchanged && !is_patch => {
+            format!("unchanged: had {version} already")
+        }
         (HostState::Restored, ..) if !row.notes.kept.is_empty() => "not fully restored".to_owned(),
         (HostState::Restored, Some(previous), _) => format!("restored {previous}"),
         (HostState::Restored, None, _) => "restored: not installed".to_owned(),
@@ -302,14 +310,24 @@ async fn print_outcome(
     if is_reached { printed } else { Err(Error::Reported) }
 }
 
-/// Prints the end of the logs that explain a failure: those of the update's own job, and of the last restore of each
-/// inconsistent host.
+/// Prints the end of the logs that explain a failure: those of the update's own job, of a failed reboot, and of the
+/// last restore of each inconsistent host.
 async fn print_logs(client: &Client, saved: &SavedUpdate) {
     let inconsistent = saved.hosts.iter().filter(|row| row.state == HostState::Inconsistent);
     let restores = inconsistent.filter_map(|row| row.jobs.last().copied());
 
+    let unfinished_reboots = saved
+        .hosts
+        .iter()
+        .filter(|row| !row.rebooted)
+        .filter_map(|row| row.reboot_job);
+
     let mut logs_left = LOGS_MAX;
-    for id in std::iter::once(saved.update.id).chain(restores).take(LOGS_MAX) {
+    for id in std::iter::once(saved.update.id)
+        .chain(unfinished_reboots)
+        .chain(restores)
+        .take(LOGS_MAX)
+    {
         let Ok(job) = Job::fetch(client, id).await else {
             continue;
         };

@@ -20,6 +20,7 @@ use super::follow::Interrupts;
 use crate::client::Client;
 use crate::error::Error;
 use follow::UpdateGoal;
+use rollout::ServicesFlag;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -68,6 +69,8 @@ enum UpdateCommand {
     Rollback {
         /// Number of the update.
         id: JobId,
+        #[command(flatten)]
+        services: ServicesFlag,
     },
 }
 
@@ -82,7 +85,7 @@ pub(super) enum UpdateFamily {
 pub(super) enum UpdateOperation {
     Show { follow: bool },
     Cancel,
-    RollBack,
+    RollBack(ServicesFlag),
 }
 
 impl UpdateArguments {
@@ -95,7 +98,7 @@ impl UpdateArguments {
             Some(UpdateCommand::Sync(arguments)) => return arguments.run(client, json).await,
             Some(UpdateCommand::Show { id, follow }) => (id, UpdateOperation::Show { follow }),
             Some(UpdateCommand::Cancel { id }) => (id, UpdateOperation::Cancel),
-            Some(UpdateCommand::Rollback { id }) => (id, UpdateOperation::RollBack),
+            Some(UpdateCommand::Rollback { id, services }) => (id, UpdateOperation::RollBack(services)),
         };
 
         operation.run(client, UpdateFamily::Updates, id, json).await
@@ -145,10 +148,11 @@ impl UpdateOperation {
                 client.send("POST", &format!("{path}/cancel"), "").await?,
                 UpdateGoal::RolledBack,
             ),
-            Self::RollBack => (
-                client.send("POST", &format!("{path}/rollback"), "").await?,
-                UpdateGoal::RolledBack,
-            ),
+            Self::RollBack(ServicesFlag { ignore_services }) => {
+                let query = if ignore_services { "?ignore_services=true" } else { "" };
+                let text = client.send("POST", &format!("{path}/rollback{query}"), "").await?;
+                (text, UpdateGoal::RolledBack)
+            }
         };
 
         // Without `Interrupts`, a signal ends only this command and does not cancel the update.

@@ -19,13 +19,13 @@ use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output;
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 #[command(next_help_heading = "Rollout")]
 pub(in crate::admin) struct RolloutFlags {
     /// Hosts, as for `hearsay exec`: all, web-*, label=value, @FILE, !NAME.
     #[arg(long, required = true, value_name = "HOSTS")]
     on: Option<String>,
-    /// Number of hosts, the first by name, that must succeed before any other is changed. Default: 1.
+    /// Number of hosts, the first in order, that must succeed before any other is changed. Default: 1.
     #[arg(long, value_name = "NUMBER")]
     pub(super) canary: Option<u32>,
     /// Number of hosts that change at once, or a percentage such as 25%. 0: all. Default: a tenth, rounded up.
@@ -34,6 +34,8 @@ pub(in crate::admin) struct RolloutFlags {
     /// Leave out hosts that are not connected. Otherwise they prevent the start.
     #[arg(long)]
     pub(super) skip_absent: bool,
+    #[command(flatten)]
+    pub(super) services: ServicesFlag,
     /// Key of the request. A repeated command with the same key starts nothing twice.
     #[arg(long, value_parser = submit::key)]
     key: Option<String>,
@@ -60,7 +62,20 @@ pub(in crate::admin) struct RolloutLimits {
     pub(in crate::admin) force: bool,
 }
 
+// The flag that overrides the protection of services, for all commands that install or roll back.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct ServicesFlag {
+    /// Change hosts although their services cannot spare them, and do not check the members. A quorum may be lost.
+    #[arg(long)]
+    pub(in crate::admin) ignore_services: bool,
+}
+
 impl RolloutFlags {
+    /// Returns the flags for a command that chooses its hosts with flags of its own.
+    pub(in crate::admin) fn without_hosts(key: Option<String>, dry_run: bool, detach: bool) -> Self {
+        Self { key, dry_run, detach, ..Self::default() }
+    }
+
     /// Parses the choice of hosts in `--on`, after expanding each `@FILE`.
     pub(super) fn parse_hosts(&self) -> Result<Select, Error> {
         let current_folder = Path::new("");
@@ -74,6 +89,10 @@ impl RolloutFlags {
         body["skip_absent"] = json!(self.skip_absent);
         body["canary"] = json!(self.canary);
         body["parallel"] = json!(self.parallel);
+        // A server of an earlier release refuses a field that it does not know.
+        if self.services.ignore_services {
+            body["ignore_services"] = true.into();
+        }
         Ok(())
     }
 

@@ -105,8 +105,13 @@ fn list_row(SavedUpdate { update, hosts, .. }: SavedUpdate) -> [String; 8] {
     };
 
     let [first, second, third] = if release.is_patch() {
-        // The `version` of a patch describes its choice of packages.
-        [release.version, count_packages(false), count_packages(true)]
+        let choice = match &release.patch {
+            Some(choice) if choice.is_only_reboot() => "reboot".to_owned(),
+            Some(choice) if choice.like.is_some() => "tested".to_owned(),
+            // The `version` of a patch describes its choice of packages.
+            _ => release.version,
+        };
+        [choice, count_packages(false), count_packages(true)]
     } else {
         [release.name, release.version, release.kind.name().to_owned()]
     };
@@ -150,6 +155,7 @@ pub(super) fn print_details(text: &str, json: bool) -> Result<(), Error> {
     let cells = |row: &UpdateHost| {
         // The update's own job has the update's number, and `row.jobs` are the host's latest restore jobs.
         let jobs = std::iter::once(&update.id)
+            .chain(&row.reboot_job)
             .chain(&row.jobs)
             .filter(|_| row.state != HostState::Skipped);
         let jobs = Vec::from_iter(jobs.map(JobId::to_string)).join(",");
@@ -179,10 +185,16 @@ const NOT_FULLY_RESTORED: &str = "not fully restored";
 
 /// Returns the word for a host's state.
 ///
-/// Two cases get words of their own, because the API has no state for them: a host that already had the release, and a
-/// host whose restore did not bring back all of its old packages.
+/// Some cases get words of their own, because the API has no state for them: a host that has rebooted, one that already
+/// had the release, and one whose restore did not bring back all of its old packages.
 fn state_label(row: &UpdateHost) -> &'static str {
-    if row.unchanged && matches!(row.state, HostState::Updated | HostState::Restored) {
+    if row.state == HostState::Updated && row.rebooted {
+        if row.unchanged {
+            "rebooted"
+        } else {
+            "updated and rebooted"
+        }
+    } else if row.unchanged && matches!(row.state, HostState::Updated | HostState::Restored) {
         "unchanged"
     } else if row.state == HostState::Restored && !row.notes.kept.is_empty() {
         NOT_FULLY_RESTORED
@@ -209,9 +221,12 @@ pub(super) fn print_preview(text: &str, json: bool) -> Result<(), Error> {
 
     let Preview { release, parallel, hosts, waits_for, .. } = parse(text)?;
     let has_canaries = hosts.iter().any(|row| row.canary);
+    // The order of hosts with members, and so the canaries, depend on which members lead when the update starts.
+    let has_members = hosts.iter().any(|row| !row.services.is_empty());
     let cells = |row: &UpdateHost| {
         let plan = match row.state {
             HostState::Skipped => "skipped: not connected",
+            _ if has_members => "in turn",
             _ if row.canary => "canary",
             _ if has_canaries => "after the canaries",
             _ => "update",
@@ -222,11 +237,16 @@ pub(super) fn print_preview(text: &str, json: bool) -> Result<(), Error> {
     let rows: Vec<_> = std::iter::once(head).chain(hosts.iter().map(cells)).collect();
     output::print(output::table(&rows))?;
 
-    let warnings = hosts.iter().flat_map(|row| {
-        let lines = notes::warning_lines(&row.notes).into_iter();
+    let host_lines = hosts.iter().flat_map(|row| {
+        let turn = |service| format!("members of {service}: one at a time when it can spare them, leaders last");
+        let lines = row.services.iter().map(turn).chain(notes::warning_lines(&row.notes));
         lines.map(|line| (&*row.host, line))
     });
-    notes::group_by_line(warnings).iter().try_for_each(output::print)?;
+    notes::group_by_line(host_lines).iter().try_for_each(output::print)?;
+    for (system, versions) in release.patch.iter().flat_map(|choice| &choice.tested) {
+        let listed = Vec::from_iter(versions.iter().map(|(name, version)| format!("{name}={version}")));
+        output::print(escape(&format!("tested on {system}: {}", listed.join(" "))))?;
+    }
 
     waits_for
         .iter()

@@ -206,6 +206,7 @@ impl UpdateStartArguments {
         update.canary = rollout.canary.unwrap_or(update.canary);
         update.parallel = rollout.parallel;
         update.skip_absent = rollout.skip_absent;
+        update.ignore_services = rollout.services.ignore_services;
         Ok(update)
     }
 }

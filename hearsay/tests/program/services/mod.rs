@@ -7,6 +7,7 @@
 mod api;
 mod format_3;
 mod hadoop;
+mod maintenance;
 mod membership;
 mod page;
 mod redis;

@@ -9,6 +9,7 @@
 
 mod etc;
 mod options;
+mod tested;
 
 use std::fs;
 use std::process::Command;

@@ -63,8 +63,16 @@ impl ScheduledWork {
                 parallel,
                 skip_absent,
                 skip_newer,
+                ignore_services,
             }) => {
-                let request = sync::SyncRequest { on, canary, parallel, skip_absent, skip_newer };
+                let request = sync::SyncRequest {
+                    on,
+                    canary,
+                    parallel,
+                    skip_absent,
+                    skip_newer,
+                    ignore_services,
+                };
                 let synced = app.sync_component(account, component, request, key, dry_run).await?;
                 Ok(synced.update.and_then(|started| started.id()))
             }

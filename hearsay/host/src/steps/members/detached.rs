@@ -31,7 +31,7 @@ const TAIL_BYTES_MAX: usize = 16 << 10;
 
 /// Returns the mark of the member's processes: the value of the environment variable by which they are found. No step's
 /// mark begins with it, so stopping the member never kills a step's commands.
-fn process_mark(folder: &MemberFolder) -> String {
+pub(super) fn process_mark(folder: &MemberFolder) -> String {
     format!("{}/run/", folder.path().display())
 }
 

@@ -8,12 +8,14 @@
 //! - `unit` runs the stack's `run.sh` as a systemd unit, and `detached` runs it without systemd.
 //! - `redis` keeps a primary from erasing the data of its replicas.
 //! - `leftovers` keeps a new member from ignoring data that a removed member has left on its host.
+//! - `maintenance` lets updates and reboots ask whether a member may stop.
 //! - `tracker` runs in the agent. It starts the health checks, and reads the states that the agent reports.
 
 mod cause;
 mod detached;
 mod folder;
 mod leftovers;
+pub(crate) mod maintenance;
 mod prepare;
 mod redis;
 mod scripts;
@@ -99,7 +101,7 @@ fn system_signal(signal: StopSignal) -> Signal {
 }
 
 /// Returns the name of this host, which the server puts into the environment of each step that it orders.
-fn host_name() -> String {
+pub(super) fn host_name() -> String {
     std::env::var("HEARSAY_HOST").unwrap_or_default()
 }
 

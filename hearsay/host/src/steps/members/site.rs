@@ -37,6 +37,9 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// The exit code with which a check reports that it got no response. The program `timeout` uses the same code.
 const TIMEOUT_EXIT_CODE: i32 = 124;
 
+/// The exit code with which `safe.sh` says that the service could not spare the member even if all others were healthy.
+pub(super) const NEVER_SAFE_EXIT_CODE: i32 = 3;
+
 /// The number of final output lines that a step copies to its log when the member has exited.
 const QUOTED_LINES_MAX: usize = 10;
 
@@ -53,6 +56,8 @@ pub(super) struct MemberSite {
     variables: Variables,
     /// True if the last script ran out of time, or reported that it got no response.
     has_timed_out: bool,
+    /// The exit code of the last script, if it has exited by itself.
+    last_exit_code: Option<i32>,
     /// True if the last run of `check.sh` succeeded.
     has_passed_check: bool,
 }
@@ -85,8 +90,13 @@ impl MemberSite {
             has_logged_output: false,
             variables: order.map(|(_, step)| scripts::step_variables(step)).unwrap_or_default(),
             has_timed_out: false,
+            last_exit_code: None,
             has_passed_check: false,
         })
+    }
+
+    pub(super) fn last_exit_code(&self) -> Option<i32> {
+        self.last_exit_code
     }
 
     pub(super) fn has_passed_check(&self) -> bool {
@@ -156,6 +166,7 @@ impl MemberSite {
         extra_variables: Variables,
     ) -> Result<String, String> {
         self.has_timed_out = false;
+        self.last_exit_code = None;
         let Some(mut command) = scripts::command(&self.folder, release, name)? else {
             return Ok(String::new());
         };
@@ -181,6 +192,7 @@ impl MemberSite {
         let ended = scripts::as_user(scripts::script_user(&self.folder, release), &mut command, run);
 
         let code = ended.as_ref().ok().and_then(|ended| ended.status.code());
+        self.last_exit_code = code;
         self.has_timed_out = code == Some(TIMEOUT_EXIT_CODE) || (ended.is_err() && started_at.elapsed() >= limit);
 
         let mut ended = ended?;
@@ -199,7 +211,8 @@ impl MemberSite {
         // If a script fails in the ordinary way and says what is wrong, its own message is enough, without its name and
         // exit code. `init.sh` is always named.
         let ordinary_code = if self.has_timed_out { TIMEOUT_EXIT_CODE } else { 1 };
-        if code == Some(ordinary_code)
+        let is_never_safe = name == "safe.sh" && code == Some(NEVER_SAFE_EXIT_CODE);
+        if (code == Some(ordinary_code) || is_never_safe)
             && name != "init.sh"
             && let Some(message) = ended.last_line()
         {

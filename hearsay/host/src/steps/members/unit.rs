@@ -35,7 +35,7 @@ pub(super) fn is_available(folder: &MemberFolder) -> bool {
 }
 
 /// Returns the name of a member's unit. The name of a role contains no `-`, so no two members get the same unit name.
-fn unit_name(folder: &MemberFolder) -> String {
+pub(super) fn unit_name(folder: &MemberFolder) -> String {
     format!("hearsay-service-{}-{}.service", folder.service(), folder.role())
 }
 

@@ -18,8 +18,10 @@ mod etc;
 mod manager;
 mod needs;
 mod patch;
+mod removal;
 mod restore;
 mod store;
+mod tested;
 mod tracked;
 
 use control::installer::{Findings, Record, Side};
@@ -380,6 +382,10 @@ impl UpdateKind for Packages {
     fn confirm_restore_harmless(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
         self.confirm_restorable(context, record)?;
         self.simulate_restore(context, record)
+    }
+
+    fn removed_files(&self, context: &mut StepContext, record: &Record) -> Result<Footprint, String> {
+        self.files_of_added_packages(context, record)
     }
 
     fn has_leftovers(&self, context: &mut StepContext, record: &Record) -> Result<bool, String> {

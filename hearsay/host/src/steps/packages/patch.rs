@@ -144,12 +144,16 @@ impl Packages {
         }
 
         let pending = self.0.pending_upgrades(context)?;
-        let wanted = self.choose_packages(context, choice, &pending)?;
         let mut changes = Vec::new();
-        if !wanted.offered.is_empty() || !wanted.pinned.is_empty() {
-            store.create()?;
-            let may_refresh = false;
-            changes = store.fill_new(context, &wanted, may_refresh)?;
+        if choice.like.is_some() {
+            changes = self.fill_tested(context, store, choice, &os_release())?;
+        } else {
+            let wanted = self.choose_packages(context, choice, &pending)?;
+            if !wanted.offered.is_empty() || !wanted.pinned.is_empty() {
+                store.create()?;
+                let may_refresh = false;
+                changes = store.fill_new(context, &wanted, may_refresh)?;
+            }
         }
 
         self.fill_old_versions(context, &mut changes)?;

@@ -192,7 +192,7 @@ impl Packages {
     }
 
     /// Returns the changes that a restore undoes, and the packages that it leaves in place, each with the reason.
-    fn plan_restore(
+    pub(super) fn plan_restore(
         &self,
         context: &mut StepContext,
         record: &Record,

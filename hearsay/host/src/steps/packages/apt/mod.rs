@@ -269,7 +269,7 @@ pub(in crate::steps) fn uses_dpkg_root() -> bool {
 }
 
 /// Resolves a path below `DPKG_ROOT`, or below `/` if that variable is not set.
-fn in_root(path: &str) -> PathBuf {
+pub(super) fn in_root(path: &str) -> PathBuf {
     Path::new("/")
         .join(std::env::var_os("DPKG_ROOT").unwrap_or_default())
         .join(path)

@@ -11,6 +11,8 @@
 //! only waits for deferred restores. In a host's facts, `steps` and `updates` are the versions of these features that
 //! its agent implements.
 
+mod maintenance;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,6 +26,7 @@ use control::model::patch::NewPatch;
 use control::model::step::{LATER, Step};
 use control::model::time::{Now, Time};
 use control::model::update::{SavedUpdate, State, Update, UpdateHost};
+use control::services::Service;
 use control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -43,6 +46,8 @@ struct Server {
     update_hosts: BTreeMap<(JobId, String), UpdateHost>,
     /// The installed component of each host, by the host's name.
     components: BTreeMap<String, HostComponent>,
+    /// The services that the fleet finds at its next restart.
+    services: Vec<Service>,
     /// The fleet's events, each as its kind followed by its detail.
     events: Vec<String>,
     /// The number and the step of each host's unfinished order.
@@ -218,12 +223,11 @@ impl Server {
             .filter(|row| row.state.is_open())
             .map(|row| self.saved_update(row.id))
             .collect();
-        self.fleet = Fleet::load(
-            self.now(),
-            engine,
-            open_updates,
-            self.components.values().cloned().collect(),
-        );
+        let mut saved = control::fleet::Saved::default();
+        saved.updates = open_updates;
+        saved.components = self.components.values().cloned().collect();
+        saved.services.clone_from(&self.services);
+        self.fleet = Fleet::resume(self.now(), engine, saved);
         self.flush().unwrap();
     }
 

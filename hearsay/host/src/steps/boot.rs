@@ -1,0 +1,126 @@
+//! Finds out whether a host has come back whole from the reboot that a patch has asked for.
+//!
+//! Before the reboot, it saves which daemons run. Afterwards, each of them that systemd starts at boot must run again.
+//! A patch's *neighbours* are the units that its packages affect, and a `Record` is its saved state on this host. The
+//! module `reserved` keeps JSON files that can be replaced even on a full disk.
+
+use std::path::PathBuf;
+
+use control::installer::Record;
+use control::model::patch::RebootRule;
+use control::model::release::Release;
+
+use super::health::CHECK_TIMEOUT;
+use super::kind::StepContext;
+use super::neighbours::Neighbours;
+use super::packages::uses_dpkg_root;
+use super::services::{self, Unit};
+use super::shell::is_on_path;
+use super::stale::StaleProcesses;
+use super::{cannot, own, reserved, restarts};
+
+/// Fails if a release asks for a reboot from which this host could not return.
+pub(super) fn ensure_possible(context: &mut StepContext, release: &Release) -> Result<(), String> {
+    match release.reboot() {
+        None => return Ok(()),
+        // The packages below another root folder never need a reboot of this machine.
+        Some(RebootRule::Needed) if uses_dpkg_root() => return Ok(()),
+        Some(_) => {}
+    }
+
+    ensure_own_machine()?;
+    if !is_on_path("reboot") {
+        return Err("this host has no program `reboot`: install it, or leave out --reboot".to_owned());
+    }
+
+    let agent = Vec::from_iter(own::runs_in_agent_unit().then(|| own::AGENT_UNIT.to_owned()));
+    if let Some(unit) = services::show(&mut context.shell, &agent)?
+        .iter()
+        .find(|unit| !starts_at_boot(unit))
+    {
+        let name = &unit.name;
+        return Err(format!(
+            "the agent would not start after a reboot: run `systemctl enable {name}`"
+        ));
+    }
+    Ok(())
+}
+
+fn ensure_own_machine() -> Result<(), String> {
+    if uses_dpkg_root() {
+        return Err("this agent manages only the packages below DPKG_ROOT, and reboots no machine".to_owned());
+    }
+    Ok(())
+}
+
+/// Saves the names of the running daemons that start at boot, and warns of the others.
+pub(super) fn save_daemons(context: &mut StepContext, record: &Record) -> Result<(), String> {
+    ensure_own_machine()?;
+    context.shell.set_time_limit(CHECK_TIMEOUT);
+    let units = if services::has_systemd() {
+        services::show_all(&mut context.shell)?
+    } else {
+        Vec::new()
+    };
+
+    let (enabled, others): (Vec<Unit>, Vec<Unit>) = units.into_iter().filter(is_daemon).partition(starts_at_boot);
+    for Unit { name, .. } in others {
+        context.warn(&format!(
+            "{name} ran before the reboot, and is not enabled to start at boot"
+        ));
+    }
+
+    let names = Vec::from_iter(enabled.into_iter().map(|unit| unit.name));
+    let path = daemons_file(context);
+    reserved::write(&path, &(&record.ticket, names)).map_err(cannot("write", &path))
+}
+
+/// Fails unless the daemons that were saved before the reboot run again. If they do, it starts the neighbours that are
+/// not enabled, and reports anew which processes are stale.
+pub(super) fn check_daemons(context: &mut StepContext, record: &Record) -> Result<(), String> {
+    let path = daemons_file(context);
+    let saved: Option<(String, Vec<String>)> = reserved::read(&path).map_err(cannot("read", &path))?;
+    let (_, names) = saved
+        .filter(|(ticket, _)| ticket == record.ticket.as_str())
+        .ok_or("the list of the units that ran before is lost")?;
+
+    context.shell.set_time_limit(CHECK_TIMEOUT);
+    let units = services::show(&mut context.shell, &names)?;
+    let problem = |unit: &Unit| {
+        let has_restarted = false;
+        let exited = || {
+            unit.has_exited_daemon()
+                .then(|| format!("the daemon of {} has exited", unit.name))
+        };
+        unit.check_health(has_restarted).err().or_else(exited)
+    };
+    // The patch may have removed a unit that was still running.
+    let problems = Vec::from_iter(units.iter().filter(|unit| unit.exists()).filter_map(problem));
+    if !problems.is_empty() {
+        return Err(problems.join(", and "));
+    }
+
+    context.shell.log(&format!("{} daemons run again", names.len()));
+    context.shell.set_time_limit(record.release.ready.max(CHECK_TIMEOUT));
+    Neighbours::load(context, record).start_stopped(context);
+    restarts::report_staleness(context, StaleProcesses::find().staleness());
+    Ok(())
+}
+
+fn daemons_file(context: &StepContext) -> PathBuf {
+    context.component.state_file("daemons-before-reboot")
+}
+
+/// Returns whether a unit is a service whose process runs all the time. An occasional unit runs for one timer,
+/// connection or login, and a unit that starts on demand may exit when it is idle.
+fn is_daemon(unit: &Unit) -> bool {
+    let is_running = unit.name.ends_with(".service") && unit.has_value("SubState", "running");
+    is_running && !unit.is_occasional() && !unit.is_on_demand()
+}
+
+/// Returns whether another unit, such as a target of the boot, pulls this one in.
+fn starts_at_boot(unit: &Unit) -> bool {
+    ["WantedBy", "RequiredBy"]
+        .iter()
+        .any(|property| unit.property_values(property).next().is_some())
+}

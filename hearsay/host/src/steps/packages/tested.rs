@@ -1,0 +1,104 @@
+//! Chooses the packages of a patch that installs the versions which other hosts have tested, instead of the newest
+//! ones.
+//!
+//! `Packages` wraps the host's package manager. A *pinned* package is one that must get exactly the given version, and
+//! a `Choice` is the user's selection of packages, to which the server has added the tested versions.
+
+use std::collections::BTreeMap;
+
+use control::model::patch::Choice;
+use control::model::version::is_newer;
+
+use super::Packages;
+use super::manager::{Package, PackageChange, WantedPackages};
+use super::store::PackageStore;
+use crate::steps::kind::StepContext;
+
+impl Packages {
+    /// Stores the files of the tested versions that are newer than the installed ones, with their dependencies, and
+    /// returns the changes. `system` is the name and release of this host's operating system.
+    pub(super) fn fill_tested(
+        &self,
+        context: &mut StepContext,
+        store: &PackageStore,
+        choice: &Choice,
+        system: &str,
+    ) -> Result<Vec<PackageChange>, String> {
+        let tested = choice
+            .tested
+            .get(system)
+            .ok_or_else(|| format!("no host with {system} has tested versions: patch this host without --like"))?;
+
+        let pinned = self.tested_upgrades(context, tested)?;
+        if pinned.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut wanted = WantedPackages { pinned, ..WantedPackages::default() };
+
+        store.create()?;
+        let mut resolve = |wanted: &WantedPackages| {
+            let may_refresh = false;
+            store
+                .fill_new(context, wanted, may_refresh)
+                .map_err(|error| format!("cannot get the tested versions, which a repository must still have: {error}"))
+        };
+        let mut changes = resolve(&wanted)?;
+
+        // For a dependency that is not installed yet, the manager takes the newest version until it is pinned too.
+        let strays = self.stray_versions(&changes, tested);
+        if !strays.is_empty() {
+            wanted.pinned.extend(strays);
+            changes = resolve(&wanted)?;
+        }
+        if let Some(Package { name, version, .. }) = self.stray_versions(&changes, tested).first() {
+            return Err(format!(
+                "the other packages need another version of {name} than the tested {version}"
+            ));
+        }
+
+        for PackageChange { new, .. } in changes.iter().filter(|change| !tested.contains_key(&change.new.name)) {
+            let Package { name, version, .. } = new;
+            context.warn(&format!(
+                "{name} {version} is needed here, and is not among the tested versions"
+            ));
+        }
+        Ok(changes)
+    }
+
+    /// Returns the tested versions of the installed packages that are older. A held package only gets a warning.
+    fn tested_upgrades(
+        &self,
+        context: &mut StepContext,
+        tested: &BTreeMap<String, String>,
+    ) -> Result<Vec<Package>, String> {
+        let mut upgrades = Vec::new();
+        // An empty list of names asks for all installed packages.
+        for found in self.0.installed(context, &[])? {
+            let name = &found.package.name;
+            let is_older = |version: &&String| is_newer(self.0.kind(), version, &found.package.version);
+            let Some(version) = tested.get(name).filter(is_older) else {
+                continue;
+            };
+
+            // A package is listed once for each of its architectures.
+            let upgrade = Package::new(name, version, "");
+            if found.is_held {
+                context.warn(&format!(
+                    "{name} does not get the tested version {version}, since it is held"
+                ));
+            } else if !upgrades.contains(&upgrade) {
+                upgrades.push(upgrade);
+            }
+        }
+        Ok(upgrades)
+    }
+
+    /// Returns the tested version of each package that these changes would install in another version.
+    fn stray_versions(&self, changes: &[PackageChange], tested: &BTreeMap<String, String>) -> Vec<Package> {
+        let stray = |PackageChange { new, .. }: &PackageChange| {
+            let version = tested.get(&new.name)?;
+            (!self.0.has_version(new, version)).then(|| Package::new(&new.name, version, ""))
+        };
+        changes.iter().filter_map(stray).collect()
+    }
+}
