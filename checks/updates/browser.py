@@ -245,6 +245,57 @@ def synced_copy(scene: Scene, page: Page, demo: Demo) -> None:
         page.look("synced-copy")
 
 
+def add_service(demo: Demo, needed: Path) -> None:
+    """Adds the service `pair` on two hosts. It cannot spare a member while the file `needed` exists."""
+    stack = demo.folder / "pair"
+    (stack / "node").mkdir(parents=True)
+    (stack / "stack.toml").write_text("name = 'pair'\nversion = '1'\n[[role]]\nname = 'node'\n")
+    scripts = {
+        "run.sh": "exec sleep 3600",
+        "check.sh": "true",
+        "safe.sh": f"[ ! -e '{needed}' ] || {{ echo the other member is down; exit 1; }}",
+    }
+    for name, line in scripts.items():
+        (stack / "node" / name).write_text(f"{line}\n")
+
+    demo.run("stack", "add", stack)
+    demo.run("service", "add", "pair", "--stack", "pair", "--on", "h1,h2", "--soak", "0s")
+
+
+def maintain(page: Page, demo: Demo, root: Path, name: str, needed: Path) -> None:
+    """Installs a tested version on the host of a service, and rolls it back although the service needs the member."""
+    for version in ["1", "2"]:
+        run(APT_ROOT, root, "publish", "stable", name, version)
+    go_back = (APT_ROOT, root, "run", "apt-get", "install", "--yes", "--allow-downgrades", f"{name}=1")
+    run(*go_back)
+    demo.run("patch", "apply", name, "--on", "h3", "--soak", "0s")
+    run(*go_back)
+    run(APT_ROOT, root, "publish", "stable", name, "3")
+
+    page.run("location.hash = '#/patches/new'")
+    page.write(on="h1", soak="0s", packages=name, like="h3")
+    # The packages in the folder never need a reboot, so no machine reboots.
+    page.click(None, "[name=reboot]")
+    page.click("Preview")
+    page.see("pair on h1")
+    page.see(f"{name}=2")
+    page.look("maintenance-preview")
+    page.click("Start")
+    page.see("Packages were upgraded on 1 host.")
+    equal(run(APT_ROOT, root, "run", "dpkg-query", "--show", name).split(), [name, "2"], "the tested version")
+
+    needed.touch()
+    page.click("Roll back")
+    page.order("/alert/accept", {})
+    page.see("pair cannot spare its member: the other member is down")
+    page.look("restore-waits")
+
+    page.click("Ignore services")
+    page.order("/alert/accept", {})
+    page.see("1 restored")
+    needed.unlink()
+
+
 def check(scene: Scene, page: Page, files: Path | None) -> None:
     # The hosts manage packages in a folder, and not those of this machine.
     root, demo = scene.folder / "packages", Demo(scene.program, scene.folder, HOSTS)
@@ -271,6 +322,12 @@ def check(scene: Scene, page: Page, files: Path | None) -> None:
         page.resize(width)
         repack(page, root, name)
     synced_copy(scene, page, demo)
+
+    needed = scene.folder / "needed"
+    add_service(demo, needed)
+    for width, name in [(WIDE, "demo-cache"), (NARROW, "demo-queue")]:
+        page.resize(width)
+        maintain(page, demo, root, name, needed)
 
 
 if __name__ == "__main__":
