@@ -15,7 +15,8 @@
 //! on hosts that lag, and `rolled_back` finds the releases that it must not spread again.
 //!
 //! `turns` lets the hosts of one service change one at a time, `reboots` reboots the hosts of a patch, and `tested`
-//! finds the package versions that earlier patches have installed.
+//! finds the package versions that earlier patches have installed. `rollback_check` keeps a rollback from removing a
+//! program that a service needs.
 //!
 //! `tests/updates/` has a test case for each rule.
 
@@ -29,6 +30,7 @@ mod reboots;
 mod requests;
 mod restores;
 mod rollback;
+mod rollback_check;
 #[doc(hidden)]
 pub mod rolled_back;
 mod rollout;
@@ -312,6 +314,11 @@ impl Fleet {
                 }
                 engine::Change::Job(job) if self.reboot_jobs.contains_key(&job.id) && !job.state.is_open() => {
                     self.on_reboot_ended(job.id);
+                }
+                engine::Change::Job(job) if !job.state.is_open() => {
+                    if let Some(id) = self.update_checked_by(job.id) {
+                        self.on_rollback_check_ended(id, &job.clone());
+                    }
                 }
                 engine::Change::Event(event) => {
                     let handler: fn(&mut Self, Now, &str) = match event.what {

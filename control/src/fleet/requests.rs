@@ -247,6 +247,8 @@ impl Fleet {
             author,
             parallel,
             ignore_services: update.ignore_services,
+            rollback_check: None,
+            rollback_refusal: None,
             unchanged: false,
             sync_of,
             inherited,

@@ -78,6 +78,8 @@ impl Fleet {
         let event = format!("{noun}.rolling_back");
         self.record_event(now, who, &event, Some(id), None, reason.clone());
 
+        saved.update.rollback_check = self.start_rollback_check(now, who, &saved);
+        saved.update.rollback_refusal = None;
         saved.update.reason.get_or_insert(reason);
         saved.update.state = State::RollingBack;
         saved.update.ended_at = None;

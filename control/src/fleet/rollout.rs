@@ -222,6 +222,9 @@ impl Fleet {
     pub(super) fn advance_update(&mut self, now: Now, id: JobId) {
         let Some(rollout) = self.rollouts.get(&id) else { return };
         let has_open_job = rollout.has_open_job;
+        if rollout.row.rollback_check.is_some() {
+            return;
+        }
 
         let Some(reason) = rollout.row.reason.clone() else {
             if has_open_job {
@@ -282,9 +285,14 @@ impl Fleet {
             }
         }
 
+        let refusal = rollout
+            .row
+            .rollback_refusal
+            .map(|reason| format!("not rolled back: {reason}"));
         let reason = rollout
             .row
             .reason
+            .or(refusal)
             .map(|reason| format!(": {reason}"))
             .unwrap_or_default();
         let event = format!("{}.ended", rollout.row.release.noun());

@@ -298,6 +298,21 @@ pub async fn verify(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(),
     Ok(())
 }
 
+/// Finds out whether undoing an update would take a program from a member of a service, without changing anything.
+///
+/// # Errors
+/// It would, or the host cannot tell.
+#[doc(hidden)]
+pub async fn check_restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), Failure> {
+    let record = find_record(&host.records().await?, ticket)?;
+    if record.phase == Phase::Installed && !record.findings.is_identical {
+        host.confirm_members_keep_programs(&record).await?;
+    }
+
+    host.say("no member of a service needs what the rollback removes");
+    Ok(())
+}
+
 /// Undoes an update, however far it got, and prevents it from being installed later.
 ///
 /// # Errors

@@ -151,6 +151,13 @@ pub trait Surroundings {
         Ok(())
     }
 
+    /// Fails if a restore would delete a file that a member runs. [`confirm_harmless`](Self::confirm_harmless) includes
+    /// this.
+    #[doc(hidden)]
+    async fn confirm_members_keep_programs(&mut self, _record: &Record) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Saves durably which units must run again after a reboot. Fails if this host would not return from one.
     #[doc(hidden)]
     async fn save_boot_state(&mut self, _record: &Record) -> Result<(), String> {

@@ -66,6 +66,8 @@ pub enum Step {
     Reboot(Target),
     /// Waits until a host that a patch has rebooted is healthy again, with its units and its members of services.
     Resume(Target),
+    /// Fails if a restore would remove a program that a member of a service runs. It changes nothing.
+    CheckRestore(Target),
 }
 
 /// The random name that identifies an update, or an operation of a service, on the hosts.
@@ -166,6 +168,7 @@ impl Step {
             Self::Install(target)
             | Self::Verify(target)
             | Self::Restore(target)
+            | Self::CheckRestore(target)
             | Self::Reboot(target)
             | Self::Resume(target) => release::check_folder_name(&target.name)?,
             Self::Scan(_) => {}
@@ -184,7 +187,7 @@ impl Step {
             // The previous files are the packages of the installed version, which a rollback may need.
             Self::Prepare(_, release) => release.artifact.iter().chain(release.previous_files()).collect(),
             Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Reboot(_) | Self::Resume(_) => Vec::new(),
-            Self::Get(_) | Self::Scan(_) => Vec::new(),
+            Self::CheckRestore(_) | Self::Get(_) | Self::Scan(_) => Vec::new(),
             Self::Put(put) => vec![&put.artifact],
             Self::Service(step) => step.artifacts(),
         }
@@ -211,7 +214,7 @@ impl Step {
                 (level, _) => ("updates", level),
             },
             Self::Scan(_) => ("updates", release::PATCHES_LEVEL),
-            Self::Reboot(_) | Self::Resume(_) => ("updates", release::LEVEL),
+            Self::Reboot(_) | Self::Resume(_) | Self::CheckRestore(_) => ("updates", release::LEVEL),
             Self::Put(put) if put.has_newer_options() => ("files", transfer::LEVEL),
             Self::Get(get) if get.is_archive() => ("files", transfer::LEVEL),
             _ => ("steps", LEVEL),
@@ -246,6 +249,7 @@ impl fmt::Display for Step {
             Self::Install(target) => write!(f, "install {target}"),
             Self::Verify(target) => write!(f, "verify {target}"),
             Self::Restore(target) => write!(f, "roll back {target}"),
+            Self::CheckRestore(target) => write!(f, "check the rollback of {target}"),
             Self::Reboot(_) => f.write_str("reboot"),
             Self::Resume(_) => f.write_str("wait for units and members"),
             Self::Put(put) => put.fmt(f),

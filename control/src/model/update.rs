@@ -261,6 +261,12 @@ pub struct Update {
     /// True if its hosts change, or are restored, without regard to the services that have members there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ignore_services: bool,
+    /// The open job that asks the hosts of services whether a requested rollback may begin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback_check: Option<JobId>,
+    /// The reason why that job has refused the latest rollback. The update is then SUCCESSFUL again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback_refusal: Option<String>,
     /// True if the update succeeded, and all its hosts already had its release. Such an update has nothing to roll
     /// back.
     #[serde(default)]

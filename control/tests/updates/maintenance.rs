@@ -195,6 +195,8 @@ fn restores_take_turns_and_a_leader_lets_the_others_go_first() {
     let id = server.start_update(&json!({"parallel": 0})).unwrap();
     server.succeed_all();
     server.roll_back(id).unwrap();
+    assert_eq!(server.running_steps(), "h1 check, h2 check, h3 check");
+    server.succeed("h1 h2 h3");
 
     assert!(server.running_steps() == "h1 roll" && server.rules_of("h1").yields_if_leader);
     server.report_notes("h1", json!({"leads": ["zk"]}));
@@ -210,6 +212,7 @@ fn members_that_are_down_are_restored_together() {
     let id = server.start_update(&json!({"parallel": 0})).unwrap();
     server.succeed_all();
     server.roll_back(id).unwrap();
+    server.succeed("h1 h2 h3");
     assert_eq!(server.running_steps(), "h1 roll");
 
     server.report_with("h2", &Value::Null, "unhealthy");
@@ -223,6 +226,7 @@ fn a_restore_waits_for_its_service_until_a_rollback_ignores_it() {
     let id = server.start_update(&json!({"on": "h1"})).unwrap();
     server.succeed_all();
     server.roll_back(id).unwrap();
+    server.succeed("h1");
 
     server.report_notes("h1", json!({"waits": "zk cannot spare its member"}));
     server.report_result("h1", Outcome::Failed, LATER.into(), "");
@@ -313,4 +317,32 @@ fn a_host_that_is_skipped_for_its_newer_version_needs_no_turn_and_is_no_canary()
     assert_eq!(server.state_summary(id), "SUCCESSFUL: skipped updated updated");
     let canaries = Vec::from_iter(server.saved_update(id).hosts.iter().map(|row| row.canary));
     assert_eq!(canaries, [false, true, false]);
+}
+
+#[test]
+fn a_rollback_that_one_host_refuses_changes_no_host_and_can_be_repeated() {
+    let mut server = server_with_services(4, &[("zk", &["h3", "h4"])]);
+    let id = server.start_update(&json!({})).unwrap();
+    server.succeed_all();
+
+    server.roll_back(id).unwrap();
+    server.restart_and_reconnect();
+    assert_eq!(server.running_steps(), "h3 check, h4 check");
+    server.succeed("h3");
+    server.fail("h4");
+
+    assert_eq!(server.running_steps(), "");
+    assert_eq!(server.state_summary(id), "SUCCESSFUL: updated updated updated updated");
+    assert_eq!(
+        server.events.last().unwrap(),
+        "update.ended SUCCESSFUL: not rolled back: h4: broken"
+    );
+
+    server.roll_back(id).unwrap();
+    server.succeed_all();
+    assert_eq!(
+        server.state_summary(id),
+        "ROLLED_BACK: restored restored restored restored"
+    );
+    assert_eq!(server.updates[&id].rollback_refusal, None);
 }

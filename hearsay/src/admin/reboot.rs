@@ -37,6 +37,9 @@ pub(crate) struct RebootArguments {
     /// With --rolling: time for which the members must then stay healthy. Default: 10s.
     #[arg(long, requires = "rolling", value_parser = duration::parse, value_name = "TIME")]
     soak: Option<Duration>,
+    /// With --rolling: reboot a host although one of its components is inconsistent.
+    #[arg(long, requires = "rolling")]
+    force: bool,
     #[command(flatten)]
     target: TargetFlags,
     #[command(flatten)]
@@ -45,14 +48,23 @@ pub(crate) struct RebootArguments {
 
 impl RebootArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Self { dry_run, rolling, ready, soak, target, submit } = self;
+        let Self {
+            dry_run,
+            rolling,
+            ready,
+            soak,
+            force,
+            target,
+            submit,
+        } = self;
         let spec = target.into_job("reboot", Action::Reboot(Reboot {}), HostOptions::default())?;
 
         if rolling {
             let (key, detach) = submit.into_key_and_detach();
-            let body = rolling_patch(&spec, ready, soak).to_string();
+            let mut body = rolling_patch(&spec, ready, soak);
+            body["force"] = force.into();
             let flags = RolloutFlags::without_hosts(key, dry_run, detach);
-            return flags.run(client, UpdateFamily::Patches, &body, json).await;
+            return flags.run(client, UpdateFamily::Patches, &body.to_string(), json).await;
         }
 
         // The warning is only advice, so a server that cannot give it must not prevent the reboot.

@@ -86,7 +86,8 @@ export const Update = {
     // A restore waits for a service that cannot spare its member, and fails if it would remove a member's program.
     const isHeldByService = ({ state, waits, reason }) =>
       state === 'owed' && waits || state === 'inconsistent' && reason?.includes('--ignore-services')
-    const mayIgnore = computed(() => mayAct.value && update.value.hosts.some(isHeldByService))
+    const mayIgnore = computed(() => mayAct.value
+      && (update.value.hosts.some(isHeldByService) || mayRollBack.value && !!update.value.rollback_refusal))
     const { failure, isBusy, act } = attempt()
     const order = (what, question) => act(async () => {
       if (!confirm(question)) return
@@ -136,6 +137,7 @@ export const Update = {
           <span :title="moment(update.created_at) + ' UTC'">{{ ago(update.created_at) }}</span></span>
       </p>
       <p v-if="update.reason" class="cause">{{ clean(update.reason) }}</p>
+      <p v-if="update.rollback_refusal" class="warning">It was not rolled back: {{ clean(update.rollback_refusal) }}</p>
       <p v-if="meaning(update)" class="reason">{{ meaning(update) }}</p>
       <p v-if="job?.state === 'PENDING'" class="warning">{{ clean(job.reason ?? 'It waits for other jobs.') }}</p>
       <p v-for="copy in update.copies" class="warning">

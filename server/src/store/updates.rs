@@ -143,7 +143,9 @@ impl Store {
     pub(crate) fn update_of_action(&self, id: JobId, action: Option<&Action>) -> Result<Option<Update>> {
         let (name, ticket, earliest) = match action.and_then(|action| action.view().into_step()) {
             Some(Step::Prepare(ticket, release)) => (release.name, ticket, id),
-            Some(Step::Restore(target) | Step::Reboot(target)) => (target.name, target.ticket, 0),
+            Some(Step::Restore(target) | Step::CheckRestore(target) | Step::Reboot(target)) => {
+                (target.name, target.ticket, 0)
+            }
             _ => return Ok(None),
         };
 

@@ -34,6 +34,7 @@ struct HostProgress {
     /// True once the host has begun to install.
     has_begun: bool,
     is_installed: bool,
+    has_begun_restore: bool,
     is_restored: bool,
     /// True if the host's restore left the version of a later update in place.
     is_kept: bool,
@@ -153,6 +154,7 @@ impl UpdateChecker {
                 self.check_parallel(store, hosts, update)?;
             }
             MachineEvent::RestoreStarted(mark) => {
+                progress.has_begun_restore = true;
                 let other_mark = progress
                     .mark
                     .replace(mark.clone())
@@ -280,6 +282,17 @@ impl UpdateChecker {
                     }
                     _ => Ok(()),
                 }
+            }
+
+            // The hosts may have moved on since the success to which a refused rollback returns.
+            Change::Update(update) if update.rollback_refusal.is_some() => {
+                let mut rows = tables
+                    .hosts(update.id)
+                    .filter(|_| tables.updates[&update.id] == **update);
+                let is_untouched = rows.all(|row| !self.progress_mut(&update.ticket, &row.host).has_begun_restore);
+                require("all_or_none", is_untouched, || {
+                    format!("the refused rollback of {} has changed a host", update.id)
+                })
             }
 
             // Skip an update that has changed since this save: a rollback may have reopened it, and the tables then

@@ -88,6 +88,7 @@ impl UpdateSite {
             Step::Install(target)
             | Step::Verify(target)
             | Step::Restore(target)
+            | Step::CheckRestore(target)
             | Step::Reboot(target)
             | Step::Resume(target) => (&target.name, (target.ticket.clone(), target.members.clone())),
             other => unreachable!("nobody submits {other}"),
@@ -98,6 +99,7 @@ impl UpdateSite {
             let (target, event) = match step {
                 Step::Prepare(ticket, release) => return installer::prepare(&mut process, &ticket, &release).await,
                 Step::Verify(target) => return installer::verify(&mut process, &target.ticket).await,
+                Step::CheckRestore(target) => return installer::check_restore(&mut process, &target.ticket).await,
                 Step::Install(target) => {
                     installer::install(&mut process, &target.ticket).await?;
                     report_broken_member(&mut process.software.borrow_mut(), &target.ticket);

@@ -423,6 +423,15 @@ impl Surroundings for StepProcess {
         self.ask_member(LocalMember::ask_to_spare).await
     }
 
+    async fn confirm_members_keep_programs(&mut self, _: &Record) -> Result<(), String> {
+        let is_in_use = self.with_software(|software| software.draw.chance(10)).await;
+        if is_in_use {
+            Err("the member runs a file of this update".to_owned())
+        } else {
+            Ok(())
+        }
+    }
+
     fn take_stale_members(&mut self) -> Vec<HostMember> {
         let is_stale = std::mem::take(&mut self.is_member_stale) && !self.rules.ignore;
         let software = self.software.borrow();

@@ -145,6 +145,9 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
         Step::Install(target) => run_to_completion(installer::install(&mut site_for(target)?, &target.ticket)),
         Step::Verify(target) => run_to_completion(installer::verify(&mut site_for(target)?, &target.ticket)),
         Step::Restore(target) => run_to_completion(installer::restore(&mut site_for(target)?, &target.ticket)),
+        Step::CheckRestore(target) => {
+            run_to_completion(installer::check_restore(&mut site_for(target)?, &target.ticket))
+        }
         // The runner, the parent of this process, reboots once this step has succeeded.
         Step::Reboot(target) => run_to_completion(installer::prepare_reboot(&mut site_for(target)?, &target.ticket)),
         Step::Resume(target) => run_to_completion(installer::resume(&mut site_for(target)?, &target.ticket)),

@@ -119,31 +119,6 @@ impl ComponentSite {
         Ok(())
     }
 
-    /// Fails if a restore would delete a file that a member runs.
-    ///
-    /// A member that ran before an upgrade can do without the dependencies that the upgrade has added, because it will
-    /// get the old version again.
-    fn confirm_members_keep_programs(&mut self, record: &Record) -> Result<(), String> {
-        let is_upgrade = record.findings.previous.is_some();
-        let mut members = self.started_members()?;
-        members.retain(|member| !is_upgrade || member.find_in(&record.members).is_none());
-        if members.is_empty() {
-            return Ok(());
-        }
-
-        let removed = kind::for_release(&record.release)?.removed_files(&mut self.context, record)?;
-        for member in members {
-            let used = maintenance::files_in_use(self.context.component.data_folder(), &member);
-            if let Some(file) = used.iter().find(|file| removed.contains(file)) {
-                return Err(format!(
-                    "{member} runs {file}, which the rollback would remove: remove the service from this host, or \
-                     repeat the rollback with --ignore-services"
-                ));
-            }
-        }
-        Ok(())
-    }
-
     /// Releases the locks before the process ends.
     pub(super) fn unlock(&mut self) {
         self.locks.clear();
@@ -444,7 +419,7 @@ impl Surroundings for ComponentSite {
     async fn confirm_harmless(&mut self, record: &Record) -> Result<(), String> {
         self.context.shell.set_time_limit(record.release.timeout);
         kind::for_release(&record.release)?.confirm_restore_harmless(&mut self.context, record)?;
-        self.confirm_members_keep_programs(record)?;
+        self.confirm_members_keep_programs(record).await?;
 
         let present = self.find_neighbours(record)?;
         let neighbours = Neighbours::load(&self.context, record).for_rollback(&mut self.context, record, present)?;
@@ -526,6 +501,30 @@ impl Surroundings for ComponentSite {
         if services::has_systemd() && !packages::uses_dpkg_root() {
             let unit = maintenance::unit_of(self.context.component.data_folder(), member);
             restarts::report_member_restart(&mut self.context, unit);
+        }
+        Ok(())
+    }
+
+    /// A member that ran before an upgrade can do without the dependencies that the upgrade has added, because it will
+    /// get the old version again.
+    async fn confirm_members_keep_programs(&mut self, record: &Record) -> Result<(), String> {
+        let is_upgrade = record.findings.previous.is_some();
+        let mut members = self.started_members()?;
+        members.retain(|member| !is_upgrade || member.find_in(&record.members).is_none());
+        if members.is_empty() {
+            return Ok(());
+        }
+
+        self.context.shell.set_time_limit(record.release.timeout);
+        let removed = kind::for_release(&record.release)?.removed_files(&mut self.context, record)?;
+        for member in members {
+            let used = maintenance::files_in_use(self.context.component.data_folder(), &member);
+            if let Some(file) = used.iter().find(|file| removed.contains(file)) {
+                return Err(format!(
+                    "{member} runs {file}, which the rollback would remove: remove the service from this host, or \
+                     repeat the rollback with --ignore-services"
+                ));
+            }
         }
         Ok(())
     }

@@ -191,7 +191,10 @@ async fn poll_until_settled(client: &Client, mut text: String, is_quiet: bool) -
                 }
                 has_failed = true;
             }
-            print_changes(&saved, &mut printed);
+            // After a refused rollback the hosts are `updated` again, which must not look like an installation.
+            if saved.update.rollback_refusal.is_none() {
+                print_changes(&saved, &mut printed);
+            }
         }
 
         if saved.is_settled() {
@@ -283,6 +286,14 @@ async fn print_outcome(
         UpdateGoal::NewVersion => state == State::Successful,
         UpdateGoal::RolledBack => state == State::RolledBack || (state == State::Failed && is_unchanged),
     };
+
+    if let Some(reason) = saved.update.rollback_refusal.as_ref().filter(|_| !is_reached) {
+        json.map_or(Ok(()), output::print)?;
+        let reason = escape(reason);
+        return Err(Error::Failed(format!(
+            "{noun} {id} was not rolled back, and no host has changed: {reason}"
+        )));
+    }
 
     if json.is_none() {
         if !is_reached {

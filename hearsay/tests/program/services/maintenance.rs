@@ -146,8 +146,14 @@ fn a_rollback_does_not_remove_the_program_of_a_member() {
     );
     cluster.add_q();
 
-    cluster.update("rollback 1", 1, "which the rollback would remove");
+    let refused = cluster.0.run(&["update", "rollback", "1"]);
+    let reason = "update 1 was not rolled back, and no host has changed: h1: the member of q runs ";
+    assert!(
+        refused.code == Some(1) && refused.stderr.contains(reason),
+        "{refused:?}"
+    );
     assert!(cluster.0.0.path("app/current/daemon").exists());
+    assert!(cluster.0.run_ok(&["health"]).contains(" healthy"));
 
     cluster.update("rollback 1 --ignore-services", 0, "1 restored");
     assert!(!cluster.0.0.path("app/current/daemon").exists());
