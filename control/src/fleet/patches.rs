@@ -20,6 +20,7 @@ impl Fleet {
             notes.warnings.retain(|warning| !row.notes.warnings.contains(warning));
             notes.warnings.splice(..0, row.notes.warnings.drain(..));
             notes.warnings.truncate(LINES_MAX);
+            notes.declined |= row.notes.declined;
             notes.stays_up |= row.notes.stays_up;
             row.notes = notes.cleaned();
         });

@@ -186,7 +186,8 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     // The component must still be as it was when the update was prepared.
     host.confirm(&record).await?;
     if !record.findings.is_identical || host.has_restarts(&record).await? {
-        members::await_clearance(host, &mut record).await?;
+        let clearance = members::await_clearance(host, &mut record).await;
+        clearance.inspect_err(|_| host.note(|notes| notes.declined = true))?;
     } else {
         // Nothing is stopped here, so the health of members is no concern of this update.
         record.members.clear();

@@ -55,6 +55,9 @@ pub struct Notes {
     /// The reason why the host's restore has to wait for a service.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits: Option<String>,
+    /// True if the host has not begun to install, because its members of services did not allow that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub declined: bool,
     /// For a patch that reboots where needed: true if the host has found that it needs no reboot.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub stays_up: bool,
@@ -123,6 +126,7 @@ impl Notes {
             different_files: truncate_files(&self.different_files),
             leads: truncate_lines(&self.leads),
             waits: self.waits.map(|reason| text::clean(&reason, LINE_BYTES_MAX)),
+            declined: self.declined,
             stays_up: self.stays_up,
             staleness: self.staleness.cleaned(),
         }

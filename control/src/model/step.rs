@@ -263,9 +263,16 @@ impl Target {
     /// Returns the target for the update that has this release and ticket.
     #[must_use]
     pub fn new(release: &Release, ticket: &Ticket) -> Self {
+        // The version of a patch describes its choice of packages, as in the step `install no patches`.
+        let version = match &release.patch {
+            Some(choice) if choice.is_only_reboot() => "no".to_owned(),
+            Some(choice) if choice.like.is_some() => "tested".to_owned(),
+            _ => release.version.clone(),
+        };
+
         Self {
             name: release.name.clone(),
-            version: release.version.clone(),
+            version,
             ticket: ticket.clone(),
             members: MemberRules::default(),
         }

@@ -53,7 +53,8 @@ const rank = word => Object.keys(TONES).indexOf(word)
 // Returns whether the restore of a host has left packages.
 export const hasLeftovers = ({ state, kept }) => state === 'restored' && kept?.length > 0
 
-function hostWord({ state, failed, deferred, unchanged, kept, reboot_job, rebooted }, update) {
+function hostWord({ state, failed, deferred, unchanged, kept, declined, reboot_job, rebooted }, update) {
+  if (state === 'restored' && declined) return 'untouched'
   if (hasLeftovers({ state, kept })) return 'not fully restored'
   if (state === 'updated' && reboot_job && !failed) return rebooted ? 'rebooted' : 'rebooting'
   if (unchanged && !failed && ['updated', 'restored'].includes(state)) return 'unchanged'

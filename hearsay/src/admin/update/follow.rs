@@ -244,6 +244,7 @@ fn describe_host(row: &UpdateHost, release: &Release) -> Option<String> {
         (HostState::Owed, _, Some(reason)) if row.failed_restores > 0 => format!("will try again: {reason}"),
         (HostState::Owed, _, Some(reason)) if row.notes.waits.as_ref() == Some(reason) => format!("waits: {reason}"),
         (HostState::Skipped | HostState::Inconsistent, _, Some(reason)) => format!("{}: {reason}", row.state.name()),
+        (HostState::Restored, ..) if row.notes.declined => "untouched: it had not begun to install".to_owned(),
         (HostState::Updated, ..) if row.rebooted => "rebooted, and healthy".to_owned(),
         (HostState::Updated, ..) if row.reboot_job.is_some() && !row.failed => "rebooting".to_owned(),
         (HostState::Updated | HostState::Restored, ..) if row.unchanged && is_patch && !row.failed => {

@@ -185,10 +185,12 @@ const NOT_FULLY_RESTORED: &str = "not fully restored";
 
 /// Returns the word for a host's state.
 ///
-/// Some cases get words of their own, because the API has no state for them: a host that has rebooted, one that already
-/// had the release, and one whose restore did not bring back all of its old packages.
+/// Some cases get words of their own, because the API has no state for them: a host that declined to install, one that
+/// has rebooted, one that already had the release, and one whose restore did not bring back all of its old packages.
 fn state_label(row: &UpdateHost) -> &'static str {
-    if row.state == HostState::Updated && row.rebooted {
+    if row.state == HostState::Restored && row.notes.declined {
+        "untouched"
+    } else if row.state == HostState::Updated && row.rebooted {
         if row.unchanged {
             "rebooted"
         } else {
@@ -281,10 +283,10 @@ pub(super) fn summary(saved: &SavedUpdate) -> String {
     for row in &saved.hosts {
         let label = state_label(row);
         // Unchanged hosts form one group, whether their state is `Updated` or `Restored`.
-        let sort_state = if label == "unchanged" {
-            HostState::Restored
-        } else {
-            row.state
+        let sort_state = match label {
+            "unchanged" => HostState::Restored,
+            "untouched" => HostState::Untouched,
+            _ => row.state,
         };
         groups.entry((sort_state, label)).or_default().push(&row.host);
     }

@@ -98,7 +98,11 @@ fn an_update_leaves_a_needed_member_alone_unless_it_ignores_services() {
 
     let update = "web=1 --archive DIR/hooks.tar --soak 0s --ready 1s --on";
     let refusal = "h1: q cannot spare its member: the quorum needs it. Repair the service, or use --ignore-services";
-    cluster.update(&format!("{update} h1"), 1, refusal);
+    cluster.update(
+        &format!("{update} h1"),
+        1,
+        &format!("ROLLED_BACK: 1 untouched; {refusal}"),
+    );
     cluster.update(&format!("{update} h1 --force"), 1, refusal);
     assert_eq!(cluster.take_changes(), "");
 

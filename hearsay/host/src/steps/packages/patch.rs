@@ -143,7 +143,11 @@ impl Packages {
                 .map_err(|error| format!("cannot refresh the package lists: {error}. Either {remedy}"))?;
         }
 
-        let pending = self.0.pending_upgrades(context)?;
+        let pending = if choice.is_only_reboot() {
+            Vec::new()
+        } else {
+            self.0.pending_upgrades(context)?
+        };
         let mut changes = Vec::new();
         if choice.like.is_some() {
             changes = self.fill_tested(context, store, choice, &os_release())?;
