@@ -52,7 +52,7 @@ use std::time::Duration;
 
 use crate::engine::{self, Effect, Engine};
 use crate::model::event::What;
-use crate::model::job::JobId;
+use crate::model::job::{self, JobId};
 use crate::model::time::Now;
 use batches::Wanted;
 use rollout::Rollout;
@@ -314,6 +314,11 @@ impl Fleet {
                 }
                 engine::Change::Job(job) if self.reboot_jobs.contains_key(&job.id) && !job.state.is_open() => {
                     self.on_reboot_ended(job.id);
+                }
+                engine::Change::Task(task) if task.state == job::State::Failed => {
+                    if let Some(id) = self.update_checked_by(task.job) {
+                        self.on_rollback_objection(id, task.reason_with_host());
+                    }
                 }
                 engine::Change::Job(job) if !job.state.is_open() => {
                     if let Some(id) = self.update_checked_by(job.id) {

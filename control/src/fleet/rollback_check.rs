@@ -56,6 +56,13 @@ impl Fleet {
         rows.find(|row| row.rollback_check == Some(job)).map(|row| row.id)
     }
 
+    /// Keeps the reason of the first host on which the check has failed, since the job's own reason only counts them.
+    pub(super) fn on_rollback_objection(&mut self, id: JobId, reason: String) {
+        self.change_update(id, |row| {
+            row.rollback_refusal = row.rollback_refusal.take().or(Some(reason))
+        });
+    }
+
     /// Lets the rollback begin if its check has succeeded, and otherwise takes the request back.
     pub(super) fn on_rollback_check_ended(&mut self, id: JobId, check: &Job) {
         self.change_update(id, |row| row.rollback_check = None);
@@ -66,7 +73,7 @@ impl Fleet {
         let rollout = &self.rollouts[&id];
         let is_overruled = rollout.row.ignore_services || !rollout.hosts_in(&[HostState::Inconsistent]).is_empty();
         if check.state == job::State::Successful || is_overruled {
-            return;
+            return self.change_update(id, |row| row.rollback_refusal = None);
         }
 
         for host in rollout.hosts_in(&[HostState::Owed, HostState::Restored]) {
@@ -74,7 +81,8 @@ impl Fleet {
         }
         self.change_update(id, |row| {
             row.reason = None;
-            row.rollback_refusal = Some(check.reason.clone().unwrap_or_default());
+            row.rollback_refusal
+                .get_or_insert_with(|| check.reason.clone().unwrap_or_default());
         });
     }
 }

@@ -4,6 +4,8 @@
 //! A patch's `Choice` says which packages it upgrades. Each patch lists its package changes once, and each of its hosts
 //! has the positions of its own changes in that list.
 
+use std::collections::BTreeMap;
+
 use crate::model::patch::{Choice, TestedVersions};
 use crate::model::update::{HostState, SavedUpdate, State};
 
@@ -47,7 +49,7 @@ pub fn tested_versions(
         return Err("`like` names no successful patch that has changed a package: patch the first group".to_owned());
     }
     if serde_json::to_vec(&tested).is_ok_and(|json| json.len() > TESTED_BYTES_MAX) {
-        let count: usize = tested.values().map(|versions| versions.len()).sum();
+        let count: usize = tested.values().map(BTreeMap::len).sum();
         return Err(format!(
             "`like` has {count} versions, which are too many for one patch: choose some packages by name or pattern"
         ));
