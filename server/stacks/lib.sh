@@ -13,6 +13,19 @@ timed_out() {
     exit 124
 }
 
+# Ends a safe.sh whose service can never spare the member. An update goes on after that, so it must come after all
+# refusals that waiting or a repair could end.
+never_safe() {
+    echo "$*" >&2
+    exit 3
+}
+
+# Ends the safe.sh of the only member in a role. An operation on the service may stop it, and an update warns first.
+sole_member() {
+    [ -z "${HEARSAY_MAINTENANCE:-}" ] || never_safe "$@"
+    exit 0
+}
+
 # Installs a distribution package. A demo installs nothing: install_package DEBIAN_NAME [RPM_NAME]
 install_package() {
     [ -z "$HEARSAY_DEMO" ] || fail "the package $1 is missing, and a demo installs nothing: install it yourself"

@@ -4,6 +4,8 @@
 //! files of its members.
 
 use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
@@ -342,6 +344,38 @@ fn zookeeper_and_redis_get_ports_of_their_own() {
         "redis.conf",
         &["port 6380", "replicaof 192.0.2.1 6379", "appendonly yes"],
     );
+}
+
+#[test]
+fn a_redis_replica_can_never_be_spared_if_writes_need_all_replicas() {
+    let (_, archive) = builtin::all()
+        .iter()
+        .rfind(|(stack, _)| stack.manifest.name == "redis")
+        .unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let client = folder.path().join("redis-cli");
+    fs::write(&client, "#!/bin/sh\ncat >/dev/null\ncat \"$HEARSAY_CONFIG/response\"\n").unwrap();
+    fs::set_permissions(&client, Permissions::from_mode(0o755)).unwrap();
+
+    // The service has two replicas. The primary calls both good, and lists the second with this lag.
+    for (needed, lag, code) in [(1, 0, 0), (1, 5, 1), (2, 0, 3), (2, 5, 1)] {
+        let (_, bundle) = render(archive, json!({ "conf.min-replicas-to-write": needed }), &[]).unwrap();
+        let response = format!(
+            "min-replicas-to-write\n{needed}\nrole:master\nmin_slaves_good_slaves:2\n\
+             slave0:port=6380,state=online,offset=1,lag=0\nslave1:port=6379,state=online,offset=1,lag={lag}\n"
+        );
+        fs::write(folder.path().join("response"), response).unwrap();
+        fs::write(folder.path().join("env"), &bundle.members[1].files["env"]).unwrap();
+
+        let stack = concat!(env!("CARGO_MANIFEST_DIR"), "/stacks/redis");
+        let output = Command::new("bash")
+            .arg(format!("{stack}/replica/safe.sh"))
+            .env("HEARSAY_STACK", stack)
+            .envs(["CONFIG", "PACKAGE", "STORAGE", "ROOT"].map(|name| (format!("HEARSAY_{name}"), folder.path())))
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(code), "{needed}, {lag}: {output:?}");
+    }
 }
 
 #[test]

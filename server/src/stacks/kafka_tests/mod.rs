@@ -554,6 +554,7 @@ fn a_broker_stops_only_if_each_partition_can_spare_it() {
         broker.expect("safe", 0, "");
     }
 
+    // No waiting helps in these cases, for which the code is 3.
     for (output, reason) in [
         (
             topic_description("a", two, "4,5", "5,4"),
@@ -566,6 +567,21 @@ fn a_broker_stops_only_if_each_partition_can_spare_it() {
         (
             topic_description("a", "", "4", "4"),
             format!("a has a partition on this broker alone: {remedy}"),
+        ),
+    ] {
+        broker.stub_tool_output("topics", &output, 0);
+        broker.expect("safe", 3, &reason);
+    }
+
+    let unreplicated = topic_description("b", "", "4", "4");
+    for (output, reason) in [
+        (
+            topic_description("a", two, "7,4,5", "4,5\tAdding Replicas: 7\tRemoving Replicas: "),
+            remedy.to_owned(),
+        ),
+        (
+            unreplicated + &topic_description("a", two, "4,5,6", "4,5"),
+            "1 partition is under-replicated".to_owned(),
         ),
         (
             topic_description("a", two, "5,6,7", "5,6"),
@@ -618,7 +634,7 @@ fn the_minimum_of_the_broker_that_takes_over_counts() {
         0,
     );
     broker.expect("safe", 0, "");
-    broker.expect("safe", 1, "kafka-reassign-partitions.sh");
+    broker.expect("safe", 3, "kafka-reassign-partitions.sh");
 
     broker.stub_tool_output("topics", "", 0);
     broker.expect("safe", 1, "all partitions of a");
@@ -632,11 +648,17 @@ fn a_single_broker_is_exempt_until_the_service_grows() {
         &[&metadata_response(CLUSTER_ID, &[(4, node.port)], &[])],
     );
     let broker = Member::new("broker", node.port, "ID=4\nBROKERS=one");
+    let environment = fs::read_to_string(broker.path("config/env")).unwrap();
     broker.stub_tool_output("topics", &topic_description("a", "min.insync.replicas=1", "4", "4"), 0);
     broker.expect("safe", 0, "");
 
+    // The scripts read this file into their variables.
+    broker.write("config/env", &format!("{environment}HEARSAY_MAINTENANCE=1\n"));
+    broker.expect("safe", 3, "kafka-reassign-partitions.sh");
+
+    broker.write("config/env", &environment);
     broker.write("next/env", "BROKERS=several\n");
-    broker.expect("safe", 1, "kafka-reassign-partitions.sh");
+    broker.expect("safe", 3, "kafka-reassign-partitions.sh");
 }
 
 #[test]
@@ -660,6 +682,14 @@ fn a_broker_does_not_stop_beside_a_dead_one_that_is_still_listed_as_in_sync() {
         BROKERS_REQUEST,
         &[&metadata_response(CLUSTER_ID, &[(4, node.port)], &[]), &with_dead],
     );
+    broker.expect("safe", 1, &refusal);
+
+    // The code 3 would let an update go on, although a broker has died.
+    node.respond(
+        BROKERS_REQUEST,
+        &[&metadata_response(CLUSTER_ID, &[(4, node.port)], &[]), &with_dead],
+    );
+    broker.stub_tool_output("topics", &topic_description("a", "", "4", "4"), 0);
     broker.expect("safe", 1, &refusal);
 
     // If the script does not understand the response, it falls back on Kafka's own tool.

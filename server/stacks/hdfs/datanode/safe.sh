@@ -6,33 +6,37 @@
 # The namenode's leave.sh has the blocks of a leaving datanode copied before it stops, even those with one replica.
 [[ ! ${HEARSAY_OPERATION:-} =~ ^(shrink|replace)$ ]] || exit 0
 
-require_spare_replicas() {
-    local blocks missing endangered endangered_groups
-    blocks=$(namenode_figures)
-
-    missing=$(jmx_attribute MissingBlocks <<<"$blocks")
-    [ -n "$missing" ] || fail 'the namenode does not report its blocks'
-    [ "$missing" = 0 ] || fail "$missing blocks are missing"
-
-    # A single datanode has the only replica of every block. After `grow`, only the files that follow know of others.
-    if [ "$DATANODES" = one ] && ! grep -qsx DATANODES=several "$HEARSAY_NEXT_CONFIG/env"; then return; fi
-
-    # A block that was written with one replica lacks none, so the namenode does not count it below.
-    [ "$REPLICATION" != 1 ] || [ "$(jmx_attribute BlocksTotal <<<"$blocks")" = 0 ] ||
-        fail 'files have been written with one replica, and could not be read meanwhile'
-
-    # Not every under-replicated block is in danger: MapReduce asks for ten replicas of a job's files.
-    endangered=$(jmx_attribute HighestPriorityLowRedundancyReplicatedBlocks <<<"$blocks")
-    endangered_groups=$(jmx_attribute HighestPriorityLowRedundancyECBlocks <<<"$blocks")
-    if [ -z "$endangered" ]; then
+# Prints the number of blocks that have lost all but one of their replicas. Not every under-replicated block is in
+# danger, since MapReduce asks for ten replicas of a job's files: count_endangered_blocks FIGURES
+count_endangered_blocks() {
+    local replicated groups
+    replicated=$(jmx_attribute HighestPriorityLowRedundancyReplicatedBlocks <<<"$1")
+    groups=$(jmx_attribute HighestPriorityLowRedundancyECBlocks <<<"$1")
+    if [ -z "$replicated" ]; then
         # Older releases count only all of them.
-        endangered=$(jmx_attribute UnderReplicatedBlocks <<<"$blocks")
+        replicated=$(jmx_attribute UnderReplicatedBlocks <<<"$1")
     fi
 
-    endangered=$((endangered + ${endangered_groups:-0}))
-    [ "$endangered" = 0 ] || fail "$endangered blocks have no replica to spare"
+    echo $((replicated + ${groups:-0}))
 }
 
 require_no_safe_mode
-require_spare_replicas
+
+figures=$(namenode_figures)
+missing=$(jmx_attribute MissingBlocks <<<"$figures")
+[ -n "$missing" ] || fail 'the namenode does not report its blocks'
+[ "$missing" = 0 ] || fail "$missing blocks are missing"
+
 require_other_datanodes "$DATANODE_NAME"
+
+# A single datanode has the only replica of every block. After `grow`, only the files that follow know of others.
+if [ "$DATANODES" = one ] && ! grep -qsx DATANODES=several "$HEARSAY_NEXT_CONFIG/env"; then
+    sole_member 'it is the only datanode, so no file can be read while it is down'
+fi
+
+endangered=$(count_endangered_blocks "$figures")
+[ "$endangered" = 0 ] || fail "$endangered blocks have no replica to spare"
+
+# A block that was written with one replica lacks none, so the namenode has not counted it as endangered.
+[ "$REPLICATION" != 1 ] || [ "$(jmx_attribute BlocksTotal <<<"$figures")" = 0 ] ||
+    never_safe 'files have been written with one replica, and could not be read meanwhile'

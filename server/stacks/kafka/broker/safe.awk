@@ -1,5 +1,5 @@
 # Prints why the broker `id` cannot stop, if it cannot. Reads the output of `kafka-topics.sh --describe`, and then lines
-# "minimum TOPIC NUMBER" from other brokers.
+# "minimum TOPIC NUMBER" from other brokers. The exit code is that for safe.sh: 1 for "not now", and 3 for "never".
 BEGIN { FS = "\t" }
 
 /^Topic: .*\tPartitionCount: [0-9]+\t.*\tConfigs:/ {
@@ -15,6 +15,7 @@ BEGIN { FS = "\t" }
     missing[topic]--
     # The replicas that a reassignment adds are not missed yet.
     replicas = split(value("Replicas"), list, ",") - split(value("Adding Replicas"), list, ",")
+    if (value("Adding Replicas") != "") reassigning++
     in_sync = split(value("Isr"), list, ",")
     if (value("Leader") == "none") offline++
     if (in_sync < replicas) behind++
@@ -41,8 +42,11 @@ END {
     if (!tight) exit
     cause = "writes to " tight (tight == 1 ? " topic" : " topics") " would fail, since " first " has "
     remedy = "add replicas with kafka-reassign-partitions.sh"
-    if (fewest[first] == 1) refuse(cause "a partition on this broker alone: " remedy)
-    refuse(cause fewest[first] " replicas and min.insync.replicas=" minimum[first] ": lower that, or " remedy)
+    if (fewest[first] == 1) print cause "a partition on this broker alone: " remedy
+    else print cause fewest[first] " replicas and min.insync.replicas=" minimum[first] ": lower that, or " remedy
+
+    # All replicas are in sync, so only a reassignment can bring more.
+    exit (reassigning ? 1 : 3)
 }
 
 # Returns the value of the field "NAME: VALUE" of this line.
@@ -53,5 +57,5 @@ function value(name,    i) {
 
 function refuse(reason) {
     print reason
-    exit
+    exit 1
 }

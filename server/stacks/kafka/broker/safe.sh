@@ -4,8 +4,10 @@
 . "$HEARSAY_STACK/lib.sh" && . "$HEARSAY_CONFIG/env" && . "$HEARSAY_STACK/kafka.sh"
 . "$HEARSAY_STACK/broker/minimum.sh"
 
-# A single broker is exempt. After `grow`, only the files that follow know of the others.
-if [ "$BROKERS" = one ] && ! grep -qsx BROKERS=several "$HEARSAY_NEXT_CONFIG/env"; then exit 0; fi
+# A single broker is exempt in an operation. After `grow`, only the files that follow know of the others.
+if [[ $BROKERS = one && -z ${HEARSAY_MAINTENANCE:-} ]] && ! grep -qsx BROKERS=several "$HEARSAY_NEXT_CONFIG/env"; then
+    exit 0
+fi
 
 # Kafka lists a dead broker as in sync until its session expires, after about 9 s. So each is asked itself.
 require_other_brokers() {
@@ -43,8 +45,11 @@ lower_minimum_early
 
 minimums=$(list_other_minimums)
 tool 45 topics --bootstrap-server "$ENDPOINT" --describe
-reason=$(awk -v id="$ID" -f "$HEARSAY_STACK/broker/safe.awk" <<<"$output"$'\n'"$minimums")
-[ -z "$reason" ] || fail "$reason"
+verdict=0
+reason=$(awk -v id="$ID" -f "$HEARSAY_STACK/broker/safe.awk" <<<"$output"$'\n'"$minimums") || verdict=$?
+[[ $verdict = 0 || $verdict = 3 ]] || fail "$reason"
 
 # The tool takes some seconds, in which a broker may have died.
 require_other_brokers
+
+[ "$verdict" = 0 ] || never_safe "$reason"

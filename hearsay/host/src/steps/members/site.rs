@@ -366,7 +366,13 @@ impl member::Site for MemberSite {
 
     /// Fails if `safe.sh` says that the service cannot spare the member now.
     fn safe(&mut self, release: &Release, next: &Release) -> Result<(), String> {
-        let variables = vec![("HEARSAY_NEXT_CONFIG".to_owned(), self.folder.config(next).into())];
+        let mut variables = vec![("HEARSAY_NEXT_CONFIG".to_owned(), self.folder.config(next).into())];
+        // Only an update, a patch or a reboot asks without the order of an operation. A script cannot tell that from
+        // the absence of HEARSAY_OPERATION, which agents of 0.1.2 never set.
+        if self.order_folder.is_none() {
+            variables.push(("HEARSAY_MAINTENANCE".to_owned(), "1".into()));
+        }
+
         let limit = SAFE_TIMEOUT.max(release.check_timeout.unwrap_or_default());
         self.run_script(release, "safe.sh", limit, variables).map(drop)
     }

@@ -64,7 +64,8 @@ impl HadoopCluster {
             &format!("AT={0}\nPATH={0}/bin:/usr/bin:/bin\n", hadoop.cluster.path("")),
         );
 
-        hadoop.add_service("fs", &["--stack", "hdfs"], ["namenode_http_port", "datanode_http_port"]);
+        let added = hadoop.add_service("fs", &["--stack", "hdfs"], ["namenode_http_port", "datanode_http_port"]);
+        assert!(added.stdout.contains("nothing makes checkpoints"), "{added:?}");
         hadoop
     }
 
@@ -79,7 +80,7 @@ impl HadoopCluster {
 
     /// Adds a service whose two members both seem to serve their web pages at the test's port. `ports` names the two
     /// settings for that. The second member shares its address with the first, so the stack adds 10 to its setting.
-    fn add_service(&self, name: &str, flags: &[&str], ports: [&str; 2]) {
+    fn add_service(&self, name: &str, flags: &[&str], ports: [&str; 2]) -> CommandOutput {
         let first_port = format!("{}={}", ports[0], self.pages.port);
         let second_port = format!("{}={}", ports[1], self.pages.port - 10);
 
@@ -88,7 +89,7 @@ impl HadoopCluster {
         let add = ["add", name, "--on", "all", "--package", &package, "--env-file", &env];
         let arguments = [&add, flags, &["--set", &first_port, "--set", &second_port]].concat();
         self.cluster
-            .run_operation(&arguments, 0, &format!("add {name} SUCCESSFUL"));
+            .run_operation(&arguments, 0, &format!("add {name} SUCCESSFUL"))
     }
 
     /// Writes an executable file below the test's folder.

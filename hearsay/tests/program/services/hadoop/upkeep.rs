@@ -196,3 +196,28 @@ fn a_datanode_leaves_only_once_it_is_decommissioned() {
     assert_eq!(cluster.read("refreshed"), "");
     assert_eq!(cluster.read("namenode.starts").lines().count(), 1);
 }
+
+#[test]
+fn a_dead_datanode_is_replaced_only_while_the_others_live() {
+    let hadoop = HadoopCluster::up();
+    let cluster = &hadoop.cluster;
+    cluster.run_operation(&["stop", "fs", "--on", "h2", "--force"], 0, "stop fs SUCCESSFUL");
+
+    let replace = ["replace", "fs", "h2", "h1"];
+    hadoop
+        .pages
+        .set_live_nodes(&[(SECOND_PORT, json!({ "lastContact": 45 }))]);
+    let refused = cluster.run_operation(&replace, 1, "replace fs FAILED");
+    assert!(refused.stdout.contains("has been silent for 45 s"), "{refused:?}");
+
+    // The new datanode runs although the old one has not left, since it has to take the blocks.
+    let pid_file = "demo/h1/services/fs/datanode/root/datanode.pid";
+    until("the new datanode", || !cluster.read(pid_file).is_empty());
+
+    hadoop.pages.set_live_nodes(&[(SECOND_PORT, json!({}))]);
+    cluster.run_operation(&replace, 0, "replace fs SUCCESSFUL");
+    assert_eq!(cluster.read("refreshed"), format!("127.0.0.1:{FIRST_PORT}"));
+
+    let status = cluster.0.run_ok(&["service", "status", "fs"]);
+    assert!(!status.contains("h2") && !status.contains("stale"), "{status}");
+}
