@@ -100,7 +100,8 @@ check_repack() {
     run h2 "$apt_get upgrade --with-new-pkgs --download-only"
     docker cp "$name-h2:/var/cache/apt/archives/." public
     (cd public && apt-ftparchive packages . >Packages && apt-ftparchive release . >../Release && mv ../Release .)
-    run h1 "echo 'deb [trusted=yes] $url ./' >/opt/new.list && apt-get clean && rm -rf /var/lib/hearsay/agent/components"
+    run h1 "echo 'deb [trusted=yes] $url ./' >/opt/new.list"
+    run h1 'apt-get clean && rm -rf /var/lib/hearsay/agent/components'
     each run "echo 'Dir::Etc::SourceList \"/opt/new.list\"; Dir::Etc::SourceParts \"-\";' >/etc/apt/apt.conf.d/new"
 
     hearsay patch ls --on h1 >pending.out

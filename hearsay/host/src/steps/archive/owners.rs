@@ -1,4 +1,4 @@
-//! Gives the files of an archive the owners that it names (`--keep-owners`), or warns that they get the agent's instead.
+//! Gives the files of an archive the owners that it names (`--keep-owners`), or warns that they get the agent's.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};

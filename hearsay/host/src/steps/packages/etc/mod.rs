@@ -2,7 +2,7 @@
 //! that, because their scripts do not undo what the scripts of the new ones did.
 //!
 //! The installation copies `/etc` (`snapshot`) before its transaction, and afterwards keeps only what has changed
-//! (`journal`). A restore brings that back in two passes, each of which is decided by `plan` and carried out by `apply`:
+//! (`journal`). A restore brings that back in two passes, which `plan` decides and `apply` carries out:
 //!
 //! 1. The first pass comes before the downgrade. The old packages' scripts and daemons then find the configuration that
 //!    they know, and dpkg forgets the configuration files that only the new versions had.

@@ -106,7 +106,7 @@ fn plan_path(journal: &Journal, claims: &PackageClaims, path: &Path, present: Op
     }
 }
 
-/// Returns whether `result` has all lines that the edit from `base` to `edited` has added, and none that it has removed.
+/// Returns whether `result` has all lines that the edit from `base` to `edited` added, and none that it removed.
 fn keeps_edit(base: Option<&Entry>, edited: Option<&Entry>, result: Option<&Entry>) -> bool {
     fn lines(entry: &Entry) -> BTreeSet<&[u8]> {
         entry.content.split(|&byte| byte == b'\n').collect()
