@@ -213,6 +213,7 @@ def repack(page: Page, root: Path, name: str) -> None:
     page.click("Patches")
     page.write(on="h1")
     page.click("Search for updates")
+    page.see(name)
     page.see("no old file")
     page.look("no-old-file")
     page.click("New patch")
