@@ -13,6 +13,8 @@ wanted=("${@:2}")
 
 name=$label
 wait_seconds=180
+# The time limit for one command of `hearsay`.
+command_seconds=900
 program=$work/hearsay
 hosts=(h1 h2 h3)
 # One host at a time, so that all others have the new version when the last one fails.
@@ -48,7 +50,7 @@ isolate() {
     "${inside[@]}" ip link set lo up
 }
 
-hearsay() { "${inside[@]}" timeout 900 "$program" "$@"; }
+hearsay() { "${inside[@]}" timeout "$command_seconds" "$program" "$@"; }
 
 # Starts the server at an address that the hosts reach, and logs in. It uses two ports from $port on.
 port=$((20000 + $$ % 3000 * 4))

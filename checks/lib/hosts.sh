@@ -20,10 +20,28 @@ bootstrap() {
     rm -rf root
 }
 
+# Runs $image_set_up in a copy of the hosts' files. Java's packages need /proc.
+extend_image() {
+    mkdir root
+    tar -C root -xf "$host_files"
+    DEBIAN_FRONTEND=noninteractive quietly unshare --pid --fork --root root --mount-proc sh -ec "$image_set_up"
+    tar -C root --exclude='./var/cache/apt/archives/*.deb' --exclude='./var/lib/apt/lists/*' -cf root.tar .
+    rm -rf root
+}
+
 # Makes the image of hosts with some packages, which are separated by commas. $host_files is its archive.
+# A script may set $image_set_up to lines of shell that are too slow to run on each host.
 make_image() {
+    local extended
     cached "host-$1" bootstrap "$1"
     host_files=$cache/host-$1/root.tar
+
+    if [ -n "${image_set_up:-}" ]; then
+        extended=host-$1-$(cksum <<<"$image_set_up" | cut -d ' ' -f 1)
+        cached "$extended" extend_image
+        host_files=$cache/$extended/root.tar
+    fi
+
     docker import --change 'CMD ["/sbin/init"]' "$host_files" "$name" >/dev/null
 }
 

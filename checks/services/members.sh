@@ -1,7 +1,9 @@
 # shellcheck shell=bash
-# The checks of ZooKeeper and Redis that stacks.sh and systemd.sh share, on the hosts h1, h2 and h3.
+# What stacks.sh, systemd.sh and maintenance.sh share, for services on the hosts h1, h2 and h3.
+
+# A script may have read cluster.sh already, through another helper.
 # shellcheck source=checks/lib/cluster.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../lib/cluster.sh"
+[ "$(type -t start_server)" = function ] || . "$(dirname "${BASH_SOURCE[0]}")/../lib/cluster.sh"
 
 # Prints something of a service's status: status SERVICE FILTER
 status() { { hearsay service status "$1" --json 2>/dev/null || true; } | jq -r "$2"; }
@@ -17,20 +19,28 @@ operate() {
     grep -q "^[a-z]* [a-z]* $1 (job" operation.log || fail "${*:2} did not end as $1"
 }
 
-# Starts a client that writes until `stop_writing`: start_writing zookeeper|redis ADDRESS:PORT...
+# The processes of the running clients, by their kind.
+declare -A writers=()
+
+# Starts a client that writes until `stop_writing`: start_writing zookeeper|redis|postgres ARGUMENT_OF_WRITER...
 start_writing() {
     [ -d python ] || unpack python python3-kazoo python3-six
-    rm -f stop
-    PYTHONPATH=python/usr/lib/python3/dist-packages "${inside[@]}" python3 "$repository/checks/services/writer.py" \
-        --until stop "$@" >writer.log 2>&1 &
-    writer=$!
-    await writing head -n 1 writer.log
+    rm -f stop "writer-$1.log"
+    PYTHONPATH=$repository/checks:python/usr/lib/python3/dist-packages "${inside[@]}" python3 -B \
+        "$repository/checks/services/writer.py" --until stop "$@" >"writer-$1.log" 2>&1 &
+    writers[$1]=$!
+    await writing head -n 1 "writer-$1.log"
 }
 
+# Ends all clients, and prints the verdict of each.
 stop_writing() {
+    local kind
     touch stop
-    wait "$writer" || fail 'the client has lost writes'
-    tail -n 1 writer.log
+    for kind in "${!writers[@]}"; do
+        wait "${writers[$kind]}" || fail "the client of $kind has lost writes"
+        echo "$kind: $(tail -n 1 "writer-$kind.log")"
+    done
+    writers=()
 }
 
 # The service zk exists, and its first member has the client port 12181.
