@@ -245,7 +245,9 @@ def added_again(scene: Scene) -> None:
 
 def lost_storage(scene: Scene) -> None:
     """An empty primary does not replace the standbys' data, and a standby that fell too far behind says what to do."""
-    db = Database(scene, "wal_keep_size=0")
+    db = Database(scene)
+    # With this setting from the start, the checkpoint of one standby's copy could delete the WAL of the other's.
+    db.run("set", "wal_keep_size=0")
     db.fill(0)
     db.await_rows(1000)
 

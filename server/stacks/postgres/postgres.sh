@@ -82,8 +82,15 @@ save_password() { sed 's/[\\:]/\\&/g; s/^/*:*:*:postgres:/' <<<"$1" | write_file
 # Runs a command that creates the data in the folder which is its last argument. Incomplete data never gets the name
 # from which a server would start: create_data COMMAND...
 create_data() {
+    local output
     trap 'rm -rf "$DATA.partial"' EXIT
-    "$@" "$DATA.partial"
+
+    # The last line becomes the reason of a failure, and PostgreSQL's tools end with news of their clean-up.
+    if ! output=$("$@" "$DATA.partial" 2>&1); then
+        echo "$output" >&2
+        fail "$(grep -m 1 -E 'error:|FATAL:' <<<"$output" || echo "${1##*/} has failed")"
+    fi
+
     mv "$DATA.partial" "$DATA"
 }
 

@@ -11,4 +11,4 @@ for_responding refuse "${PEERS[@]}"
 
 # check.sh sets the password. The two methods only matter to somebody who starts a backup of this data by hand.
 create_data "$BIN/initdb" --username=postgres --encoding=UTF8 --locale="$LOCALE" --data-checksums \
-    --auth-local=peer --auth-host=scram-sha-256 --no-instructions --pgdata >/dev/null
+    --auth-local=peer --auth-host=scram-sha-256 --no-instructions --pgdata
