@@ -246,7 +246,14 @@ fn describe_host(row: &UpdateHost, release: &Release) -> Option<String> {
         (HostState::Skipped | HostState::Inconsistent, _, Some(reason)) => format!("{}: {reason}", row.state.name()),
         (HostState::Restored, ..) if row.notes.declined => "untouched: it had not begun to install".to_owned(),
         (HostState::Updated, ..) if row.rebooted => "rebooted, and healthy".to_owned(),
-        (HostState::Updated, ..) if row.reboot_job.is_some() && !row.failed => "rebooting".to_owned(),
+        (HostState::Updated, ..) if row.reboot_job.is_some() && !row.failed => {
+            let condition = if row.services.is_empty() {
+                ""
+            } else {
+                ", as soon as its services can spare it"
+            };
+            format!("rebooting{condition}")
+        }
         (HostState::Updated | HostState::Restored, ..) if row.unchanged && is_patch && !row.failed => {
             "unchanged".to_owned()
         }
