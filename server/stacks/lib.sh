@@ -17,7 +17,7 @@ timed_out() {
 # refusals that waiting or a repair could end.
 never_safe() {
     echo "$*" >&2
-    exit 3
+    exit 78
 }
 
 # Ends the safe.sh of the only member in a role. An operation on the service may stop it, and an update warns first.

@@ -358,7 +358,7 @@ fn a_redis_replica_can_never_be_spared_if_writes_need_all_replicas() {
     fs::set_permissions(&client, Permissions::from_mode(0o755)).unwrap();
 
     // The service has two replicas. The primary calls both good, and lists the second with this lag.
-    for (needed, lag, code) in [(1, 0, 0), (1, 5, 1), (2, 0, 3), (2, 5, 1)] {
+    for (needed, lag, code) in [(1, 0, 0), (1, 5, 1), (2, 0, 78), (2, 5, 1)] {
         let (_, bundle) = render(archive, json!({ "conf.min-replicas-to-write": needed }), &[]).unwrap();
         let response = format!(
             "min-replicas-to-write\n{needed}\nrole:master\nmin_slaves_good_slaves:2\n\

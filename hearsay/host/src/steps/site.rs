@@ -475,7 +475,7 @@ impl Surroundings for ComponentSite {
     }
 
     async fn is_leader(&mut self, member: &HostMember) -> bool {
-        self.open_member(member).is_ok_and(StartedMember::is_leader)
+        self.open_member(member).is_ok_and(StartedMember::leads)
     }
 
     fn member_rules(&self) -> MemberRules {

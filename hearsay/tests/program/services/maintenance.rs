@@ -128,7 +128,8 @@ fn an_update_that_breaks_a_member_is_rolled_back_and_the_member_runs_again() {
 
 #[test]
 fn a_service_that_can_never_spare_a_member_only_warns() {
-    let cluster = ServiceCluster::for_maintenance(&[("safe.sh", "echo it has no copy; exit 3")]);
+    let safe = r#"[ -n "$HEARSAY_MAINTENANCE" ] || exit 1; echo it has no copy; exit 78"#;
+    let cluster = ServiceCluster::for_maintenance(&[("safe.sh", safe)]);
     cluster.add_q();
 
     let warning = "q can never spare its member, and may pause: it has no copy";

@@ -570,7 +570,7 @@ fn a_broker_stops_only_if_each_partition_can_spare_it() {
         ),
     ] {
         broker.stub_tool_output("topics", &output, 0);
-        broker.expect("safe", 3, &reason);
+        broker.expect("safe", 78, &reason);
     }
 
     let unreplicated = topic_description("b", "", "4", "4");
@@ -634,7 +634,7 @@ fn the_minimum_of_the_broker_that_takes_over_counts() {
         0,
     );
     broker.expect("safe", 0, "");
-    broker.expect("safe", 3, "kafka-reassign-partitions.sh");
+    broker.expect("safe", 78, "kafka-reassign-partitions.sh");
 
     broker.stub_tool_output("topics", "", 0);
     broker.expect("safe", 1, "all partitions of a");
@@ -654,11 +654,11 @@ fn a_single_broker_is_exempt_until_the_service_grows() {
 
     // The scripts read this file into their variables.
     broker.write("config/env", &format!("{environment}HEARSAY_MAINTENANCE=1\n"));
-    broker.expect("safe", 3, "kafka-reassign-partitions.sh");
+    broker.expect("safe", 78, "kafka-reassign-partitions.sh");
 
     broker.write("config/env", &environment);
     broker.write("next/env", "BROKERS=several\n");
-    broker.expect("safe", 3, "kafka-reassign-partitions.sh");
+    broker.expect("safe", 78, "kafka-reassign-partitions.sh");
 }
 
 #[test]
@@ -684,7 +684,7 @@ fn a_broker_does_not_stop_beside_a_dead_one_that_is_still_listed_as_in_sync() {
     );
     broker.expect("safe", 1, &refusal);
 
-    // The code 3 would let an update go on, although a broker has died.
+    // The code 78 would let an update go on, although a broker has died.
     node.respond(
         BROKERS_REQUEST,
         &[&metadata_response(CLUSTER_ID, &[(4, node.port)], &[]), &with_dead],

@@ -1,5 +1,5 @@
 # Prints why the broker `id` cannot stop, if it cannot. Reads the output of `kafka-topics.sh --describe`, and then lines
-# "minimum TOPIC NUMBER" from other brokers. The exit code is that for safe.sh: 1 for "not now", and 3 for "never".
+# "minimum TOPIC NUMBER" from other brokers. The exit code is that for safe.sh: 1 for "not now", and 78 for "never".
 BEGIN { FS = "\t" }
 
 /^Topic: .*\tPartitionCount: [0-9]+\t.*\tConfigs:/ {
@@ -46,7 +46,7 @@ END {
     else print cause fewest[first] " replicas and min.insync.replicas=" minimum[first] ": lower that, or " remedy
 
     # All replicas are in sync, so only a reassignment can bring more.
-    exit (reassigning ? 1 : 3)
+    exit (reassigning ? 1 : 78)
 }
 
 # Returns the value of the field "NAME: VALUE" of this line.

@@ -47,7 +47,7 @@ minimums=$(list_other_minimums)
 tool 45 topics --bootstrap-server "$ENDPOINT" --describe
 verdict=0
 reason=$(awk -v id="$ID" -f "$HEARSAY_STACK/broker/safe.awk" <<<"$output"$'\n'"$minimums") || verdict=$?
-[[ $verdict = 0 || $verdict = 3 ]] || fail "$reason"
+[[ $verdict = 0 || $verdict = 78 ]] || fail "$reason"
 
 # The tool takes some seconds, in which a broker may have died.
 require_other_brokers

@@ -3,7 +3,6 @@
 # shellcheck source=server/stacks/postgres/replication.sh
 . "$HEARSAY_STACK/replication.sh"
 
-# psql's own exit code for an error is 3, which here would mean that the service can never spare this member.
 counts=$(sql "SELECT (SELECT count(*) FROM pg_stat_progress_basebackup),
     (SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming')" 2>&1) ||
     fail "its server does not respond: $(short_error "$counts")"

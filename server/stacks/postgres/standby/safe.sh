@@ -15,7 +15,7 @@ needed=${BASH_REMATCH[1]}
 if ((needed >= ${#PEERS[@]})); then
     echo "synchronous_standbys is $needed, so the primary needs all its standbys: commits wait while one is down" >&2
     # This code says that no waiting helps. A patch then goes on with a warning.
-    exit 3
+    exit 78
 fi
 
 # The primary lists a standby for a while after its host has died. So this commits an empty transaction, and counts the

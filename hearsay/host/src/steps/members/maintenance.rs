@@ -80,7 +80,7 @@ impl StartedMember {
         }
     }
 
-    pub(in crate::steps) fn is_leader(mut self) -> bool {
+    pub(in crate::steps) fn leads(mut self) -> bool {
         self.release.has_script(Script::Leader)
             && self.site.script(Script::Leader, &self.release, LEADER_TIMEOUT).is_ok()
     }

@@ -38,7 +38,8 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 const TIMEOUT_EXIT_CODE: i32 = 124;
 
 /// The exit code with which `safe.sh` says that the service could not spare the member even if all others were healthy.
-pub(super) const NEVER_SAFE_EXIT_CODE: i32 = 3;
+/// It is `EX_CONFIG` of sysexits.h. A script may pass on the code of a tool by accident, and tools use the low numbers.
+pub(super) const NEVER_SAFE_EXIT_CODE: i32 = 78;
 
 /// The number of final output lines that a step copies to its log when the member has exited.
 const QUOTED_LINES_MAX: usize = 10;

@@ -82,11 +82,11 @@ fn a_datanode_stops_only_if_the_others_live_and_no_block_depends_on_it() {
     hadoop.cluster.0.0.write("grown/env", "DATANODES=several\n");
     let run_safe = || hadoop.run_script("datanode", "safe", &[("HEARSAY_NEXT_CONFIG", &grown_config)]);
 
-    // The code 3 lets an update go on, so it must not hide a refusal that a repair would end.
+    // The code 78 lets an update go on, so it must not hide a refusal that a repair would end.
     pages.set_live_nodes(&[(9886, json!({ "lastContact": 7 }))]);
     assert_eq!(run_safe(), "1 the datanode 127.0.0.1:9886 has been silent for 7 s");
     pages.set_live_nodes(&[(9886, json!({}))]);
-    assert!(run_safe().starts_with("3 files have been written with one replica"));
+    assert!(run_safe().starts_with("78 files have been written with one replica"));
     pages.set_attribute("FSNamesystem", "BlocksTotal", 0);
 
     // While a client socket occupies a port, nothing can listen there. That port stands in for a dead datanode.
@@ -148,7 +148,7 @@ fn the_only_member_of_a_role_may_stop_for_an_operation_but_makes_an_update_warn(
         assert_eq!(hadoop.run_script(role, "safe", &[next_config]), "0");
 
         let verdict = hadoop.run_script(role, "safe", &[next_config, ("HEARSAY_MAINTENANCE", "1")]);
-        assert!(verdict.starts_with("3 it is the only "), "{verdict}");
+        assert!(verdict.starts_with("78 it is the only "), "{verdict}");
     }
 }
 
