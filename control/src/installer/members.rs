@@ -143,14 +143,21 @@ pub(super) async fn survey(host: &mut impl Surroundings, record: &Record) -> Vec
     let members = present_members(host, record).await.unwrap_or_default();
 
     let mut healthy = Vec::new();
+    let mut serving = Vec::new();
     for member in members {
-        match assess(host, &member).await.into_result() {
+        let health = assess(host, &member).await;
+        // A member whose check was too slow may still lead.
+        if health.may_serve() {
+            serving.push(member.clone());
+        }
+
+        match health.into_result() {
             Ok(()) => healthy.push(member),
-            Err(reason) => host.warn(&format!("{member} is not healthy before the change: {reason}")),
+            Err(reason) => host.warn(&format!("{member} has failed its check before the change: {reason}")),
         }
     }
 
-    report_leadership(host, &healthy).await;
+    report_leadership(host, &serving).await;
     healthy
 }
 
