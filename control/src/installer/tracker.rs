@@ -260,6 +260,7 @@ mod tests {
             was_healthy: true,
             mark: None,
             recoveries: 0,
+            members: Vec::new(),
         }
     }
 

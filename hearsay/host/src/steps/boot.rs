@@ -56,7 +56,8 @@ fn ensure_own_machine() -> Result<(), String> {
 /// Saves the names of the running daemons that start at boot, and warns of the others.
 pub(super) fn save_daemons(context: &mut StepContext, record: &Record) -> Result<(), String> {
     ensure_own_machine()?;
-    context.shell.set_time_limit(CHECK_TIMEOUT);
+    // A failure here rolls the whole patch back, so a busy systemd gets more time than for a routine check.
+    context.shell.set_time_limit(record.release.ready.max(CHECK_TIMEOUT));
     let units = if services::has_systemd() {
         services::show_all(&mut context.shell)?
     } else {
