@@ -59,7 +59,7 @@ impl Fleet {
     /// Keeps the reason of the first host on which the check has failed, since the job's own reason only counts them.
     pub(super) fn on_rollback_objection(&mut self, id: JobId, reason: String) {
         self.change_update(id, |row| {
-            row.rollback_refusal = row.rollback_refusal.take().or(Some(reason))
+            row.rollback_refusal = row.rollback_refusal.take().or(Some(reason));
         });
     }
 

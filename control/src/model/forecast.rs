@@ -1,13 +1,14 @@
 //! Foretells which packages of an update or patch could not be rolled back. A dry run contacts no host, so the forecast
 //! rests on each host's last search for pending upgrades.
 
-use super::patch::{Pending, Upgrade};
+use super::patch::{Choice, Pending, Upgrade};
 use super::release::{Kind, Release};
 
 /// Returns whether a release changes packages, and wants to be able to roll them back.
 #[must_use]
 pub fn applies_to(release: &Release) -> bool {
-    matches!(release.kind, Kind::Apt | Kind::Dnf | Kind::Patch) && !release.no_rollback
+    let is_only_reboot = release.patch.as_ref().is_some_and(Choice::is_only_reboot);
+    matches!(release.kind, Kind::Apt | Kind::Dnf | Kind::Patch) && !release.no_rollback && !is_only_reboot
 }
 
 /// Returns the warnings for one host. `pending` is the result of its last search, if it has made one.

@@ -180,7 +180,9 @@ async fn poll_until_settled(client: &Client, mut text: String, is_quiet: bool) -
         }
 
         if !is_quiet {
-            if let Some(reason) = saved.update.reason.as_ref().filter(|_| !has_failed) {
+            // While the hosts of services are asked, the rollback may still be refused.
+            let is_due = !has_failed && saved.update.rollback_check.is_none();
+            if let Some(reason) = saved.update.reason.as_ref().filter(|_| is_due) {
                 let activity = if saved.update.state == State::RollingBack {
                     "rolling back"
                 } else {

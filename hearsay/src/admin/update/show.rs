@@ -253,11 +253,12 @@ pub(super) fn print_preview(text: &str, json: bool) -> Result<(), Error> {
     waits_for
         .iter()
         .try_for_each(|job| output::print(format_args!("would wait for {job}")))?;
-    let title = release.title();
+    let work = match &release.patch {
+        Some(choice) if choice.is_only_reboot() => "reboot".to_owned(),
+        _ => format!("install {} on", release.title()),
+    };
     let hosts = host_count_text(&hosts);
-    output::print(format_args!(
-        "dry run: would install {title} on {hosts}, {parallel} at a time"
-    ))
+    output::print(format_args!("dry run: would {work} {hosts}, {parallel} at a time"))
 }
 
 /// Returns the version that a host had before the update. It is `-` for a patch, or if there is no such version.

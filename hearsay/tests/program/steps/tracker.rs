@@ -50,13 +50,19 @@ fn a_failure_without_rollback_is_unhealthy_at_once() {
 
 #[test]
 fn a_stored_record_of_a_patch_is_read_whole() {
-    let stored = include_str!("../../samples/record-2.json");
-    let record: Record = serde_json::from_str(stored).unwrap();
-    assert_eq!(
-        (record.format, record.phase, record.release.is_patch()),
-        (2, Phase::Installed, true)
-    );
-    assert_eq!(serde_json::to_string(&record).unwrap(), stored.trim_end());
+    let samples = [
+        (2, include_str!("../../samples/record-2.json")),
+        (3, include_str!("../../samples/record-3.json")),
+    ];
+
+    for (format, stored) in samples {
+        let record: Record = serde_json::from_str(stored).unwrap();
+        assert_eq!(
+            (record.format, record.phase, record.release.is_patch()),
+            (format, Phase::Installed, true)
+        );
+        assert_eq!(serde_json::to_string(&record).unwrap(), stored.trim_end());
+    }
 }
 
 #[test]
