@@ -41,6 +41,11 @@ pub const GIT_CHECKOUT: Need = Need {
 };
 /// A kernel with IPv6.
 pub const IPV6: Need = Need { what: "IPv6", probe: "test -e /proc/net/if_inet6" };
+/// PostgreSQL's server and client, where Debian installs them.
+pub const POSTGRES: Need = Need {
+    what: "PostgreSQL 14 or later (apt-get install postgresql)",
+    probe: "command -v psql && ls /usr/lib/postgresql/*/bin/postgres | grep -E '/(1[4-9]|[2-9][0-9])/'",
+};
 /// The Python 3 interpreter.
 pub const PYTHON: Need = Need { what: "python3", probe: "python3 --version" };
 /// HashiCorp's program `serf`.

@@ -10,6 +10,7 @@ mod hadoop;
 mod maintenance;
 mod membership;
 mod page;
+mod postgres;
 mod redis;
 
 use std::fs;
