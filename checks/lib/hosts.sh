@@ -24,7 +24,11 @@ bootstrap() {
 extend_image() {
     mkdir root
     tar -C root -xf "$host_files"
-    DEBIAN_FRONTEND=noninteractive quietly unshare --pid --fork --root root --mount-proc sh -ec "$image_set_up"
+
+    # The check's own temporary folder does not exist in there, and the script of ca-certificates needs one.
+    TMPDIR=/tmp DEBIAN_FRONTEND=noninteractive \
+        quietly unshare --pid --fork --root root --mount-proc sh -ec "$image_set_up"
+
     tar -C root --exclude='./var/cache/apt/archives/*.deb' --exclude='./var/lib/apt/lists/*' -cf root.tar .
     rm -rf root
 }
