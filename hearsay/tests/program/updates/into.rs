@@ -1,7 +1,7 @@
 //! Tests what `--into` does with the data that a program writes into its release, and with the owners of an archive.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -99,6 +99,28 @@ fn a_shared_folder_takes_over_the_data_and_outlasts_rollbacks_and_releases() {
     assert_says(&host.update(6, "--shared var --shared var/a"), "overlap");
     assert_says(&host.update(6, &format!("{shared} --shared app/a")), "leads through");
     assert_says(&host.update(5, shared), "1 unchanged");
+}
+
+#[test]
+fn sharing_a_whole_folder_after_a_part_of_it_keeps_the_rest() {
+    let host = IntoHost::up();
+    host.update(1, "--shared var/log/app");
+    host.write("opt/current/var/log/app/today", "lines");
+    host.write("opt/current/var/log/audit", "logins");
+    host.write("opt/current/var/app.sqlite", "rows");
+    fs::set_permissions(host.path("opt/current/var"), fs::Permissions::from_mode(0o700)).unwrap();
+    let files = ["seed", "log/app/today", "log/audit", "app.sqlite"];
+    let contents = || files.map(|file| host.read(&format!("opt/current/var/{file}")));
+
+    assert_says(&host.update(2, "--shared var --check false"), "ROLLED_BACK");
+    assert_eq!(contents(), ["seed", "lines", "logins", "rows"]);
+
+    host.write("opt/current/var/later", "after the rollback");
+    let output = host.update(2, "--shared var");
+    assert!(output.contains("SUCCESSFUL") && !output.contains("warning"), "{output}");
+    assert_eq!(contents(), ["seed", "lines", "logins", "rows"]);
+    assert_eq!(host.read("opt/shared/var/later"), "after the rollback");
+    assert_eq!(fs::metadata(host.path("opt/shared/var")).unwrap().mode() & 0o777, 0o700);
 }
 
 #[test]

@@ -337,7 +337,8 @@ fn warn_of_left_files(context: &mut StepContext, new: &Release, paths: &ReleaseP
 
     let shared = SharedPaths::of(new);
     let mut left = strays::find(context, &folder, &shared.folder);
-    left.retain(|file| !shared.will_adopt(&folder, file));
+    let adopted = shared.to_adopt(&folder);
+    left.retain(|file| !adopted.iter().any(|path| file.starts_with(path)));
     strays::warn(
         context,
         &folder,
@@ -351,15 +352,16 @@ fn refuse_dropped_shares(context: &mut StepContext, new: &Release, current: Opti
     let Some(earlier) = current.map(|record| SharedPaths::of(&record.release)) else {
         return Ok(());
     };
-    let Some(path) = SharedPaths::of(new).first_dropped(&earlier) else {
+    let dropped = SharedPaths::of(new).dropped(&earlier);
+    if dropped.is_empty() {
         return Ok(());
-    };
+    }
 
-    let data = earlier.folder.join(path);
+    let flags = Vec::from_iter(dropped.iter().map(|path| format!("--shared {}", path.display())));
     let problem = format!(
-        "this update drops --shared {}, so it lacks {}",
-        path.display(),
-        data.display()
+        "this update drops {}, so the new version does not see that data in {}",
+        flags.join(" "),
+        earlier.folder.display()
     );
     if !new.force {
         return Err(format!("{problem}: give the option again, or use --force"));

@@ -2,7 +2,7 @@
 //! `DIR/shared` that lasts across versions, and each release has a link to it at the same relative path.
 
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt as _, chown, symlink};
 use std::path::{Path, PathBuf};
 
 use base::atomic::sync_folder;
@@ -26,19 +26,51 @@ impl SharedPaths {
         }
     }
 
-    /// Returns a path that `earlier` shares and this release does not, unless it is within one that is shared.
-    pub(super) fn first_dropped<'a>(&self, earlier: &'a Self) -> Option<&'a PathBuf> {
-        earlier.paths.iter().find(|path| !self.covers(path))
+    /// Returns the paths that `earlier` shares and this release does not, unless they are within one that is shared.
+    pub(super) fn dropped<'a>(&self, earlier: &'a Self) -> Vec<&'a PathBuf> {
+        earlier.paths.iter().filter(|path| !self.covers(path)).collect()
     }
 
     fn covers(&self, file: &Path) -> bool {
         self.paths.iter().any(|path| file.starts_with(path))
     }
 
-    /// Returns whether the installation will move a file of the present release into the shared folder.
-    pub(super) fn will_adopt(&self, release: &Path, file: &Path) -> bool {
-        let is_new = |path: &PathBuf| !exists(&self.folder.join(path)) && has_own(release, path);
-        self.paths.iter().any(|path| file.starts_with(path) && is_new(path))
+    /// Returns the paths that the installation will move from the present release into the shared folder.
+    pub(super) fn to_adopt(&self, release: &Path) -> Vec<PathBuf> {
+        let mut paths = self.paths.clone();
+        for folder in self.partly_shared_folders(release) {
+            paths.extend(entries(release, &folder));
+        }
+
+        paths.retain(|path| !exists(&self.folder.join(path)) && has_own(release, path));
+        paths
+    }
+
+    /// Returns the folders that are to be shared whole, and of which a release shares only a part so far. An example
+    /// is `conf`, if the release was installed with `--shared conf/app.ini`.
+    fn partly_shared_folders(&self, release: &Path) -> Vec<PathBuf> {
+        let is_on_both_sides = |path: &PathBuf| has_own(release, path) && self.folder.join(path).is_dir();
+        let mut unvisited = Vec::from_iter(self.paths.iter().cloned().filter(is_on_both_sides));
+        let mut folders = Vec::new();
+
+        while let Some(folder) = unvisited.pop() {
+            for entry in entries(release, &folder) {
+                if is_on_both_sides(&entry) {
+                    unvisited.push(entry);
+                } else if self.is_linked(release, &entry) {
+                    let parents = folder.ancestors().take_while(|parent| self.covers(parent));
+                    folders.extend(parents.map(Path::to_path_buf));
+                }
+            }
+        }
+
+        folders.sort();
+        folders.dedup();
+        folders
+    }
+
+    fn is_linked(&self, release: &Path, path: &Path) -> bool {
+        fs::read_link(release.join(path)).is_ok_and(|target| target.ends_with(Path::new("shared").join(path)))
     }
 
     /// Fails if a release has a link or a file where a shared path needs a folder.
@@ -58,13 +90,25 @@ impl SharedPaths {
     /// far, or else from the new one. If neither has it, it becomes an empty folder.
     pub(super) fn install(&self, old: Option<&Path>, new: &Path) -> Result<(), String> {
         self.check_room(new)?;
+
+        if let Some(old) = old {
+            // These folders were created only to hold the part that was shared, and now replace those of the release.
+            for folder in self.partly_shared_folders(old) {
+                copy_access(&old.join(&folder), &self.folder.join(&folder))?;
+            }
+            for path in self.to_adopt(old) {
+                self.adopt(old, &path)?;
+            }
+        }
+
         for path in &self.paths {
             let shared = self.folder.join(path);
             if !exists(&shared) {
-                create_parents(&shared)?;
-                match old.into_iter().chain([new]).find(|release| has_own(release, path)) {
-                    Some(release) => self.adopt(release, path)?,
-                    None => create_folder(&shared, 0o755)?,
+                if has_own(new, path) {
+                    self.adopt(new, path)?;
+                } else {
+                    create_parents(&shared)?;
+                    create_folder(&shared, 0o755)?;
                 }
             }
 
@@ -79,7 +123,13 @@ impl SharedPaths {
         let is_lacking = |path: &&PathBuf| {
             exists(&self.folder.join(path)) && has_plain_parents(release, path) && !exists(&release.join(path))
         };
-        let mut lacking = self.paths.iter().filter(is_lacking);
+
+        let mut paths = self.paths.clone();
+        for folder in self.partly_shared_folders(release) {
+            paths.extend(entries(&self.folder, &folder));
+        }
+
+        let mut lacking = paths.iter().filter(is_lacking);
         lacking.try_for_each(|path| self.link(release, path))
     }
 
@@ -87,6 +137,7 @@ impl SharedPaths {
     fn adopt(&self, release: &Path, path: &Path) -> Result<(), String> {
         let own = release.join(path);
         let shared = self.folder.join(path);
+        create_parents(&shared)?;
         fs::rename(&own, &shared)
             .and_then(|()| sync_folder(shared.parent().unwrap_or(&shared)))
             .map_err(|error| format!("cannot move {} to {}: {error}", own.display(), shared.display()))?;
@@ -105,6 +156,20 @@ impl SharedPaths {
 /// Unlike `Path::exists`, this is also true for a link that leads nowhere.
 fn exists(path: &Path) -> bool {
     path.symlink_metadata().is_ok()
+}
+
+/// Returns the entries of a folder below `top`, as paths relative to `top`.
+fn entries(top: &Path, folder: &Path) -> Vec<PathBuf> {
+    let found = fs::read_dir(top.join(folder)).into_iter().flatten().flatten();
+    found.map(|entry| folder.join(entry.file_name())).collect()
+}
+
+/// Gives a folder the owner and the permissions of another.
+fn copy_access(from: &Path, to: &Path) -> Result<(), String> {
+    let model = from.metadata().map_err(cannot("read", from))?;
+    chown(to, Some(model.uid()), Some(model.gid()))
+        .and_then(|()| fs::set_permissions(to, model.permissions()))
+        .map_err(cannot("change", to))
 }
 
 /// Returns whether a release itself has a folder or file at a path, and not just a link.
