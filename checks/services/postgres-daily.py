@@ -120,6 +120,20 @@ def changes(scene: Scene) -> None:
     equal(db.set_aside(), [], "the members that needed a new copy")
 
 
+def missed_limits(scene: Scene) -> None:
+    """A standby that was kept down while max_connections rose and fell returns with the present value."""
+    db = Database(scene, "conf.max_connections=150")
+    for first, values in ((0, [50]), (1000, [200, 50])):
+        db.run("stop", "--on", "h3")
+        for value in values:
+            db.run("set", f"conf.max_connections={value}")
+        db.fill(first)
+
+        db.run("start", "--on", "h3")
+        equal(db.sql("h3", "SHOW max_connections"), "50", f"the setting after {values}")
+        db.await_rows(first + 1000)
+
+
 def passwords(scene: Scene) -> None:
     """A new password is rolled back with its change, and ends the old one. All members also follow a new port."""
     db = Database(scene)
@@ -326,4 +340,4 @@ def backup(scene: Scene) -> None:
 
 if __name__ == "__main__":
     failures = [death, hung_primary, lost_storage, older_primary, forked_primary]
-    main(changes, passwords, synchronous, *failures, added_again, backup)
+    main(changes, missed_limits, passwords, synchronous, *failures, added_again, backup)

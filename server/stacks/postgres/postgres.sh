@@ -11,6 +11,18 @@ DATA=$HEARSAY_STORAGE/data
 DIVERGED=$HEARSAY_STORAGE/diverged
 # The other passwords that the service may have during a rotation, one in each line.
 OTHER_PASSWORDS=$HEARSAY_ROOT/other-passwords
+# The output of `raised_limits` with which the server was started.
+RAISED_LIMITS=$HEARSAY_ROOT/raised-limits
+
+# A standby must have at least as much of each of these settings as the primary had when it wrote the WAL. The values
+# are their names in the control file.
+declare -A LIMITS=(
+    [max_connections]=max_connections
+    [max_locks_per_transaction]=max_locks_per_xact
+    [max_prepared_transactions]=max_prepared_xacts
+    [max_wal_senders]=max_wal_senders
+    [max_worker_processes]=max_worker_processes
+)
 
 # The seconds after which a statement counts as unanswered.
 SQL_TIMEOUT=5
@@ -96,19 +108,36 @@ create_data() {
 
 # ---- the server ----
 
+# Prints NAME=VALUE for each limit of which a standby needs more than it is configured for. That happens if the limit
+# was lowered while the standby was down or behind.
+raised_limits() {
+    local name needed
+    [ -e "$DATA/standby.signal" ] || return 0
+
+    for name in "${!LIMITS[@]}"; do
+        needed=$(control_field "${LIMITS[$name]} setting")
+        if ((needed > $(configured "$HEARSAY_ROOT" "$name"))); then echo "$name=$needed"; fi
+    done
+}
+
+have_limits_changed() { [ "$(raised_limits)" != "$(cat "$RAISED_LIMITS" 2>/dev/null)" ]; }
+
 # Runs the server until it is told to stop. A primary that steps down returns as a standby without leaving run.sh,
 # because Hearsay would give a member that has exited a new copy of all data.
 serve() {
-    local server='' is_stopping='' status sockets
+    local server='' is_stopping='' status sockets limits
     write_config
     # A socket's path may have only 107 bytes, so it is relative to the data.
     sockets=$(realpath --relative-to="$DATA" "$HEARSAY_ROOT")
 
     trap 'is_stopping=1; kill -INT "$server" 2>/dev/null || true' INT TERM
     while [ -z "$is_stopping" ]; do
+        mapfile -t limits < <(raised_limits)
+        printf '%s\n' "${limits[@]}" | write_file "$RAISED_LIMITS"
+
         # A command in the background would ignore SIGINT until it has installed its own handler.
         env --default-signal=INT --unset=POSTGRES_PASSWORD "$BIN/postgres" -D "$DATA" -k "\"$sockets\"" \
-            --config-file="$HEARSAY_ROOT/postgresql.conf" --hba-file="$HEARSAY_ROOT/pg_hba.conf" &
+            --config-file="$HEARSAY_ROOT/postgresql.conf" --hba-file="$HEARSAY_ROOT/pg_hba.conf" "${limits[@]/#/--}" &
         server=$!
         # A signal that came while the server was being started has not reached it.
         [ -z "$is_stopping" ] || kill -INT "$server" 2>/dev/null || true
@@ -117,7 +146,10 @@ serve() {
         while kill -0 "$server" 2>/dev/null; do wait "$server" || true; done
         status=0
         wait "$server" || status=$?
-        [[ $status = 0 && -e $DATA/standby.signal ]] || exit "$status"
+
+        [ -e "$DATA/standby.signal" ] || exit "$status"
+        # A standby that is starting exits if the WAL asks for a higher limit.
+        ((status == 0)) || have_limits_changed || exit "$status"
     done
 }
 

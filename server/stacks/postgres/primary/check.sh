@@ -56,6 +56,6 @@ for_responding depose "${missing[@]}"
     fail "commits wait, since synchronous_standbys is $SYNCHRONOUS_STANDBYS and $streaming standbys are streaming"
 
 detail="primary, $streaming of ${#PEERS[@]} standbys streaming"
-((SYNCHRONOUS_STANDBYS == 0)) || detail+=", commits wait for $SYNCHRONOUS_STANDBYS"
+((SYNCHRONOUS_STANDBYS == 0)) || detail+=", $SYNCHRONOUS_STANDBYS synchronous"
 ((streaming == 0)) || detail+=", $(lag_text "$lag")"
 echo "$detail"

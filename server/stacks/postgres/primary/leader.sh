@@ -14,6 +14,6 @@ next() { configured "$HEARSAY_NEXT_CONFIG" "$1"; }
 (($(next_synchronous_standbys) >= SYNCHRONOUS_STANDBYS)) || exit 1
 
 # A standby does not start with less of one of these than its primary has.
-for name in max_connections max_locks_per_transaction max_prepared_transactions max_wal_senders max_worker_processes; do
+for name in "${!LIMITS[@]}"; do
     (($(next "$name") >= $(configured "$HEARSAY_CONFIG" "$name"))) || exit 1
 done

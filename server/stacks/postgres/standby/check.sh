@@ -14,6 +14,12 @@ read_own_state
 [ "${own[role]}" = standby ] || fail "it has become a primary. $KEEP"
 [ ! -e "$DIVERGED" ] || give_up "it has writes that the primary lacks. $KEEP"
 
+# run.sh starts the server again, with the limits that the WAL needs now.
+if have_limits_changed; then
+    kill -INT "$(head -n 1 "$DATA/postmaster.pid")"
+    fail 'it is restarting, because it has applied a change of a limit such as max_connections'
+fi
+
 if ! read_state primary "${PRIMARY[@]}"; then
     ! is_wrong_password "$error" || fail 'the primary has another password: correct the file, and restart this member'
     fail "no connection to the primary on $PRIMARY_HOST: $error"
@@ -33,6 +39,12 @@ if [ "$state" != streaming ]; then
     [ "$state" != catchup ] || fail "it is catching up, with a $(lag_text "$lag")"
     fail "it does not stream from the primary on $PRIMARY_HOST: see its log"
 fi
+
+# That restart must come while this member has its turn in a change, so it is not healthy before.
+while IFS='=' read -r name value; do
+    [ "$(sql_at "${PRIMARY[@]}" "SHOW $name")" = "$value" ] ||
+        fail "it is catching up with a change of $name, with a $(lag_text "$lag")"
+done < <(grep -s = "$RAISED_LIMITS")
 
 [ -e "$HAS_STREAMED" ] || touch "$HAS_STREAMED"
 [ "$(sql 'SELECT pg_is_wal_replay_paused()')" = f ] || fail 'it has paused applying the WAL: see its log'
