@@ -40,6 +40,9 @@ pub(crate) struct RebootArguments {
     /// With --rolling: reboot a host although one of its components is inconsistent.
     #[arg(long, requires = "rolling")]
     force: bool,
+    /// With --rolling: reboot hosts although their services cannot spare them. A quorum may be lost.
+    #[arg(long, requires = "rolling")]
+    ignore_services: bool,
     #[command(flatten)]
     target: TargetFlags,
     #[command(flatten)]
@@ -54,6 +57,7 @@ impl RebootArguments {
             ready,
             soak,
             force,
+            ignore_services,
             target,
             submit,
         } = self;
@@ -63,6 +67,7 @@ impl RebootArguments {
             let (key, detach) = submit.into_key_and_detach();
             let mut body = rolling_patch(&spec, ready, soak);
             body["force"] = force.into();
+            body["ignore_services"] = ignore_services.into();
             let flags = RolloutFlags::without_hosts(key, dry_run, detach);
             return flags.run(client, UpdateFamily::Patches, &body.to_string(), json).await;
         }

@@ -22,6 +22,9 @@ use crate::admin::update::rollout::{RolloutFlags, RolloutLimits};
 use crate::client::Client;
 use crate::error::Error;
 
+/// The values of `--reboot`.
+const REBOOT_RULES: [&str; 2] = ["needed", "always"];
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct PatchApplyArguments {
     /// Names, patterns such as 'libssl*', or NAME=VERSION. Default: all. Only installed packages are upgraded.
@@ -48,7 +51,7 @@ pub(crate) struct PatchApplyArguments {
     #[command(flatten)]
     sources: Sources,
     /// Reboot each host that needs it, and wait for its units and members. --reboot=always reboots every host.
-    #[arg(long, value_name = "WHEN", help_heading = "Health", value_parser = ["needed", "always"])]
+    #[arg(long, value_name = "WHEN", help_heading = "Health", value_parser = REBOOT_RULES)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "needed")]
     reboot: Option<String>,
     /// Restart the units that use replaced libraries, except those that would end sessions or containers.
@@ -84,6 +87,15 @@ impl PatchApplyArguments {
     /// Validates the flags, uploads the files of `--previous`, and returns the JSON body of the request.
     pub(in crate::admin) async fn prepare_body(&self, client: &Client) -> Result<Value, Error> {
         let Self { rollout, limits, .. } = self;
+
+        // The value of --reboot is optional, so a word after a space arrives as the name of a package.
+        let stray_rule = self.packages.iter().find(|name| REBOOT_RULES.contains(&name.as_str()));
+        if let (Some(_), Some(rule)) = (&self.reboot, stray_rule) {
+            return Err(Error::Usage(format!(
+                "`{rule}` would be the name of a package: write --reboot={rule}"
+            )));
+        }
+
         let mut body = json!({
             "packages": self.packages,
             "security": self.security,

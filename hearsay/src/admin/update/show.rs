@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use control::model::job::JobId;
+use control::model::patch::RebootRule;
 use control::model::release::Release;
 use control::model::update::{HostState, Preview, SavedUpdate, State, UpdateHost};
 use serde_json::value::RawValue;
@@ -257,8 +258,18 @@ pub(super) fn print_preview(text: &str, json: bool) -> Result<(), Error> {
         Some(choice) if choice.is_only_reboot() => "reboot".to_owned(),
         _ => format!("install {} on", release.title()),
     };
+    let choice = release.patch.as_ref().filter(|choice| !choice.is_only_reboot());
+    let reboots = match choice.and_then(|choice| choice.reboot) {
+        Some(RebootRule::Always) => ", and reboot each",
+        Some(_) => ", and reboot each that needs it",
+        None => "",
+    };
+    let limit = if has_members { "at most " } else { "" };
     let hosts = host_count_text(&hosts);
-    output::print(format_args!("dry run: would {work} {hosts}, {parallel} at a time"))
+
+    output::print(format_args!(
+        "dry run: would {work} {hosts}, {limit}{parallel} at a time{reboots}"
+    ))
 }
 
 /// Returns the version that a host had before the update. It is `-` for a patch, or if there is no such version.

@@ -31,6 +31,11 @@ fn a_patch_installs_the_tested_versions_although_newer_ones_have_appeared() {
     host.assert_exit(&format!("{apply} --like-patch 2 --exclude db"), 0, "patch 3 SUCCESSFUL");
     assert_eq!(host.package_state(), "db=1 tool=1 web=2 ;");
 
+    let plan = host.run(&format!("{apply} --reboot --dry-run"));
+    assert!(plan.stdout.ends_with(", and reboot each that needs it\n"), "{plan:?}");
+    let spaced = host.run(&format!("{apply} --reboot always --dry-run"));
+    assert!(spaced.stderr.contains("write --reboot=always"), "{spaced:?}");
+
     // A schedule looks the versions up when it runs. The packages in the test's folder never need a reboot.
     let add = host.run("schedule add weekly --patch --on h1 --soak 0s --like-hosts h1 --reboot");
     assert_eq!(add.code, Some(0), "{add:?}");
