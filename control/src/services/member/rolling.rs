@@ -96,7 +96,7 @@ impl<S: Site> ActiveMember<'_, S> {
         self.site
             .rotate(&Release { secrets: current.secrets, ..new.clone() }, Some([&old, &new]))?;
         self.site
-            .say("accepts the old and the new secrets until all members have restarted");
+            .say("is prepared for both the old and the new secrets until all members have restarted");
         Ok(())
     }
 

@@ -214,7 +214,7 @@ impl Operation {
                 Some("the promotion has taken effect: the same command completes it".to_owned())
             }
             update::State::Failed if self.kind == "stop" && !self.on.is_empty() => Some(format!(
-                "members that have stopped are kept down: see `hearsay service status {name}`"
+                "if a member did stop, it is kept down: see `hearsay service status {name}`"
             )),
             update::State::Failed if matches!(&*self.kind, "shrink" | "promote") => {
                 Some("the same command continues".to_owned())

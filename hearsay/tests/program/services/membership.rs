@@ -478,7 +478,7 @@ fn an_add_after_a_promotion_does_not_start_empty_beside_the_data() {
     let names_a_role = |role| {
         refused
             .stdout
-            .contains(&format!("with --role {role}. --force starts empty"))
+            .contains(&format!("with --role {role}, unless another host"))
     };
     assert!(names_a_role("head=h2") || names_a_role("hand=h1"), "{refused:?}");
 

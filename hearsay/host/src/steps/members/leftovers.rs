@@ -46,7 +46,7 @@ pub(super) fn refuse_empty_start(
 
     Err(format!(
         "{host} would start an empty {}, and has data of {service} as {}. To use that: {remedy} with \
-         --role {}={host}. --force starts empty, and leaves {}",
+         --role {}={host}, unless another host has had that role since. --force starts empty, and leaves {}",
         member.role(),
         removed.role(),
         removed.role(),
