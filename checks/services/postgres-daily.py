@@ -274,6 +274,8 @@ def lost_storage(scene: Scene) -> None:
     db.mend_stream("h3")
     until(lambda: "shrink h3 and grow it again" in db.members("detail")["h3"], True, "the advice for h3", 90)
     db.run("shrink", "--on", "h3")
+    # After the promotion below, the checkpoint of h1's copy must not delete the WAL that h3 needs.
+    db.run("set", "wal_keep_size=1GB")
     db.run("grow", "--role", "standby=h3")
     db.await_rows(4000)
 
