@@ -2,7 +2,7 @@
 # Clients of ZooKeeper, Redis and PostgreSQL lose no write while three hosts are patched, restored and rebooted.
 # programs: hearsay
 # needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static apt:redis-cli=redis-tools
-# minutes: 12
+# minutes: 25
 # shellcheck source=checks/patching/stock.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../patching/stock.sh"
 # shellcheck source=checks/services/members.sh

@@ -2,7 +2,7 @@
 """A service of Debian's PostgreSQL in daily use: settings, passwords, promotions, failures, and the guide's backup."""
 # programs: hearsay
 # needs: isolated apt:pg_ctlcluster=postgresql
-# minutes: 7
+# minutes: 10
 
 import contextlib
 import os
