@@ -49,8 +49,8 @@ impl SharedPaths {
     /// Returns the folders that are to be shared whole, and of which a release shares only a part so far. An example
     /// is `conf`, if the release was installed with `--shared conf/app.ini`.
     fn partly_shared_folders(&self, release: &Path) -> Vec<PathBuf> {
-        let is_on_both_sides = |path: &PathBuf| has_own(release, path) && self.folder.join(path).is_dir();
-        let mut unvisited = Vec::from_iter(self.paths.iter().cloned().filter(is_on_both_sides));
+        let is_on_both_sides = |path: &Path| has_own(release, path) && self.folder.join(path).is_dir();
+        let mut unvisited = Vec::from_iter(self.paths.iter().filter(|path| is_on_both_sides(path)).cloned());
         let mut folders = Vec::new();
 
         while let Some(folder) = unvisited.pop() {
