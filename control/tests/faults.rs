@@ -43,6 +43,12 @@ fn updates_end_all_new_or_all_old_among_faults() {
 }
 
 #[test]
+fn a_host_keeps_its_turn_between_its_installation_and_its_reboot() {
+    // With this seed, an earlier update owes a restore on another host of the service when the installation ends.
+    assert_eq!(run_updates(7049, None).violation, None);
+}
+
+#[test]
 fn batches_keep_their_promises_among_faults() {
     let mut tally = Tally::default();
     for seed in 0..size(8, 15) {

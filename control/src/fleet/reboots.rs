@@ -9,28 +9,31 @@
 
 use super::Fleet;
 use super::requests::{TIMEOUT_MARGIN, step_stage};
-use super::rollout::RolloutHost;
+use super::rollout::{Rollout, RolloutHost};
 use super::turns::{member_rules, time_for_members};
 use crate::model::job::{self, JobId, Task};
 use crate::model::step::{Step, Target};
 use crate::model::time::Now;
 use crate::model::update::HostState;
 
+impl Rollout {
+    /// Returns whether a host of a running patch has installed, and its reboot has yet to start.
+    pub(super) fn is_reboot_due(&self, host: &RolloutHost) -> bool {
+        let is_running = self.has_open_job && self.row.reason.is_none();
+        let has_installed = host.row.state == HostState::Updated && host.row.reboot_job.is_none();
+
+        // A host is spared only if it has said so. If its report was lost, a needless reboot does less harm than a
+        // patch that claims success while the old kernel runs.
+        is_running && has_installed && self.row.release.reboot().is_some() && !host.row.notes.stays_up
+    }
+}
+
 impl Fleet {
     /// Starts the reboot of each host of a running patch that has installed, and needs one.
     pub(super) fn start_due_reboots(&mut self, now: Now, id: JobId) {
         let rollout = &self.rollouts[&id];
-        if rollout.row.release.reboot().is_none() {
-            return;
-        }
-
-        // A host is spared only if it has said so. If its report was lost, a needless reboot does less harm than a
-        // patch that claims success while the old kernel runs.
-        let is_due = |host: &&RolloutHost| {
-            host.row.state == HostState::Updated && host.row.reboot_job.is_none() && !host.row.notes.stays_up
-        };
-        let due = Vec::from_iter(rollout.hosts.values().filter(is_due).map(|host| host.row.host.clone()));
-        for host in due {
+        let due = rollout.hosts.values().filter(|host| rollout.is_reboot_due(host));
+        for host in Vec::from_iter(due.map(|host| host.row.host.clone())) {
             self.start_reboot(now, id, &host);
         }
     }

@@ -24,7 +24,7 @@ pub(super) struct Rollout {
     /// The update's hosts, by name.
     pub(super) hosts: BTreeMap<String, RolloutHost>,
     /// True until the update's own job has ended.
-    has_open_job: bool,
+    pub(super) has_open_job: bool,
     /// The next time at which a restore is due, or at which an absent host is marked as deferred.
     pub(super) wake_at: Option<Duration>,
 }

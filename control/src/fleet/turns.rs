@@ -119,7 +119,10 @@ impl Fleet {
         let is_in_own_job = self.engine.has_active_task(&host.row.host, id);
         // Preparing and verifying are tasks of the update's own job too, but they stop nothing.
         let is_installing = is_in_own_job && self.engine.is_installing(id) && host.row.state != HostState::Skipped;
-        is_installing || host.is_restoring || self.is_rebooting(host)
+        // Another update may advance between the end of the installation and the start of the reboot.
+        let is_about_to_reboot = self.rollouts[&id].is_reboot_due(host);
+
+        is_installing || is_about_to_reboot || self.is_rebooting(host) || host.is_restoring
     }
 
     /// Returns each host that has its turn in any open update and may stop a member in it, together with that update.
