@@ -60,7 +60,9 @@ pub enum Sparing {
     Never(String),
 }
 
-/// Whether a step installs or restores, which decides how long it waits and whether a cancellation ends the wait.
+/// The direction of a step: forward installs, and back restores.
+///
+/// It decides how long the step waits, and whether a cancellation ends the wait.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Direction {
     Forward,

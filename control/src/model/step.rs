@@ -87,13 +87,15 @@ pub struct Target {
     pub version: String,
     /// Ticket of the update.
     pub ticket: Ticket,
-    /// How the step treats the members of services on its host. Agents of release 0.1.3 ignore this.
+    /// The rules for the members of services on the step's host. Agents of release 0.1.3 ignore them.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "MemberRules::is_default")]
     pub members: MemberRules,
 }
 
-/// How a step of an update treats the members of services on its host. A *member* is one role of a service on one host.
+/// The rules by which a step of an update treats the members of services on its host.
+///
+/// A *member* is one role of a service on one host.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

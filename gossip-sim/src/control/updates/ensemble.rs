@@ -38,7 +38,7 @@ pub(in super::super) struct Ensemble {
     pub(super) stops: Vec<MemberStop>,
 }
 
-/// What a step knew when it set out to stop its host's member.
+/// The facts that a step had when it set out to stop its host's member.
 #[derive(Debug, Clone, Default)]
 pub(super) struct StopCause {
     pub(super) mark: String,

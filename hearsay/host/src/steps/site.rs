@@ -51,7 +51,7 @@ pub(super) struct ComponentSite {
     started_at: Instant,
     /// The lock files that this step holds until it ends.
     locks: Vec<File>,
-    /// How the server wants this step to treat the members of services on this host.
+    /// The server's rules for the members of services on this host.
     member_rules: MemberRules,
     /// The members whose restart the release asks for, and that the installer has yet to restart.
     stale_members: Vec<HostMember>,

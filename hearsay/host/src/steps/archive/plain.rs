@@ -7,6 +7,7 @@
 //! A *component* is the software that is updated, and a `Record` stores an update's progress on this host. The module
 //! `reserved` stores JSON in files whose disk space is set aside in advance.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -337,8 +338,8 @@ fn warn_of_left_files(context: &mut StepContext, new: &Release, paths: &ReleaseP
 
     let shared = SharedPaths::of(new);
     let mut left = strays::find(context, &folder, &shared.folder);
-    let adopted = shared.to_adopt(&folder);
-    left.retain(|file| !adopted.iter().any(|path| file.starts_with(path)));
+    let adopted = BTreeSet::from_iter(shared.to_adopt(&folder));
+    left.retain(|file| !file.ancestors().any(|path| adopted.contains(path)));
     strays::warn(
         context,
         &folder,
