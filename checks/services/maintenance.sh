@@ -161,6 +161,18 @@ check_reboots() {
     is "$((count + 2)) $((count + 2)) $((count + 2))" boots
 }
 
+check_overruled() {
+    local before
+    read -ra before < <(boots)
+    run h3 'systemctl stop hearsay-service-zk-server'
+
+    quietly hearsay reboot --rolling --ignore-services --on h1 --soak 0s --ready 5m
+    is "$((before[0] + 1)) ${before[*]:1}" boots
+
+    run h3 'systemctl start hearsay-service-zk-server'
+    await healthy states
+}
+
 start_stock
 each prepare_host
 add_services
@@ -168,4 +180,5 @@ checks \
     program 'the rollback of an update does not remove the program that a member runs' \
     quorum 'with one ZooKeeper server down, neither a patch nor a reboot touches another' \
     security "Debian's security updates are installed and rolled back, and each stale member restarts" \
-    reboots "the servers' own packages are patched, and the hosts reboot one at a time"
+    reboots "the servers' own packages are patched, and the hosts reboot one at a time" \
+    overruled 'with --ignore-services, a host reboots although the quorum needs it, and the service recovers'

@@ -60,6 +60,22 @@ pub(crate) fn hearsay(arguments: &[&str]) -> Command {
     command
 }
 
+/// Returns a command that runs `hearsay` bound by the permissions of files, even if root runs the tests.
+pub(crate) fn hearsay_bound_by_permissions() -> Command {
+    let mut command = clean_command("env");
+    if rustix::process::geteuid().is_root() {
+        // The program must lose these capabilities, because they let root read every file.
+        command.args([
+            "setpriv",
+            "--inh-caps=-all",
+            "--bounding-set=-dac_override,-dac_read_search",
+        ]);
+    }
+
+    command.arg(env!("CARGO_BIN_EXE_hearsay"));
+    command
+}
+
 /// Returns a command that runs `hearsay` for at most 60 s. If the time runs out, the exit code is 124.
 fn time_limited_hearsay(arguments: &[&str]) -> Command {
     let mut command = clean_command("timeout");

@@ -15,7 +15,7 @@ use control::session::{Order, Outcome, ToHost};
 
 use super::AgentFixture;
 use super::server::script_order;
-use crate::support::{Process, clean_command, run};
+use crate::support::{Process, hearsay_bound_by_permissions, run};
 
 /// File content that is not even valid UTF-8.
 const GARBAGE: &[u8] = b"\xff\xfe garbage";
@@ -141,19 +141,8 @@ fn put_does_not_replace_an_unreadable_file() {
     let target = fixture.sandbox.write("target", "old");
     fs::set_permissions(&target, Permissions::from_mode(0o200)).unwrap();
 
-    let mut command = clean_command("env");
-    if rustix::process::geteuid().is_root() {
-        // The agent must lose these capabilities, because they let root read every file.
-        command.args([
-            "setpriv",
-            "--inh-caps=-all",
-            "--bounding-set=-dac_override,-dac_read_search",
-        ]);
-    }
-    command
-        .arg(env!("CARGO_BIN_EXE_hearsay"))
-        .args(agent_arguments(&fixture))
-        .stderr(Stdio::null());
+    let mut command = hearsay_bound_by_permissions();
+    command.args(agent_arguments(&fixture)).stderr(Stdio::null());
     let _agent = Process(command.spawn().unwrap());
     let mut session = fixture.server.accept_session();
 

@@ -8,13 +8,29 @@ use std::process::Command;
 use rustix::process::geteuid;
 
 use crate::jobs::Demo;
+use crate::support::{Sandbox, hearsay_bound_by_permissions};
 
 /// A demo whose only host installs an archive with the files `app` and `var/seed` below `opt`.
 struct IntoHost(Demo);
 
 impl IntoHost {
     fn up() -> Self {
-        let host = Self(Demo::up("1"));
+        Self::in_demo(Demo::up("1"))
+    }
+
+    /// Starts a host whose agent is bound by the permissions of files, like that of an ordinary user.
+    fn up_without_privileges() -> Self {
+        let demo = Demo(Sandbox::new(0));
+        let mut command = hearsay_bound_by_permissions();
+        command.env("HEARSAY_LOGIN", demo.0.path("login.toml"));
+
+        let ended = command.args(["demo", "up", "1"]).output().unwrap();
+        assert!(ended.status.success(), "{ended:?}");
+        Self::in_demo(demo)
+    }
+
+    fn in_demo(demo: Demo) -> Self {
+        let host = Self(demo);
         fs::create_dir_all(host.path("source/var")).unwrap();
         host.write("source/app", "program");
         host.write("source/var/seed", "seed");
@@ -121,6 +137,32 @@ fn sharing_a_whole_folder_after_a_part_of_it_keeps_the_rest() {
     assert_eq!(contents(), ["seed", "lines", "logins", "rows"]);
     assert_eq!(host.read("opt/shared/var/later"), "after the rollback");
     assert_eq!(fs::metadata(host.path("opt/shared/var")).unwrap().mode() & 0o777, 0o700);
+}
+
+#[test]
+fn data_that_the_agent_cannot_read_is_not_left_behind() {
+    let host = IntoHost::up_without_privileges();
+    host.update(1, "--shared var/log");
+    host.write("opt/current/var/app.sqlite", "rows");
+    let set_mode = |mode| fs::set_permissions(host.path("opt/current/var"), fs::Permissions::from_mode(mode)).unwrap();
+
+    // With the first mode the agent cannot list the folder, and with the others it cannot look at the entries.
+    for (mode, flags) in [
+        (0o300, "var"),
+        (0o600, "var"),
+        (0o600, "var/log --shared var/app.sqlite"),
+    ] {
+        set_mode(mode);
+        let refused = host.update(2, &format!("--shared {flags}"));
+        set_mode(0o700);
+
+        assert_says(&refused, "--shared cannot keep the data in");
+        assert!(!refused.contains("SUCCESSFUL"), "{refused}");
+        assert!(!host.path("opt/releases/2").exists());
+    }
+
+    assert_says(&host.update(2, "--shared var"), "SUCCESSFUL");
+    assert_eq!(host.read("opt/current/var/app.sqlite"), "rows");
 }
 
 #[test]

@@ -177,8 +177,8 @@ impl UpdateKind for PlainArchive {
         SharedPaths::of(new)
             .check_room(&paths.staged)
             .and_then(|()| strays::save_list(context, &paths.staged))
+            .and_then(|()| warn_of_left_files(context, new, &paths))
             .inspect_err(|_| drop(delete(&paths.staged)))?;
-        warn_of_left_files(context, new, &paths);
 
         let staged = FolderIdentity::from_path(&paths.staged);
         save_owned_folders(
@@ -330,15 +330,20 @@ impl UpdateKind for PlainArchive {
 }
 
 /// Warns of the files that programs have written into the present release, while there is time to save them.
-fn warn_of_left_files(context: &mut StepContext, new: &Release, paths: &ReleasePaths) {
-    let Ok(folder) = paths.link.canonicalize() else { return };
+///
+/// Fails if the agent cannot read data that it is to move into the shared folder.
+fn warn_of_left_files(context: &mut StepContext, new: &Release, paths: &ReleasePaths) -> Result<(), String> {
+    let Ok(folder) = paths.link.canonicalize() else {
+        return Ok(());
+    };
+    let shared = SharedPaths::of(new);
+    let adopted = BTreeSet::from_iter(shared.to_adopt(&folder)?);
+
     if !FolderIdentity::from_path(&folder).is_some_and(|folder| owned_folders(context).contains(&folder)) {
-        return;
+        return Ok(());
     }
 
-    let shared = SharedPaths::of(new);
     let mut left = strays::find(context, &folder, &shared.folder);
-    let adopted = BTreeSet::from_iter(shared.to_adopt(&folder));
     left.retain(|file| !file.ancestors().any(|path| adopted.contains(path)));
     strays::warn(
         context,
@@ -346,6 +351,7 @@ fn warn_of_left_files(context: &mut StepContext, new: &Release, paths: &ReleaseP
         &left,
         "the new version lacks, and a later update deletes,",
     );
+    Ok(())
 }
 
 /// Fails if the new release would no longer see data that the present one shares, unless the update is forced.

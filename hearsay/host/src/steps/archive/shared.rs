@@ -1,9 +1,9 @@
 //! Keeps the shared paths of an archive that is installed with `--into DIR`. Each is a folder or file below
 //! `DIR/shared` that lasts across versions, and each release has a link to it at the same relative path.
 
-use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown, symlink};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use base::atomic::sync_folder;
 use control::model::release::Release;
@@ -36,25 +36,30 @@ impl SharedPaths {
     }
 
     /// Returns the paths that the installation will move from the present release into the shared folder.
-    pub(super) fn to_adopt(&self, release: &Path) -> Vec<PathBuf> {
+    pub(super) fn to_adopt(&self, release: &Path) -> Result<Vec<PathBuf>, String> {
         let mut paths = self.paths.clone();
-        for folder in self.partly_shared_folders(release) {
-            paths.extend(entries(release, &folder));
+        for folder in self.partly_shared_folders(release)? {
+            paths.extend(entries(release, &folder)?);
         }
 
-        paths.retain(|path| !exists(&self.folder.join(path)) && has_own(release, path));
-        paths
+        paths.retain(|path| !exists(&self.folder.join(path)));
+        for path in &paths {
+            require_reachable(&release.join(path))?;
+        }
+
+        paths.retain(|path| has_own(release, path));
+        Ok(paths)
     }
 
     /// Returns the folders that are to be shared whole, and of which a release shares only a part so far. An example
     /// is `conf`, if the release was installed with `--shared conf/app.ini`.
-    fn partly_shared_folders(&self, release: &Path) -> Vec<PathBuf> {
+    fn partly_shared_folders(&self, release: &Path) -> Result<Vec<PathBuf>, String> {
         let is_on_both_sides = |path: &Path| has_own(release, path) && self.folder.join(path).is_dir();
         let mut unvisited = Vec::from_iter(self.paths.iter().filter(|path| is_on_both_sides(path)).cloned());
         let mut folders = Vec::new();
 
         while let Some(folder) = unvisited.pop() {
-            for entry in entries(release, &folder) {
+            for entry in entries(release, &folder)? {
                 if is_on_both_sides(&entry) {
                     unvisited.push(entry);
                 } else if self.is_linked(release, &entry) {
@@ -66,7 +71,7 @@ impl SharedPaths {
 
         folders.sort();
         folders.dedup();
-        folders
+        Ok(folders)
     }
 
     fn is_linked(&self, release: &Path, path: &Path) -> bool {
@@ -93,10 +98,10 @@ impl SharedPaths {
 
         if let Some(old) = old {
             // These folders were created only to hold the part that was shared, and now replace those of the release.
-            for folder in self.partly_shared_folders(old) {
+            for folder in self.partly_shared_folders(old)? {
                 copy_access(&old.join(&folder), &self.folder.join(&folder))?;
             }
-            for path in self.to_adopt(old) {
+            for path in self.to_adopt(old)? {
                 self.adopt(old, &path)?;
             }
         }
@@ -125,8 +130,8 @@ impl SharedPaths {
         };
 
         let mut paths = self.paths.clone();
-        for folder in self.partly_shared_folders(release) {
-            paths.extend(entries(&self.folder, &folder));
+        for folder in self.partly_shared_folders(release)? {
+            paths.extend(entries(&self.folder, &folder)?);
         }
 
         let mut lacking = paths.iter().filter(is_lacking);
@@ -158,10 +163,32 @@ fn exists(path: &Path) -> bool {
     path.symlink_metadata().is_ok()
 }
 
+/// Fails if the agent may not look at a path. Its data would otherwise count as absent, and be left behind.
+fn require_reachable(path: &Path) -> Result<(), String> {
+    match path.symlink_metadata() {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(unreadable(path, &error)),
+        _ => Ok(()),
+    }
+}
+
 /// Returns the entries of a folder below `top`, as paths relative to `top`.
-fn entries(top: &Path, folder: &Path) -> Vec<PathBuf> {
-    let found = fs::read_dir(top.join(folder)).into_iter().flatten().flatten();
-    found.map(|entry| folder.join(entry.file_name())).collect()
+fn entries(top: &Path, folder: &Path) -> Result<Vec<PathBuf>, String> {
+    let full_path = top.join(folder);
+    let found = fs::read_dir(&full_path)
+        .and_then(Iterator::collect::<io::Result<Vec<_>>>)
+        .map_err(|error| unreadable(&full_path, &error))?;
+
+    for entry in &found {
+        require_reachable(&entry.path())?;
+    }
+    Ok(found.iter().map(|entry| folder.join(entry.file_name())).collect())
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> String {
+    format!(
+        "--shared cannot keep the data in {}: {error}: give the agent's user access to it",
+        path.display()
+    )
 }
 
 /// Gives a folder the owner and the permissions of another.
