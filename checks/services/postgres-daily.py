@@ -196,7 +196,8 @@ def death(scene: Scene) -> None:
     db.fill(0)
     db.await_rows(1000)
 
-    for host in ("h2", "h3"):
+    # An idle primary writes WAL too. h2 is cut off last, since its promotion is refused if h3 has received more.
+    for host in ("h3", "h2"):
         db.cut_stream(host)
     db.fill(1000)
     db.disconnect("h1")
