@@ -42,6 +42,17 @@ fn updates_end_all_new_or_all_old_among_faults() {
     panic!("one of {kinds:?} is missing:\n{}", tally.report());
 }
 
+/// In this seed, a host is removed during an unfinished patch and added again. An update is then rolled back on it.
+#[test]
+fn the_restore_of_an_unfinished_patch_undoes_no_rollback() {
+    let seed = 714_567_394_354;
+    assert_eq!(
+        run_updates(seed, None).violation,
+        None,
+        "gossip-sim updates replay {seed}"
+    );
+}
+
 #[test]
 fn a_host_keeps_its_turn_between_its_installation_and_its_reboot() {
     // With this seed, an earlier update owes a restore on another host of the service when the installation ends.

@@ -319,6 +319,22 @@ impl Surroundings for StepProcess {
             .await
     }
 
+    /// Like a real host, the machine refuses if the restore of an unfinished update of the other name would bring the
+    /// record's version back.
+    async fn confirm_harmless(&mut self, record: &Record) -> Result<(), String> {
+        let undone_version = new_version(record);
+        let brings_it_back = |other: &Record| {
+            let awaits_restore = other.is_unfinished() && !other.release.no_rollback;
+            awaits_restore && other.release.name != record.release.name && old_files(other)[0] == undone_version
+        };
+
+        if self.software.borrow().records.iter().any(brings_it_back) {
+            Err("another update did not finish here".to_owned())
+        } else {
+            Ok(())
+        }
+    }
+
     async fn restore(&mut self, record: &Record) -> Result<(), String> {
         self.with_software(|software| {
             software.service = None;

@@ -8,6 +8,7 @@
 //! the agent repeats it at the interval `--every`.
 
 mod etc;
+mod later;
 mod options;
 mod tested;
 

@@ -9,8 +9,9 @@
 //! *pool* keeps the files of installed packages for later updates.
 //!
 //! The module `needs` chooses the changes that a restore can undo without breaking other packages, and `tracked`
-//! updates the recorded version of a package when another update changes it. The imported `module` handles kernel
-//! modules, and `own` the update of Hearsay's own package.
+//! updates the recorded version of a package when another update changes it. `unfinished` refuses a restore that
+//! another update's restore would undo. The imported `module` handles kernel modules, and `own` the update of Hearsay's
+//! own package.
 
 mod apt;
 mod dnf;
@@ -23,6 +24,7 @@ mod restore;
 mod store;
 mod tested;
 mod tracked;
+mod unfinished;
 
 use control::installer::{Findings, Record, Side};
 use control::model::patch::Manager as ManagerName;

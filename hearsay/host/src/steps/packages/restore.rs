@@ -17,15 +17,17 @@ use super::etc::RestoreScope;
 use super::manager::{InstalledPackage, PackageChange, Transaction};
 use super::needs::{self, KeptPackage};
 use super::store::PackageStore;
-use super::{PackageDetails, Packages, ensure_not_held};
+use super::{PackageDetails, Packages, ensure_not_held, unfinished};
 use crate::steps::kind::{StepContext, read_details};
 use crate::steps::stale::running_kernel;
 use crate::steps::{cannot, reserved};
 
 impl Packages {
-    /// Fails if a restore would break other packages, or the manager would refuse it.
+    /// Fails if a restore would break other packages or would not last, or if the manager would refuse it.
     pub(super) fn simulate_restore(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
         let (changes, _) = self.plan_restore(context, record)?;
+        unfinished::ensure_stays_undone(context, &changes)?;
+
         let installed = self.0.installed_versions(context, &changes)?;
         ensure_not_held(&installed)?;
 
@@ -51,6 +53,7 @@ impl Packages {
         }
         let mut scope = self.restore_scope(context, record, &changes, &kept)?;
         scope.has_later_versions = self.warn_of_later_versions(context, &changes)?;
+        self.warn_of_removed_packages(context, &changes)?;
 
         let undo = |context: &mut StepContext| {
             self.0.undo(context, &changes, &|context, is_whole| {
@@ -155,6 +158,25 @@ impl Packages {
             }
         }
         Ok(has_later_versions)
+    }
+
+    /// Warns of each package that has been removed, and that the restore installs again.
+    ///
+    /// Such a package is not left out, because the old version of another package may need it, and because an
+    /// interrupted transaction may have removed it.
+    fn warn_of_removed_packages(&self, context: &mut StepContext, changes: &[PackageChange]) -> Result<(), String> {
+        let installed = self.0.installed_versions(context, changes)?;
+        let removed = changes
+            .iter()
+            .filter(|change| change.matching_installed(&installed).is_empty());
+
+        for old in removed.filter_map(|change| change.old.as_ref()) {
+            context.warn(&format!(
+                "{} has been removed, and the rollback installs {} again. If it is not wanted, remove it again",
+                old.name, old.version
+            ));
+        }
+        Ok(())
     }
 
     /// Returns the transaction that undoes the changes. Unless `is_whole` is true, it leaves out the packages that are
