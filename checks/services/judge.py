@@ -11,6 +11,7 @@ The server or an agent is killed during every third operation. SEED and OPERATIO
 import os
 import random
 import statistics
+import subprocess
 import time
 from collections import defaultdict
 
@@ -21,6 +22,8 @@ from services.service import PASSWORD, Service
 
 SEED = int(os.environ.get("SEED", "1"))
 OPERATIONS = int(os.environ.get("OPERATIONS", "55"))
+
+Command = subprocess.Popen[str]
 
 
 def choose(dice: random.Random, service: Service, store: Redis | ZooKeeper, number: int) -> tuple[str, list[str]]:
@@ -66,6 +69,19 @@ def compare_views(service: Service, store: Redis | ZooKeeper) -> None:
             equal(voters, set(service.members("id").values()), f"the voters of {host}")
 
 
+def repeat_if_interrupted(service: Service, command: Command, words: list[str], victim: str) -> Command:
+    """Returns the command whose operation must succeed: the given one, or its repetition.
+
+    A task fails as `interrupted` if its agent is killed after it has accepted the task, and before it has started it.
+    """
+    output = command.communicate(timeout=900)[0]
+    if command.returncode == 0 or f"{victim}: interrupted" not in output:
+        return command
+
+    print(f"  {output.splitlines()[-1]}; repeating it", flush=True)
+    return service.begin(*words)
+
+
 def judge(service: Service, store: Redis | ZooKeeper) -> None:
     dice, pauses, kills = random.Random(SEED), defaultdict(list), 0
     with Writer(store) as writer:
@@ -79,6 +95,7 @@ def judge(service: Service, store: Redis | ZooKeeper) -> None:
                 service.kill(service.demo.pid(victim))
                 service.revive()
                 kills += 1
+                command = repeat_if_interrupted(service, command, words, victim)
             service.end(command)
             service.settle()
             pauses[name].append(writer.take_pause())
