@@ -53,6 +53,18 @@ fn the_restore_of_an_unfinished_patch_undoes_no_rollback() {
     );
 }
 
+/// In this seed, an agent restores a patch by itself while its disk is too full for the server's orders. A forced
+/// update follows, and then the patch is rolled back again.
+#[test]
+fn a_repeated_rollback_of_a_patch_may_leave_a_later_update_in_place() {
+    let seed = 79_352;
+    assert_eq!(
+        run_updates(seed, None).violation,
+        None,
+        "gossip-sim updates replay {seed}"
+    );
+}
+
 #[test]
 fn a_host_keeps_its_turn_between_its_installation_and_its_reboot() {
     // With this seed, an earlier update owes a restore on another host of the service when the installation ends.

@@ -149,6 +149,7 @@ impl UpdateChecker {
                 progress.has_begun = true;
                 progress.mark = Some(mark);
                 self.expected_files.remove(host);
+                self.note_undone_patches(&store.updates, update, host);
                 self.check_order(&store.updates, update, host)?;
                 self.check_leader_last(&store.updates, update, host)?;
                 self.check_parallel(store, hosts, update)?;
@@ -174,6 +175,20 @@ impl UpdateChecker {
             }
         }
         Ok(())
+    }
+
+    /// Notes the patches that `host` has undone before it begins to install `update`.
+    ///
+    /// An agent may restore a patch by itself, without the server learning of it. If the server's own restore comes
+    /// after `update`, it has nothing left to do, and rightly leaves the version of `update` in place.
+    fn note_undone_patches(&mut self, tables: &UpdateTables, update: &Update, host: &str) {
+        let found_files = self.progress_mut(&update.ticket, host).old_files.clone();
+
+        for patch in tables.updates.values().filter(|other| other.release.is_patch()) {
+            let progress = self.progress_mut(&patch.ticket, host);
+            let is_undone = progress.has_begun_restore && progress.old_files == found_files;
+            progress.is_kept |= is_undone;
+        }
     }
 
     /// Checks that `host` may begin to install: all hosts have prepared, and all canaries have succeeded unless `host`
