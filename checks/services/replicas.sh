@@ -94,6 +94,8 @@ check_empty() {
     works start c --force
     have '0 ' 1 2 3
     cli 1 set k1000 new >/dev/null
+    # Replication is asynchronous, and a replica that is stopped before it has the key has nothing to set aside.
+    have '1 new' 2 3
     works stop c
     restore "$primary"
     works start c --force
