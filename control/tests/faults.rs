@@ -42,33 +42,29 @@ fn updates_end_all_new_or_all_old_among_faults() {
     panic!("one of {kinds:?} is missing:\n{}", tally.report());
 }
 
+/// Simulates the updates of one seed. A failure shows the command that replays it.
+fn assert_update_seed_passes(seed: u64) {
+    let outcome = run_updates(seed, None);
+    assert_eq!(outcome.violation, None, "gossip-sim updates replay {seed}");
+}
+
 /// In this seed, a host is removed during an unfinished patch and added again. An update is then rolled back on it.
 #[test]
 fn the_restore_of_an_unfinished_patch_undoes_no_rollback() {
-    let seed = 714_567_394_354;
-    assert_eq!(
-        run_updates(seed, None).violation,
-        None,
-        "gossip-sim updates replay {seed}"
-    );
+    assert_update_seed_passes(714_567_394_354);
 }
 
 /// In this seed, an agent restores a patch by itself while its disk is too full for the server's orders. A forced
 /// update follows, and then the patch is rolled back again.
 #[test]
 fn a_repeated_rollback_of_a_patch_may_leave_a_later_update_in_place() {
-    let seed = 79_352;
-    assert_eq!(
-        run_updates(seed, None).violation,
-        None,
-        "gossip-sim updates replay {seed}"
-    );
+    assert_update_seed_passes(79_352);
 }
 
 #[test]
 fn a_host_keeps_its_turn_between_its_installation_and_its_reboot() {
     // With this seed, an earlier update owes a restore on another host of the service when the installation ends.
-    assert_eq!(run_updates(7049, None).violation, None);
+    assert_update_seed_passes(7049);
 }
 
 #[test]
