@@ -5,6 +5,7 @@ use serde_json::Value;
 
 /// The parts that are merged into the main document. Each has the keys `paths` and `schemas`.
 const PARTS: &[&str] = &[
+    include_str!("openapi/accounts.json"),
     include_str!("openapi/advice.json"),
     include_str!("openapi/batches.json"),
     include_str!("openapi/patches.json"),
