@@ -102,6 +102,7 @@ impl ChangeFeed {
                 StoreWrite::Engine(Change::RemoveHost(_)) | StoreWrite::Access(_) | StoreWrite::RemoveJob(_) => {
                     access_changed = true;
                 }
+                StoreWrite::Schedule(change, _) if change.1.may_end_a_grant() => access_changed = true,
                 StoreWrite::Engine(Change::Host(_)) => self.hosts.send_replace(()),
                 StoreWrite::Webhook(_) => self.webhooks.send_replace(()),
                 _ => {}

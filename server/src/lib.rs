@@ -182,6 +182,7 @@ impl Server {
             certificate: identity.certificate.der.to_vec(),
             login_failures: Mutex::new(HashMap::new()),
             scheduler: api::schedules::Scheduler::default(),
+            job_names: api::job_search::JobNameIndex::default(),
             source_health: health::HealthRegistry::default(),
             webhook_health: health::HealthRegistry::default(),
             #[cfg(feature = "advice")]

@@ -24,13 +24,13 @@ use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HOST, USER_AGENT};
 use hyper::{Method, Request, Response};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use crate::error::Error;
-use crate::socket;
 use crate::tls::Trust;
+use crate::{output, socket};
 pub(crate) use answer::ResponseReader;
 pub(crate) use connection::fetch_certificates;
 use connection::{RemoteServer, RequestSender};
@@ -209,6 +209,7 @@ impl Client {
         let request = self.build_request(method, path, body, headers)?;
         let (response, sender) = self.exchange(request).await?;
         let status = response.status();
+        print_warnings(&response);
 
         let connection = match self {
             Self::Agent(_) => None,
@@ -342,6 +343,16 @@ impl Display for Client {
             Self::Agent(socket) => write!(f, "the agent at {}", socket.display()),
             Self::Server(remote) => write!(f, "the server at {}", remote.url.address_with_path()),
         }
+    }
+}
+
+/// Prints the warnings in the headers of a response, such as the names of the schedules that the request has broken.
+fn print_warnings(response: &Response<Incoming>) {
+    // A proxy may have joined the headers by commas. A comma within a warning is percent-encoded.
+    let headers = response.headers().get_all("hearsay-warning").into_iter();
+    for encoded in headers.flat_map(|header| header.as_bytes().split(|&byte| byte == b',')) {
+        let warning = percent_decode(encoded).decode_utf8_lossy();
+        output::warn(format_args!("warning: {}", output::escape(warning.trim())));
     }
 }
 

@@ -3,6 +3,7 @@
 //! An account has a role (viewer, operator or admin) in each of some clusters, which are named groups of hosts. If it
 //! may not view a host or a job, it gets the same response as if that host or job did not exist.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -11,6 +12,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use control::model::account::{ALL, Role, Roles};
 use control::model::action::Action;
+use control::model::digest::Digest;
 use control::model::host::Host;
 use control::model::job::JobId;
 use control::model::select::Select;
@@ -19,7 +21,7 @@ use gossip_node::http::Problem;
 use super::{App, AppState, refusal_to_problem};
 use crate::clock::wall_time;
 use crate::secret;
-use crate::store::{Store, Token, TokenPurpose, unknown_job};
+use crate::store::{self, Store, Token, TokenPurpose, unknown_job};
 
 /// The account that sent a request.
 #[derive(Debug, Clone)]
@@ -30,11 +32,16 @@ pub(crate) struct Account {
     token_hash: String,
     /// True if the token comes from a login with a password, and false for a program's token from `POST /api/tokens`.
     is_login: bool,
+    /// The artifacts that the account may use without having uploaded them, because it acts for a schedule that has
+    /// them.
+    pub(crate) schedule_artifacts: BTreeSet<Digest>,
 }
 
 /// How much of a job an account may see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Visibility {
+    /// The account sees results and output, but no commands. It has only been allowed to run the job's schedule.
+    Runner,
     /// The account sees neither scripts nor the diffs of files.
     Viewer,
     /// The account also sees scripts and diffs, because it may operate all the job's hosts.
@@ -42,10 +49,10 @@ pub(crate) enum Visibility {
 }
 
 impl Visibility {
-    /// Returns whether the output of an action is hidden. Viewers may not see the output of a dry run that writes a
+    /// Returns whether the output of an action is hidden. Only operators may see the output of a dry run that writes a
     /// file, because it prints the file's content.
     pub(crate) fn hides_output(self, action: &Action) -> bool {
-        self == Self::Viewer && action.view().file().is_some_and(|file| file.dry_run)
+        self != Self::Operator && action.view().file().is_some_and(|file| file.dry_run)
     }
 }
 
@@ -79,6 +86,18 @@ fn no_token() -> Problem {
 }
 
 impl Account {
+    /// Reads the account with this name, for work that comes without a token, such as a job from Kafka or a schedule's
+    /// run. An account that does not exist has no roles.
+    pub(crate) fn read(store: &Store, name: String) -> store::Result<Self> {
+        Ok(Self {
+            roles: store.roles(&name)?,
+            name,
+            token_hash: String::new(),
+            is_login: false,
+            schedule_artifacts: BTreeSet::new(),
+        })
+    }
+
     /// Fails with status 403 unless the account has `role` in `cluster`.
     pub(crate) fn require_role(&self, role: Role, cluster: &str) -> Result<(), Problem> {
         if self.roles.have(role, cluster) {
@@ -120,6 +139,37 @@ impl Account {
     pub(crate) fn can_view(&self, host: &Host) -> bool {
         self.roles.have(Role::Viewer, &host.cluster)
     }
+
+    /// Restricts the choices of hosts in a new job or software update to the clusters that the account may operate.
+    /// Fails with status 403 if that makes a valid choice invalid, or if the account may operate no cluster.
+    pub(crate) fn restrict_to_operable(&self, hosts: &[Host], choices: Vec<&mut Select>) -> Result<(), Problem> {
+        // `None` means that the account may operate all clusters.
+        let Some(clusters) = self.roles.clusters(Role::Operator) else {
+            return Ok(());
+        };
+
+        let visible = hosts.iter().filter(|host| self.can_view(host));
+        for choice in choices {
+            let chosen = choice.choose(visible.clone());
+            choice.narrow(clusters.clone());
+            if let Ok(chosen) = chosen
+                && choice.choose(visible.clone()).is_err()
+            {
+                // At least one of the chosen hosts is in a cluster that the account may not operate. Name that cluster
+                // in the error.
+                let chosen = hosts.iter().filter(|host| chosen.contains(&host.name));
+                for host in chosen {
+                    self.require_role(Role::Operator, &host.cluster)?;
+                }
+            }
+        }
+
+        if clusters.is_empty() {
+            self.require_role(Role::Operator, ALL)
+        } else {
+            Ok(())
+        }
+    }
 }
 
 impl App {
@@ -132,29 +182,16 @@ impl App {
                 Some(Token { purpose: TokenPurpose::Api { account }, .. }) => (account, false),
                 _ => return Ok(None),
             };
-            Ok(Some(Account {
-                roles: store.roles(&name)?,
-                name,
-                token_hash: hash,
-                is_login,
-            }))
+            let account = Account::read(store, name)?;
+            Ok(Some(Account { token_hash: hash, is_login, ..account }))
         };
 
         self.read(find).await?.ok_or_else(no_token)
     }
 
-    /// Returns the account with this name, for work that comes without a token, such as a job from Kafka or a
-    /// schedule's run. An account that does not exist has no roles.
+    /// Returns the account with this name, as [`Account::read`] does.
     pub(crate) async fn account_named(self: &Arc<Self>, name: String) -> Result<Account, Problem> {
-        self.read(move |store| {
-            Ok(Account {
-                roles: store.roles(&name)?,
-                name,
-                token_hash: String::new(),
-                is_login: false,
-            })
-        })
-        .await
+        self.read(move |store| Account::read(store, name)).await
     }
 
     /// Reads an account again during a long request, with its present roles. Fails if its token has expired or was
@@ -214,39 +251,17 @@ impl App {
         })
     }
 
-    /// Restricts the choices of hosts in a new job or software update to the clusters that the account may operate.
-    /// Fails with status 403 if that makes a valid choice invalid, or if the account may operate no cluster.
+    /// Reads the hosts, and calls [`Account::restrict_to_operable`].
     pub(crate) async fn restrict_to_operable(
         self: &Arc<Self>,
         account: &Account,
         choices: Vec<&mut Select>,
     ) -> Result<(), Problem> {
-        // `None` means that the account may operate all clusters.
-        let Some(clusters) = account.roles.clusters(Role::Operator) else {
+        if account.roles.have(Role::Operator, ALL) {
             return Ok(());
-        };
+        }
 
         let hosts = self.read(Store::hosts).await?;
-        let visible = hosts.iter().filter(|host| account.can_view(host));
-        for choice in choices {
-            let chosen = choice.choose(visible.clone());
-            choice.narrow(clusters.clone());
-            if let Ok(chosen) = chosen
-                && choice.choose(visible.clone()).is_err()
-            {
-                // At least one of the chosen hosts is in a cluster that the account may not operate. Name that cluster
-                // in the error.
-                let chosen = hosts.iter().filter(|host| chosen.contains(&host.name));
-                for host in chosen {
-                    account.require_role(Role::Operator, &host.cluster)?;
-                }
-            }
-        }
-
-        if clusters.is_empty() {
-            account.require_role(Role::Operator, ALL)
-        } else {
-            Ok(())
-        }
+        account.restrict_to_operable(&hosts, choices)
     }
 }

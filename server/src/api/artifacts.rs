@@ -70,7 +70,7 @@ impl App {
         sha256: &Digest,
     ) -> Result<Option<u64>, Problem> {
         let name = sha256.clone();
-        let uploader = uploader_filter(account);
+        let uploader = uploader_filter(account).filter(|_| !account.schedule_artifacts.contains(sha256));
         let path = self.artifacts.path(sha256);
         let row = self
             .read(move |store| store.artifact(&name, uploader.as_deref()))

@@ -5,13 +5,17 @@
 //! installed packages. Such a job either installs, or *restores* the earlier state in a rollback.
 
 use control::engine::SavedJob;
-use control::model::action::Action;
+use control::model::action::{Action, Exec};
 use control::model::job::{Job, JobId, Stage, Task};
 use control::model::options::{HostOptions, JobOptions};
 use control::model::update::Update;
 use serde::Serialize;
 
 use super::access::Visibility;
+use crate::store::schedules::RunOrigin;
+
+/// The description that stands for the command of a stage, if the account may not see commands.
+const HIDDEN_STEP: &str = "saved job";
 
 /// A job as the API shows it.
 #[derive(Serialize)]
@@ -28,6 +32,9 @@ pub(crate) struct JobView {
     /// True if the submission repeated an idempotency key, and so got the existing job.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) replayed: bool,
+    /// The schedule that started the job, if any, and on whose request.
+    #[serde(flatten)]
+    origin: Option<RunOrigin>,
     stages: Vec<StageWithTasks>,
 }
 
@@ -95,7 +102,13 @@ pub(super) struct OptionsView {
 impl JobView {
     /// Builds the view of a job. `update` is the update or patch that the job belongs to, and `visibility` says how
     /// much the account may see.
-    pub(super) fn new(saved: SavedJob, options: &JobOptions, update: Option<&Update>, visibility: Visibility) -> Self {
+    pub(super) fn new(
+        saved: SavedJob,
+        options: &JobOptions,
+        update: Option<&Update>,
+        origin: Option<RunOrigin>,
+        visibility: Visibility,
+    ) -> Self {
         let SavedJob { job, stages, tasks } = saved;
         // This relies on the tasks being ordered by stage.
         let mut tasks = tasks.into_iter().peekable();
@@ -118,6 +131,7 @@ impl JobView {
             update: update.map(|update| update.id),
             patch: patch.map(|patch| patch.id),
             replayed: false,
+            origin,
             stages,
         }
     }
@@ -158,12 +172,26 @@ impl StageView {
 
         let stage_index = (stage.number as usize).saturating_sub(1);
         let options = options.stage(stage_index);
+        let output_hidden = visibility.hides_output(&stage.action);
+
+        if visibility == Visibility::Runner {
+            // Clients need some action, so the real one is replaced by an empty command.
+            stage.action = Action::Exec(Exec { command: Vec::new(), env_file: None });
+            return Self {
+                name: options.name.clone(),
+                step: Some(HIDDEN_STEP.to_owned()),
+                options: OptionsView::new(&HostOptions::default(), visibility),
+                output_hidden,
+                stage,
+            };
+        }
+
         let step = stage.action.view().into_step().map(|step| step.to_string());
         Self {
             name: options.name.clone(),
             step,
             options: OptionsView::new(&options.host, visibility),
-            output_hidden: visibility.hides_output(&stage.action),
+            output_hidden,
             stage,
         }
     }

@@ -1,5 +1,5 @@
-//! The API routes that submit, list, show, cancel, retry and remove jobs. A job is work that the control server runs on
-//! chosen hosts. Changes go to the *driver*, the thread that decides about jobs and saves them.
+//! The API routes that submit, cancel, retry and remove jobs. A job is work that the control server runs on chosen
+//! hosts. Changes go to the *driver*, the thread that decides about jobs and saves them.
 
 use std::sync::Arc;
 
@@ -9,28 +9,16 @@ use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use control::engine::{Answer, Call, Request, Submission};
 use control::model::account::Role;
-use control::model::job::{self, Job, JobId, NewJob};
+use control::model::job::{JobId, NewJob};
 use control::model::spec::JobSpec;
 use gossip_node::http::{Body, Parameters, Problem, Segment};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::access::{Account, Visibility};
 use super::job_view::JobView;
-use super::{App, AppState, list_limit, refusal_to_problem};
+use super::{App, AppState, refusal_to_problem};
 use crate::driver::DriverMessage;
 use crate::secret;
-use crate::store::readers::ReadKind;
-use crate::store::{JobFilter, Store, unknown_job};
-
-/// A job in a list.
-#[derive(Serialize)]
-pub(super) struct JobListRow {
-    #[serde(flatten)]
-    job: Job,
-    /// The state of one host's part of the job, if the list is filtered by that host.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    host_state: Option<job::State>,
-}
 
 type JobResponse = Result<(StatusCode, Json<JobView>), Problem>;
 
@@ -41,34 +29,6 @@ pub(super) fn parse_job_id(text: &str) -> Result<JobId, Problem> {
 }
 
 impl App {
-    /// Reads a job, and returns as much of it as `visibility` allows. The caller must have checked the account's
-    /// access.
-    pub(crate) async fn job_view(
-        self: &Arc<Self>,
-        id: JobId,
-        visibility: Visibility,
-    ) -> Result<Json<JobView>, Problem> {
-        let read = move |store: &Store| {
-            let Some(saved) = store.job(id)? else { return Ok(None) };
-            let options = store.job_options(id)?;
-            let update = store.update_of_job(&saved)?;
-            Ok(Some((saved, options, update)))
-        };
-
-        let Some((saved, options, update)) = self.read(read).await? else {
-            // A removed job can only be reached by repeating the idempotency key of its request.
-            let is_removed = self.read(move |store| store.is_job_removed(id)).await?;
-            let detail = format!("this request has run as job {id}, which was removed: use a new key to run it again");
-            return Err(if is_removed {
-                Problem::new(409, "conflict", detail)
-            } else {
-                refusal_to_problem(unknown_job(id))
-            });
-        };
-
-        Ok(Json(JobView::new(saved, &options, update.as_ref(), visibility)))
-    }
-
     /// Fails if the account may not start a new job, and otherwise restricts the job to the hosts that the account may
     /// operate.
     pub(crate) async fn admit_job(self: &Arc<Self>, account: &Account, job: &mut NewJob) -> Result<(), Problem> {
@@ -114,56 +74,6 @@ impl App {
         let id = if let Answer::Job(id) = answer { id } else { asked };
         Ok((StatusCode::ACCEPTED, self.job_view(id, Visibility::Operator).await?))
     }
-}
-
-/// `GET /api/jobs`
-pub(super) async fn list(
-    State(app): AppState,
-    Extension(account): Extension<Account>,
-    Parameters(filter): Parameters<JobFilter>,
-) -> Result<Json<Vec<JobListRow>>, Problem> {
-    let limit = list_limit(filter.limit);
-    let read = move |store: &Store| {
-        let row = |job: Job| {
-            let states = filter
-                .host
-                .as_ref()
-                .map(|host| store.task_states(job.id, host))
-                .transpose()?;
-            Ok(JobListRow {
-                job,
-                host_state: states.as_deref().map(combined_state),
-            })
-        };
-        store
-            .jobs(&filter, limit, &account.name)?
-            .into_iter()
-            .map(row)
-            .collect()
-    };
-
-    // Reads of lists have their own share of the database connections.
-    app.read_in(ReadKind::List, read).await.map(Json)
-}
-
-/// Combines the states of a host's tasks into one state. It is successful only if all tasks are.
-fn combined_state(states: &[job::State]) -> job::State {
-    use job::State::{Canceled, Failed, Pending, Running, Successful};
-    [Failed, Running, Pending, Canceled]
-        .into_iter()
-        .find(|state| states.contains(state))
-        .unwrap_or(Successful)
-}
-
-/// `GET /api/jobs/{id}`
-pub(super) async fn show(
-    State(app): AppState,
-    Extension(account): Extension<Account>,
-    Segment(id): Segment,
-) -> Result<Json<JobView>, Problem> {
-    let id = parse_job_id(&id)?;
-    let visibility = app.check_job(&account, id, Role::Viewer).await?;
-    app.job_view(id, visibility).await
 }
 
 /// The query parameters of a route that supports a dry run.
@@ -235,11 +145,7 @@ pub(super) async fn retry(
     app.read(move |store| store.job(job).and(store.job_options(job)))
         .await?;
 
-    // Holding this lock keeps schedules from starting a run until the retry has been submitted.
-    let _scheduler_guard = app.admit_retry(job).await?;
-    let answer = app
-        .ask_driver(|reply| DriverMessage::Retry(account.name, job, reply))
-        .await?;
+    let answer = app.retry_job(account, job).await?;
     app.accepted_response(answer, job).await
 }
 

@@ -21,6 +21,8 @@ mod events;
 mod fetched;
 mod files;
 pub(crate) mod hosts;
+mod job_reads;
+pub(crate) mod job_search;
 mod job_view;
 pub(crate) mod jobs;
 mod login;
@@ -36,6 +38,7 @@ pub(crate) mod sync;
 mod tested;
 pub(crate) mod updates;
 mod upload;
+mod warnings;
 mod webhooks;
 
 use std::collections::HashMap;
@@ -87,6 +90,8 @@ pub(crate) struct App {
     /// exists.
     pub(crate) login_failures: Mutex<HashMap<String, Vec<Instant>>>,
     pub(crate) scheduler: schedules::Scheduler,
+    /// The names of jobs, for searches.
+    pub(crate) job_names: job_search::JobNameIndex,
     /// The health of the sources of jobs: Kafka, Redis and the drop folder.
     pub(crate) source_health: HealthRegistry,
     /// The health of the webhooks.
@@ -122,8 +127,8 @@ fn authenticated_routes() -> Routes {
             get(hosts::show).patch(hosts::set_labels).delete(hosts::remove),
         ),
         ("/api/hosts/{name}/move", post(hosts::move_to_cluster)),
-        ("/api/jobs", get(jobs::list).post(jobs::submit)),
-        ("/api/jobs/{id}", get(jobs::show).delete(jobs::remove)),
+        ("/api/jobs", get(job_reads::list).post(jobs::submit)),
+        ("/api/jobs/{id}", get(job_reads::show).delete(jobs::remove)),
         ("/api/jobs/{id}/cancel", post(jobs::cancel)),
         ("/api/jobs/{id}/file", get(fetched::download).delete(fetched::remove)),
         ("/api/jobs/{id}/log", get(output::log)),
@@ -161,6 +166,10 @@ pub(crate) fn router(app: Arc<App>) -> Router {
     // A layer applies only to the routes above it, so the routes after `access::authenticate` need no token.
     guarded
         .fallback(async || Problem::new(404, "no such route", "GET /api/openapi.json lists them"))
+        .layer(middleware::from_fn_with_state(
+            Arc::clone(&app),
+            schedules::warn_of_affected,
+        ))
         .layer(middleware::from_fn(dry_run::refuse_unsupported))
         .layer(middleware::from_fn_with_state(Arc::clone(&app), access::authenticate))
         .route("/api/login", post(login::login))

@@ -227,7 +227,7 @@ impl OutputStream {
     /// afterwards, so that no change is missed.
     async fn new(app: Arc<App>, account: Account, job: JobId, host: Option<String>) -> Result<Self, Problem> {
         let subscriber = app.shared.feed.subscribe(job, host);
-        let visibility = app.check_job(&account, job, Role::Viewer).await?;
+        let visibility = app.check_job_output(&account, job).await?;
         let _permit = app.admit_stream()?;
         Ok(Self {
             app,
@@ -264,13 +264,14 @@ impl OutputStream {
     /// Fails if the account has lost a right that it had when its request began.
     async fn check_access(&mut self) -> Result<(), Problem> {
         let account = self.app.recheck_account(&self.account).await?;
-        let role = if self.visibility == Visibility::Operator {
-            Role::Operator
-        } else {
-            Role::Viewer
-        };
         self.checked_at = Instant::now();
-        self.app.check_job(&account, self.job, role).await.map(drop)
+
+        let checked = match self.visibility {
+            Visibility::Runner => self.app.check_job_output(&account, self.job).await,
+            Visibility::Viewer => self.app.check_job(&account, self.job, Role::Viewer).await,
+            Visibility::Operator => self.app.check_job(&account, self.job, Role::Operator).await,
+        };
+        checked.map(drop)
     }
 
     /// Waits for the next bytes of the response, and returns `None` after its end.

@@ -22,6 +22,12 @@ use serde::{Deserialize, Serialize};
 /// The kind of the event that reports due times for which no run started.
 pub(crate) const SCHEDULE_SKIPPED: &str = "schedule.skipped";
 
+/// The kind of the event that reports the start of a run. It links the run's job to its schedule.
+pub(crate) const SCHEDULE_STARTED: &str = "schedule.started";
+
+/// The kind of the event that reports the retry of a run. It links the retry's job to the schedule.
+pub(crate) const SCHEDULE_RETRIED: &str = "schedule.retried";
+
 /// A schedule, without the `ScheduledWork` that it runs. Its JSON is a stored format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Schedule {

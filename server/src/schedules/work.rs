@@ -57,6 +57,15 @@ impl ScheduledWork {
         }
     }
 
+    /// Returns the choice of hosts of each stage. A patch or sync has one.
+    pub(crate) fn choices_of_hosts(&self) -> Vec<Select> {
+        match self {
+            Self::Job(spec) => spec.job.stage.iter().map(|stage| stage.on.clone()).collect(),
+            Self::Patch(patch) => vec![NewUpdate::from((**patch).clone()).on],
+            Self::Sync(sync) => vec![sync.on.clone()],
+        }
+    }
+
     pub(crate) fn kind(&self) -> WorkKind {
         match self {
             Self::Job(_) => WorkKind::Job,

@@ -58,7 +58,7 @@ pub(crate) struct AccountRow {
 pub(crate) struct TokenRow {
     pub(crate) id: u64,
     purpose: String,
-    account: Option<String>,
+    pub(crate) account: Option<String>,
     cluster: Option<String>,
     host: Option<String>,
     uses_left: Option<u64>,

@@ -12,6 +12,11 @@ use super::database::{Result, params};
 use super::rows::{self, JOB_COLUMNS, STAGE_COLUMNS, TASK_COLUMNS, read_optional_u64, read_u64, sql_int};
 use super::{Store, accounts};
 
+/// An SQL condition that holds if a job is not removed, and has the state `?2`, the author `?3` and the host `?4`. Each
+/// of these may be NULL.
+const FITS_FILTER: &str = "is_removed = 0 AND (?2 IS NULL OR state = ?2) AND (?3 IS NULL OR author = ?3)
+    AND (?4 IS NULL OR EXISTS (SELECT 1 FROM task WHERE task.host = ?4 AND task.job_id = job.id))";
+
 /// The query parameters that select jobs.
 #[derive(Debug, Default, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -22,6 +27,10 @@ pub(crate) struct JobFilter {
     pub(crate) author: Option<String>,
     /// Selects the jobs of this batch. With `None`, the jobs of all batches are left out.
     pub(crate) batch: Option<BatchId>,
+    /// Words that must all occur in a job's name. The queries of this module leave this filter to their caller.
+    pub(crate) search: Option<String>,
+    /// Selects the runs of the schedule with this name. The queries of this module leave this filter to their caller.
+    pub(crate) schedule: Option<String>,
     /// Selects only the jobs with a lower number than this, to continue a list on its next page.
     pub(crate) after: Option<u64>,
     pub(crate) limit: Option<u64>,
@@ -130,13 +139,12 @@ impl Store {
             "batch_id IS NULL AND ?7 IS NULL"
         };
         let sql = format!(
-            "SELECT {JOB_COLUMNS} FROM job WHERE id < ?1 AND (?2 IS NULL OR state = ?2) AND (?3 IS NULL OR author = ?3)
-             AND (?4 IS NULL OR EXISTS (SELECT 1 FROM task WHERE task.host = ?4 AND task.job_id = job.id))
-             AND {of_batch} AND is_removed = 0 AND {} ORDER BY id DESC LIMIT ?5",
+            "SELECT {JOB_COLUMNS} FROM job WHERE id < ?1 AND {FITS_FILTER} AND {of_batch} AND {}
+             ORDER BY id DESC LIMIT ?5",
             accounts::sees_job("?6", "job.id")
         );
 
-        let JobFilter { state, host, author, batch, after, limit: _ } = filter;
+        let JobFilter { state, host, author, batch, after, .. } = filter;
         let after = after.map_or(i64::MAX, sql_int);
         let batch = batch.map(sql_int);
         self.query_all(
@@ -152,6 +160,48 @@ impl Store {
             ],
             rows::read_job,
         )
+    }
+
+    /// Returns those of `candidates` that fit the filter's state, author and host, in the same order.
+    pub(crate) fn jobs_among(&self, candidates: &[JobId], filter: &JobFilter) -> Result<Vec<Job>> {
+        let sql = format!("SELECT {JOB_COLUMNS} FROM job WHERE id = ?1 AND {FITS_FILTER}");
+        let state = filter.state.map(State::name);
+        let read = |&id: &JobId| {
+            self.query_one(
+                &sql,
+                params![sql_int(id), state, filter.author, filter.host],
+                rows::read_job,
+            )
+            .transpose()
+        };
+        candidates.iter().filter_map(read).collect()
+    }
+
+    /// Returns whether the account may view all hosts of a job.
+    pub(crate) fn sees_job(&self, account: &str, job: JobId) -> Result<bool> {
+        let sql = format!(
+            "SELECT id FROM job WHERE id = ?2 AND {}",
+            accounts::sees_job("?1", "job.id")
+        );
+        Ok(self
+            .query_one(&sql, params![account, sql_int(job)], |_| Ok(()))?
+            .is_some())
+    }
+
+    /// Returns the numbers and names of the jobs after the job `after` that belong to no batch, the oldest first.
+    pub(crate) fn job_names_after(&self, after: JobId, limit: u64) -> Result<Vec<(JobId, String)>> {
+        let sql = "SELECT id, name FROM job WHERE id > ?1 AND batch_id IS NULL ORDER BY id LIMIT ?2";
+        self.query_all(sql, params![sql_int(after), sql_int(limit)], |row| {
+            Ok((read_u64(row, 0)?, row.get(1)?))
+        })
+    }
+
+    /// Returns the jobs of a batch that have a number below `below`, the newest first.
+    pub(crate) fn jobs_of_batch_below(&self, batch: BatchId, below: JobId, limit: u64) -> Result<Vec<JobId>> {
+        let sql = "SELECT id FROM job WHERE batch_id = ?1 AND id < ?2 ORDER BY id DESC LIMIT ?3";
+        self.query_all(sql, params![sql_int(batch), sql_int(below), sql_int(limit)], |row| {
+            read_u64(row, 0)
+        })
     }
 
     /// Returns the job that `author` submitted with the idempotency key `key`, and the hash of that request.

@@ -51,7 +51,7 @@ pub(crate) use jobs::{JobFilter, unknown_job};
 use rows::{HOST_COLUMNS, read_optional_u64, read_u64, sql_int};
 
 /// The SQL of each migration of the schema, in order. The schema version is the number of migrations applied.
-const MIGRATIONS: [&str; 5] = [
+const MIGRATIONS: [&str; 6] = [
     include_str!("0001.sql"),
     include_str!("0002.sql"),
     concat!(include_str!("0003-artifacts.sql"), include_str!("0003-updates.sql")),
@@ -65,6 +65,7 @@ const MIGRATIONS: [&str; 5] = [
         include_str!("0005-schedules.sql"),
         include_str!("0005-webhooks.sql")
     ),
+    concat!(include_str!("0006-grants.sql"), include_str!("0006-webhooks.sql")),
 ];
 
 /// The first schema version that encrypts secrets.

@@ -4,8 +4,11 @@
 //!
 //! A patch upgrades installed packages, and a sync installs the latest version of some software on the hosts that lag.
 
+mod affected;
+mod rights;
 mod runs;
 mod save;
+mod targets;
 mod view;
 mod work;
 
@@ -16,18 +19,19 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{get, post};
 use axum::{Extension, Json};
 use control::model::account::Role;
-use control::model::text;
 use gossip_node::http::{Problem, Segment};
 
 use super::access::Account;
 use super::jobs::idempotency_key;
 use super::{App, AppState, Routes, internal_error};
 use crate::clock::wall_time;
-use crate::schedules::{Schedule, ScheduleNote};
+use crate::schedules::ScheduleNote;
 use crate::secret;
 use crate::store::Store;
 use crate::store::readers::ReadKind;
 use crate::store::schedules::ScheduleChange;
+pub(super) use affected::warn_of_affected;
+use rights::require_schedule_role;
 use runs::StartedRun;
 pub(crate) use runs::{Scheduler, run_due};
 use view::{ScheduleDetails, ScheduleView};
@@ -51,34 +55,7 @@ pub(super) fn routes() -> Routes {
     ]
 }
 
-/// Fails with status 403 unless the account has `role` in all clusters of the schedule.
-fn require_schedule_role(account: &Account, role: Role, schedule: &Schedule) -> Result<(), Problem> {
-    schedule
-        .clusters
-        .iter()
-        .try_for_each(|cluster| account.require_role(role, cluster))
-}
-
 impl App {
-    /// Returns the named schedule if the account has `role` in all its clusters. A schedule that the account may not
-    /// view counts as missing.
-    async fn check_schedule(self: &Arc<Self>, account: &Account, name: &str, role: Role) -> Result<Schedule, Problem> {
-        let schedule = self
-            .read_schedule(name)
-            .await?
-            .filter(|schedule| require_schedule_role(account, Role::Viewer, schedule).is_ok());
-        let schedule = schedule.ok_or_else(|| {
-            let name = text::clean(name, text::NAME_MAX);
-            Problem::new(
-                404,
-                "not found",
-                format!("there is no schedule {name}: `hearsay schedule ls` lists them"),
-            )
-        })?;
-        require_schedule_role(account, role, &schedule)?;
-        Ok(schedule)
-    }
-
     /// Runs `change` while holding the scheduler's lock, and then wakes the scheduler. It runs as a task of its own,
     /// which continues if the client disconnects, so that the lock is never released during a write.
     async fn change_schedules<T: Send + 'static>(

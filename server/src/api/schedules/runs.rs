@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use control::engine::Answer;
 use control::model::account::Role;
 use control::model::job::JobId;
 use control::model::text;
@@ -14,7 +15,7 @@ use control::model::time::{Now, Time};
 use control::schedules::{Claim, Outcome, POLL_INTERVAL, Situation};
 use gossip_node::http::Problem;
 use serde::Serialize;
-use tokio::sync::{Mutex, MutexGuard, Notify};
+use tokio::sync::{Mutex, Notify};
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -22,7 +23,7 @@ use crate::api::App;
 use crate::api::access::Account;
 use crate::clock::wall_time;
 use crate::driver::DriverMessage;
-use crate::schedules::{Schedule, ScheduleNote, ScheduledWork, WorkKind};
+use crate::schedules::{SCHEDULE_RETRIED, SCHEDULE_STARTED, Schedule, ScheduleNote, ScheduledWork, WorkKind};
 use crate::store::Store;
 use crate::store::readers::ReadKind;
 use crate::store::schedules::ScheduleChange;
@@ -274,7 +275,7 @@ impl App {
         };
         let started = job.map(|id| ScheduleNote {
             job,
-            ..ScheduleNote::new(who, "schedule.started", format!("started job {id}"))
+            ..ScheduleNote::new(who, SCHEDULE_STARTED, format!("started job {id}"))
         });
         let skipped = schedule.progress.settle(wall_time(), outcome).map(ScheduleNote::from);
         self.save_schedule(
@@ -299,23 +300,45 @@ impl App {
         self.read(move |store| store.open_run(&schedule)).await
     }
 
-    /// Refuses the retry of a schedule's job while another run of that schedule has not ended. No run starts for as
-    /// long as the caller keeps the returned lock.
-    pub(crate) async fn admit_retry(self: &Arc<Self>, job: JobId) -> Result<MutexGuard<'_, ()>, Problem> {
-        let lock = self.scheduler.lock.lock().await;
-        let Some(schedule) = self.read(move |store| store.schedule_of_job(job)).await? else {
-            return Ok(lock);
-        };
+    /// Retries a job. The retry of a schedule's job counts as a run, so it is refused while another run has not ended.
+    pub(crate) async fn retry_job(self: &Arc<Self>, account: Account, job: JobId) -> Result<Answer, Problem> {
+        let app = Arc::clone(self);
+        let retry = async move {
+            let schedule = app.read(move |store| store.schedule_of_job(job)).await?;
+            if let Some(schedule) = &schedule {
+                app.refuse_overlapping_retry(schedule, job).await?;
+            }
 
+            let who = account.name;
+            let answer = app
+                .ask_driver(|reply| DriverMessage::Retry(who.clone(), job, reply))
+                .await?;
+
+            if let (Some(schedule), &Answer::Job(retry)) = (schedule, &answer)
+                && app.read(move |store| store.origin_of_job(retry)).await?.is_none()
+            {
+                let note = ScheduleNote {
+                    job: Some(retry),
+                    ..ScheduleNote::new(&who, SCHEDULE_RETRIED, format!("retried job {job} as job {retry}"))
+                };
+                app.save_schedule(&schedule, ScheduleChange::Progress, vec![note])
+                    .await?;
+            }
+            Ok(answer)
+        };
+        Arc::clone(self).change_schedules(retry).await
+    }
+
+    async fn refuse_overlapping_retry(self: &Arc<Self>, schedule: &Schedule, job: JobId) -> Result<(), Problem> {
         // If the open run is this job itself or its retry, leave the refusal to the engine (the state machine that
         // decides about jobs), which has a more precise message.
         let latest = self.read(move |store| store.latest_attempt(job)).await?;
-        match self.open_run(&schedule).await? {
+        match self.open_run(schedule).await? {
             Some(open) if open != latest => {
                 let detail = format!("job {open} of the same schedule has not ended: wait, or cancel it");
                 Err(Problem::new(409, "conflict", detail))
             }
-            _ => Ok(lock),
+            _ => Ok(()),
         }
     }
 }

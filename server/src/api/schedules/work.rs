@@ -6,39 +6,21 @@ use std::sync::Arc;
 
 use control::engine::Answer;
 use control::model::job::JobId;
-use control::model::update::NewUpdate;
 use gossip_node::http::Problem;
 
+use super::targets::Inventory;
 use crate::api::access::Account;
-use crate::api::components::choose_visible_hosts;
 use crate::api::{App, sync};
 use crate::schedules::{ScheduledWork, SyncOptions};
-use crate::store::Store;
 use crate::store::readers::ReadKind;
 
 impl ScheduledWork {
     /// Returns the clusters of the hosts that this work would select if `account` submitted it now.
     pub(crate) async fn clusters(&self, app: &Arc<App>, account: &Account) -> Result<BTreeSet<String>, Problem> {
-        let mut choices = match self {
-            Self::Job(spec) => spec.job.stage.iter().map(|stage| stage.on.clone()).collect(),
-            Self::Patch(patch) => vec![NewUpdate::from((**patch).clone()).on],
-            Self::Sync(sync) => vec![sync.on.clone()],
-        };
-        app.restrict_to_operable(account, choices.iter_mut().collect()).await?;
-
         // Each `ReadKind` has its own share of the database's connections.
-        let hosts = app.read_in(ReadKind::List, Store::hosts).await?;
-        let mut chosen = BTreeSet::new();
-        for on in &choices {
-            let invalid = |problem: Problem| Problem::new(400, "not valid", problem.detail).at("on");
-            chosen.extend(choose_visible_hosts(account, &hosts, Some(on)).map_err(invalid)?);
-        }
-
-        Ok(hosts
-            .into_iter()
-            .filter(|host| chosen.contains(&host.name))
-            .map(|host| host.cluster)
-            .collect())
+        let inventory = app.read_in(ReadKind::List, Inventory::read).await?;
+        let stages = inventory.select(account, self.choices_of_hosts())?;
+        Ok(inventory.clusters_of(&stages.into_iter().flatten().collect()))
     }
 
     /// Submits the work as a request of `account`, and returns its job, if one was started. Without an idempotency key,

@@ -1,20 +1,23 @@
-//! Stores schedules, which are saved jobs, patches or syncs that run on request or at set times. It also finds the
-//! events, runs and retries that belong to a schedule.
+//! Stores schedules, which are saved jobs, patches or syncs that run on request or at set times. The module
+//! `runs` finds the runs and retries of a schedule, and `grants` has the accounts that may run it without a role.
 //!
 //! A *patch* upgrades the hosts' packages, and a *sync* brings lagging hosts to the latest release of some software.
 //! Each of their runs is an *update*: a row of the table `rollout` that has the number of its first job.
 
+mod grants;
+mod runs;
+
+pub(crate) use runs::RunOrigin;
+
 use control::fleet::Event;
-use control::model::job::JobId;
-use control::model::time::Time;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Store;
 use super::accounts::sees_event;
 use super::database::{Database, Result, SqlRow, StoreError, params};
-use super::rows::{self, EVENT_COLUMNS, read_json, read_optional_u64, sql_int, to_json, upsert};
-use crate::schedules::{Schedule, ScheduledWork};
+use super::rows::{self, EVENT_COLUMNS, read_json, sql_int, to_json, upsert};
+use crate::schedules::{SCHEDULE_RETRIED, SCHEDULE_SKIPPED, SCHEDULE_STARTED, Schedule, ScheduledWork};
 
 /// The version of the JSON format of a schedule and of its work.
 const FORMAT_VERSION: u32 = 1;
@@ -35,14 +38,18 @@ pub(crate) enum ScheduleChange {
     Progress,
     /// Saves the schedule together with this work.
     Work(ScheduledWork),
+    /// Allows the account with this name to run the schedule.
+    AddRunner(String),
+    /// Takes that right from the account with this name.
+    RemoveRunner(String),
     Remove,
 }
 
-/// The state of a run. For an update or a patch, this is the state of the whole rollout, and otherwise that of the job.
-pub(crate) struct RunState {
-    /// The name of the state.
-    pub(crate) name: String,
-    pub(crate) ended_at: Option<Time>,
+impl ScheduleChange {
+    /// Returns whether an account may lose the right to read the schedule's runs.
+    pub(crate) fn may_end_a_grant(&self) -> bool {
+        matches!(self, Self::RemoveRunner(_) | Self::Remove)
+    }
 }
 
 /// Applies a change to a schedule, and links the events with the numbers `events` to the schedule and its clusters.
@@ -58,16 +65,30 @@ pub(super) fn write(database: &Database, schedule: &Schedule, change: &ScheduleC
         }
     }
 
-    if matches!(change, ScheduleChange::Remove) {
-        return database.execute("DELETE FROM schedule WHERE name = ?1", params![name]);
+    match change {
+        ScheduleChange::Progress => write_schedule(database, schedule),
+        ScheduleChange::Work(work) => {
+            write_schedule(database, schedule).and_then(|()| write_work(database, name, work))
+        }
+        ScheduleChange::AddRunner(account) => grants::add(database, schedule, account),
+        ScheduleChange::RemoveRunner(account) => grants::remove(database, schedule, account),
+        ScheduleChange::Remove => database.execute("DELETE FROM schedule WHERE name = ?1", params![name]),
     }
+}
+
+fn write_schedule(database: &Database, schedule: &Schedule) -> Result<()> {
     let content = to_json(&Versioned { format: FORMAT_VERSION, value: schedule });
     // The number that is passed to `upsert` says how many of the leading columns form the primary key.
-    upsert(database, "schedule", 1, "name, content", params![name, content])?;
+    upsert(
+        database,
+        "schedule",
+        1,
+        "name, content",
+        params![schedule.name, content],
+    )
+}
 
-    let ScheduleChange::Work(work) = change else {
-        return Ok(());
-    };
+fn write_work(database: &Database, name: &str, work: &ScheduledWork) -> Result<()> {
     let encrypted = database.encrypt_json(&Versioned { format: format_of(work), value: work })?;
     upsert(database, "schedule_work", 1, "name, work", params![name, encrypted])?;
 
@@ -79,12 +100,15 @@ pub(super) fn write(database: &Database, schedule: &Schedule, change: &ScheduleC
 }
 
 /// Returns an SQL condition that holds if the current row of `event` is about a schedule, and the account sees all
-/// clusters that the schedule had at that time.
+/// clusters that the schedule had at that time. A runner of the schedule sees the events about its runs.
 pub(super) fn sees_schedule_event(account: &str) -> String {
     format!(
         "(EXISTS (SELECT 1 FROM schedule_event WHERE event_id = event.id) AND NOT EXISTS (
            SELECT 1 FROM schedule_event WHERE event_id = event.id
-           AND cluster NOT IN (SELECT cluster FROM permission WHERE account = {account})))"
+           AND cluster NOT IN (SELECT cluster FROM permission WHERE account = {account}))
+         OR event.what IN ('{SCHEDULE_STARTED}', '{SCHEDULE_RETRIED}', '{SCHEDULE_SKIPPED}') AND EXISTS (
+           SELECT 1 FROM schedule_event JOIN schedule_runner USING (schedule_id)
+           WHERE event_id = event.id AND account = {account}))"
     )
 }
 
@@ -145,90 +169,6 @@ impl Store {
             sees_event("?3")
         );
         self.query_all(&sql, params![id, sql_int(limit), account], rows::read_event)
-    }
-
-    /// Returns the schedule that started a job. For a retry, it follows the chain of retries back to the original job.
-    pub(crate) fn schedule_of_job(&self, job: JobId) -> Result<Option<Schedule>> {
-        let Some(key) = self.original_request_key(job)? else {
-            return Ok(None);
-        };
-        Ok(self
-            .schedules()?
-            .into_iter()
-            .find(|schedule| schedule.has_run_with_key(&key)))
-    }
-
-    /// Returns an unfinished job of a schedule: either the job of its last run, or a retry of any run.
-    pub(crate) fn open_run(&self, schedule: &Schedule) -> Result<Option<JobId>> {
-        if let Some(job) = schedule.progress.last_run().and_then(|run| run.job)
-            && self.state_of_run(job)?.is_some_and(|state| state.ended_at.is_none())
-        {
-            return Ok(Some(job));
-        }
-
-        let sql = "SELECT id FROM job WHERE retry_of IS NOT NULL AND ended_at IS NULL";
-        let open_retries = self.query_all(sql, &[], |row| rows::read_u64(row, 0))?;
-        self.first_of_schedule(schedule, open_retries)
-    }
-
-    /// Returns the newest retry of any of a schedule's runs, provided that the retry is newer than `job`.
-    pub(crate) fn retry_after(&self, schedule: &Schedule, job: JobId) -> Result<Option<JobId>> {
-        let sql = "SELECT id FROM job WHERE retry_of IS NOT NULL AND id > ?1 ORDER BY id DESC";
-        let later_retries = self.query_all(sql, params![sql_int(job)], |row| rows::read_u64(row, 0))?;
-        self.first_of_schedule(schedule, later_retries)
-    }
-
-    /// Returns the first of `jobs` that is a run of the schedule, or a retry of such a run.
-    fn first_of_schedule(&self, schedule: &Schedule, jobs: Vec<JobId>) -> Result<Option<JobId>> {
-        for job in jobs {
-            if self
-                .original_request_key(job)?
-                .is_some_and(|key| schedule.has_run_with_key(&key))
-            {
-                return Ok(Some(job));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Returns the newest job in the series of a job's retries, which is the job itself if it has none.
-    pub(crate) fn latest_attempt(&self, mut job: JobId) -> Result<JobId> {
-        while let Some(retry) = self.retry_of(job)? {
-            job = retry;
-        }
-        Ok(job)
-    }
-
-    /// Returns the idempotency key of the original job in a chain of retries. A retry has no key of its own.
-    fn original_request_key(&self, mut job: JobId) -> Result<Option<String>> {
-        loop {
-            let sql = "SELECT retry_of, request_key FROM job WHERE id = ?1";
-            let read = |row: &SqlRow| Ok((read_optional_u64(row, 0)?, row.get(1)?));
-
-            match self.query_one(sql, params![sql_int(job)], read)? {
-                Some((Some(earlier), _)) => job = earlier,
-                Some((None, key)) => return Ok(key),
-                None => return Ok(None),
-            }
-        }
-    }
-
-    /// Returns the state of the run that began with `job`, or `None` if the job has been deleted.
-    pub(crate) fn state_of_run(&self, job: JobId) -> Result<Option<RunState>> {
-        let read = |row: &SqlRow| {
-            Ok(RunState {
-                name: row.get(0)?,
-                ended_at: read_optional_u64(row, 1)?.map(Time),
-            })
-        };
-
-        let sql = "SELECT state, ended_at FROM rollout WHERE id = ?1";
-        if let Some(state) = self.query_one(sql, params![sql_int(job)], read)? {
-            return Ok(Some(state));
-        }
-
-        let sql = "SELECT state, ended_at FROM job WHERE id = ?1 AND is_removed = 0";
-        self.query_one(sql, params![sql_int(job)], read)
     }
 }
 

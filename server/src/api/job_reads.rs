@@ -1,0 +1,195 @@
+//! The API routes that list, search and show jobs. A job is work that the control server runs on chosen hosts.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use control::model::account::Role;
+use control::model::job::{self, Job, JobId};
+use gossip_node::http::{Parameters, Problem, Segment};
+use serde::Serialize;
+
+use super::access::{Account, Visibility};
+use super::job_search::SearchWords;
+use super::job_view::JobView;
+use super::jobs::parse_job_id;
+use super::{App, AppState, list_limit, refusal_to_problem};
+use crate::schedules::Schedule;
+use crate::store::readers::ReadKind;
+use crate::store::schedules::RunOrigin;
+use crate::store::{self, JobFilter, Store, unknown_job};
+
+/// The number of candidates that a search checks against the other filters with one query.
+const CANDIDATES_PER_QUERY: u64 = 100;
+
+/// A job in a list.
+#[derive(Serialize)]
+pub(super) struct JobListRow {
+    #[serde(flatten)]
+    job: Job,
+    /// The state of one host's part of the job, if the list is filtered by that host.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    host_state: Option<job::State>,
+    #[serde(flatten)]
+    origin: Option<RunOrigin>,
+}
+
+impl App {
+    /// Reads a job, and returns as much of it as `visibility` allows. The caller must have checked the account's
+    /// access.
+    pub(crate) async fn job_view(
+        self: &Arc<Self>,
+        id: JobId,
+        visibility: Visibility,
+    ) -> Result<Json<JobView>, Problem> {
+        let read = move |store: &Store| {
+            let Some(saved) = store.job(id)? else { return Ok(None) };
+            let options = store.job_options(id)?;
+            let update = store.update_of_job(&saved)?;
+            let origin = store.origin_of_job(id)?;
+            Ok(Some(JobView::new(saved, &options, update.as_ref(), origin, visibility)))
+        };
+
+        let Some(view) = self.read(read).await? else {
+            // A removed job can only be reached by repeating the idempotency key of its request.
+            let is_removed = self.read(move |store| store.is_job_removed(id)).await?;
+            let detail = format!("this request has run as job {id}, which was removed: use a new key to run it again");
+            return Err(if is_removed {
+                Problem::new(409, "conflict", detail)
+            } else {
+                refusal_to_problem(unknown_job(id))
+            });
+        };
+
+        Ok(Json(view))
+    }
+
+    /// Returns how much of a job the account may read, by its roles or as a runner of the job's schedule. A job that it
+    /// may not read counts as missing.
+    pub(super) async fn check_job_output(
+        self: &Arc<Self>,
+        account: &Account,
+        id: JobId,
+    ) -> Result<Visibility, Problem> {
+        let by_role = self.check_job(account, id, Role::Viewer).await;
+        if !by_role.as_ref().is_err_and(|problem| problem.status == 404) {
+            return by_role;
+        }
+
+        let name = account.name.clone();
+        if self.read(move |store| store.is_runner_of_job(&name, id)).await? {
+            Ok(Visibility::Runner)
+        } else {
+            by_role
+        }
+    }
+}
+
+/// `GET /api/jobs`
+pub(super) async fn list(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+    Parameters(filter): Parameters<JobFilter>,
+) -> Result<Json<Vec<JobListRow>>, Problem> {
+    let words = SearchWords::parse(filter.search.as_deref().unwrap_or_default())?;
+    let schedule = match &filter.schedule {
+        Some(name) => Some(app.find_schedule(&account, name).await?.0),
+        None => None,
+    };
+
+    let search = JobSearch {
+        app: Arc::clone(&app),
+        account,
+        filter,
+        words,
+        schedule,
+    };
+    // Reads of lists have their own share of the database connections.
+    app.read_in(ReadKind::List, move |store| search.rows(store))
+        .await
+        .map(Json)
+}
+
+/// A request for a list of jobs.
+struct JobSearch {
+    app: Arc<App>,
+    account: Account,
+    filter: JobFilter,
+    words: SearchWords,
+    /// The schedule that the filter names.
+    schedule: Option<Schedule>,
+}
+
+impl JobSearch {
+    fn rows(&self, store: &Store) -> store::Result<Vec<JobListRow>> {
+        let row = |job: Job| {
+            let host = self.filter.host.as_ref();
+            let states = host.map(|host| store.task_states(job.id, host)).transpose()?;
+            Ok(JobListRow {
+                host_state: states.as_deref().map(combined_state),
+                origin: store.origin_of_job(job.id)?,
+                job,
+            })
+        };
+        self.jobs(store)?.into_iter().map(row).collect()
+    }
+
+    /// Returns the requested page of jobs, the newest first.
+    fn jobs(&self, store: &Store) -> store::Result<Vec<Job>> {
+        let limit = list_limit(self.filter.limit);
+        let has_index = self.schedule.is_some() || !self.words.is_empty();
+        if !has_index {
+            return store.jobs(&self.filter, limit, &self.account.name);
+        }
+
+        let mut jobs = Vec::new();
+        let mut below = self.filter.after.unwrap_or(JobId::MAX);
+        while jobs.len() < limit as usize {
+            let candidates = self.candidates(store, below)?;
+            let Some(&oldest) = candidates.last() else { break };
+            below = oldest;
+
+            for job in store.jobs_among(&candidates, &self.filter)? {
+                if jobs.len() < limit as usize && self.words.match_name(&job.name) && self.may_read(store, job.id)? {
+                    jobs.push(job);
+                }
+            }
+        }
+        Ok(jobs)
+    }
+
+    /// Returns the next jobs with a number below `below` that may fit, the newest first.
+    fn candidates(&self, store: &Store, below: JobId) -> store::Result<Vec<JobId>> {
+        match (&self.schedule, self.filter.batch) {
+            (Some(schedule), _) => store.jobs_of_schedule(&schedule.id, below, CANDIDATES_PER_QUERY),
+            // The index of names leaves out the jobs of batches, which may be millions.
+            (None, Some(batch)) => store.jobs_of_batch_below(batch, below, CANDIDATES_PER_QUERY),
+            (None, None) => self.app.job_names.find(store, &self.words, below, CANDIDATES_PER_QUERY),
+        }
+    }
+
+    fn may_read(&self, store: &Store, job: JobId) -> store::Result<bool> {
+        let name = &self.account.name;
+        Ok(store.sees_job(name, job)? || (self.schedule.is_some() && store.is_runner_of_job(name, job)?))
+    }
+}
+
+/// Combines the states of a host's tasks into one state. It is successful only if all tasks are.
+fn combined_state(states: &[job::State]) -> job::State {
+    use job::State::{Canceled, Failed, Pending, Running, Successful};
+    [Failed, Running, Pending, Canceled]
+        .into_iter()
+        .find(|state| states.contains(state))
+        .unwrap_or(Successful)
+}
+
+/// `GET /api/jobs/{id}`
+pub(super) async fn show(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+    Segment(id): Segment,
+) -> Result<Json<JobView>, Problem> {
+    let id = parse_job_id(&id)?;
+    let visibility = app.check_job_output(&account, id).await?;
+    app.job_view(id, visibility).await
+}

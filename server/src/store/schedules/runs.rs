@@ -1,0 +1,165 @@
+//! Finds the runs of a schedule and their retries. Each has an event that links its job to the schedule, and that names
+//! the account that asked for it.
+
+use control::fleet::Event;
+use control::model::job::JobId;
+use control::model::time::Time;
+use serde::Serialize;
+
+use crate::schedules::{SCHEDULE_RETRIED, SCHEDULE_STARTED, Schedule, ScheduleNote};
+use crate::store::Store;
+use crate::store::accounts::sees_event;
+use crate::store::database::{Result, SqlRow, params};
+use crate::store::rows::{self, EVENT_COLUMNS, read_optional_u64, sql_int};
+
+/// The state of a run. For an update or a patch, this is the state of the whole rollout, and otherwise that of the job.
+pub(crate) struct RunState {
+    /// The name of the state.
+    pub(crate) name: String,
+    pub(crate) ended_at: Option<Time>,
+}
+
+/// The schedule that has started a job, and on whose request.
+#[derive(Serialize)]
+pub(crate) struct RunOrigin {
+    /// The name of the schedule, which may have been removed since.
+    schedule: String,
+    /// The account that asked for the run, or `server` for a due time.
+    started_by: String,
+    #[serde(skip)]
+    pub(super) schedule_id: String,
+}
+
+/// Returns an SQL condition that holds if the current row of `event` reports the start of a run or of its retry.
+fn is_start_of_run() -> String {
+    format!("event.what IN ('{SCHEDULE_STARTED}', '{SCHEDULE_RETRIED}')")
+}
+
+impl Store {
+    /// Returns the schedule that has started a job, if there is one.
+    pub(crate) fn origin_of_job(&self, job: JobId) -> Result<Option<RunOrigin>> {
+        let sql = format!(
+            "SELECT detail, who, schedule_id FROM event JOIN schedule_event ON event_id = event.id
+             WHERE job_id = ?1 AND {} LIMIT 1",
+            is_start_of_run()
+        );
+        self.query_one(&sql, params![sql_int(job)], |row| {
+            Ok(RunOrigin {
+                schedule: ScheduleNote::schedule_name(&row.get::<String>(0)?).to_owned(),
+                started_by: row.get(1)?,
+                schedule_id: row.get(2)?,
+            })
+        })
+    }
+
+    /// Returns the jobs of a schedule's runs and retries that have a number below `below`, the newest first.
+    pub(crate) fn jobs_of_schedule(&self, id: &str, below: JobId, limit: u64) -> Result<Vec<JobId>> {
+        let sql = format!(
+            "SELECT job_id FROM schedule_event JOIN event ON event.id = event_id
+             WHERE schedule_id = ?1 AND job_id < ?2 AND {} ORDER BY event_id DESC LIMIT ?3",
+            is_start_of_run()
+        );
+        let mut jobs = self.query_all(&sql, params![id, sql_int(below), sql_int(limit)], |row| {
+            rows::read_u64(row, 0)
+        })?;
+
+        // An event has a row for each cluster of its schedule.
+        jobs.sort_unstable_by(|earlier, later| later.cmp(earlier));
+        jobs.dedup();
+        Ok(jobs)
+    }
+
+    /// Returns the event about the start of a run or retry, if the account sees it.
+    pub(crate) fn start_of_run(&self, job: JobId, account: &str) -> Result<Option<Event>> {
+        let sql = format!(
+            "SELECT {EVENT_COLUMNS} FROM event WHERE job_id = ?1 AND {} AND {} LIMIT 1",
+            is_start_of_run(),
+            sees_event("?2")
+        );
+        self.query_one(&sql, params![sql_int(job), account], rows::read_event)
+    }
+
+    /// Returns the schedule that started a job. For a retry, it follows the chain of retries back to the original job.
+    pub(crate) fn schedule_of_job(&self, job: JobId) -> Result<Option<Schedule>> {
+        let Some(key) = self.original_request_key(job)? else {
+            return Ok(None);
+        };
+        Ok(self
+            .schedules()?
+            .into_iter()
+            .find(|schedule| schedule.has_run_with_key(&key)))
+    }
+
+    /// Returns an unfinished job of a schedule: either the job of its last run, or a retry of any run.
+    pub(crate) fn open_run(&self, schedule: &Schedule) -> Result<Option<JobId>> {
+        if let Some(job) = schedule.progress.last_run().and_then(|run| run.job)
+            && self.state_of_run(job)?.is_some_and(|state| state.ended_at.is_none())
+        {
+            return Ok(Some(job));
+        }
+
+        let sql = "SELECT id FROM job WHERE retry_of IS NOT NULL AND ended_at IS NULL";
+        let open_retries = self.query_all(sql, &[], |row| rows::read_u64(row, 0))?;
+        self.first_of_schedule(schedule, open_retries)
+    }
+
+    /// Returns the newest retry of any of a schedule's runs, provided that the retry is newer than `job`.
+    pub(crate) fn retry_after(&self, schedule: &Schedule, job: JobId) -> Result<Option<JobId>> {
+        let sql = "SELECT id FROM job WHERE retry_of IS NOT NULL AND id > ?1 ORDER BY id DESC";
+        let later_retries = self.query_all(sql, params![sql_int(job)], |row| rows::read_u64(row, 0))?;
+        self.first_of_schedule(schedule, later_retries)
+    }
+
+    /// Returns the first of `jobs` that is a run of the schedule, or a retry of such a run.
+    fn first_of_schedule(&self, schedule: &Schedule, jobs: Vec<JobId>) -> Result<Option<JobId>> {
+        for job in jobs {
+            if self
+                .original_request_key(job)?
+                .is_some_and(|key| schedule.has_run_with_key(&key))
+            {
+                return Ok(Some(job));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the newest job in the series of a job's retries, which is the job itself if it has none.
+    pub(crate) fn latest_attempt(&self, mut job: JobId) -> Result<JobId> {
+        while let Some(retry) = self.retry_of(job)? {
+            job = retry;
+        }
+        Ok(job)
+    }
+
+    /// Returns the idempotency key of the original job in a chain of retries. A retry has no key of its own.
+    fn original_request_key(&self, mut job: JobId) -> Result<Option<String>> {
+        loop {
+            let sql = "SELECT retry_of, request_key FROM job WHERE id = ?1";
+            let read = |row: &SqlRow| Ok((read_optional_u64(row, 0)?, row.get(1)?));
+
+            match self.query_one(sql, params![sql_int(job)], read)? {
+                Some((Some(earlier), _)) => job = earlier,
+                Some((None, key)) => return Ok(key),
+                None => return Ok(None),
+            }
+        }
+    }
+
+    /// Returns the state of the run that began with `job`, or `None` if the job has been deleted.
+    pub(crate) fn state_of_run(&self, job: JobId) -> Result<Option<RunState>> {
+        let read = |row: &SqlRow| {
+            Ok(RunState {
+                name: row.get(0)?,
+                ended_at: read_optional_u64(row, 1)?.map(Time),
+            })
+        };
+
+        let sql = "SELECT state, ended_at FROM rollout WHERE id = ?1";
+        if let Some(state) = self.query_one(sql, params![sql_int(job)], read)? {
+            return Ok(Some(state));
+        }
+
+        let sql = "SELECT state, ended_at FROM job WHERE id = ?1 AND is_removed = 0";
+        self.query_one(sql, params![sql_int(job)], read)
+    }
+}
