@@ -35,7 +35,9 @@ const CONTROL_PLANE_TOPICS: [Topic; 4] = [
     ("Run services on hosts (control plane)", &["service", "stack"]),
     (
         "Set up a server and its hosts (control plane)",
-        &["demo", "server", "login", "host", "account", "token", "webhook"],
+        &[
+            "demo", "server", "login", "logout", "whoami", "host", "account", "token", "secret", "webhook",
+        ],
     ),
 ];
 
@@ -60,7 +62,7 @@ const OTHER_TOPICS: [Topic; 4] = [
 const IGNORE_API: [&str; 2] = ["keygen", "completions"];
 
 /// The commands that ignore `--json`.
-const IGNORE_JSON: [&str; 12] = [
+const IGNORE_JSON: [&str; 13] = [
     "agent",
     "completions",
     "demo",
@@ -69,6 +71,7 @@ const IGNORE_JSON: [&str; 12] = [
     "keygen",
     "leave",
     "login",
+    "logout",
     "on",
     "page",
     "remove",

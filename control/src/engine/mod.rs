@@ -18,6 +18,7 @@ mod inside;
 mod items;
 mod jobs;
 mod load;
+mod secrets;
 mod sessions;
 mod submit;
 mod tasks;
@@ -37,6 +38,7 @@ use crate::model::event::{Event, What};
 use crate::model::host;
 use crate::model::job::{self, JobId, Task};
 use crate::model::options::JobOptions;
+use crate::model::secret::Secret;
 use crate::model::step::Step;
 use crate::model::time::Now;
 use crate::session::{TaskResult, ToHost};
@@ -74,6 +76,8 @@ pub struct Engine {
     item_jobs: BTreeSet<JobId>,
     /// The jobs that the current input has affected, and that have yet to be advanced.
     jobs_to_advance: BTreeSet<JobId>,
+    /// The named secrets to which jobs may refer, by name.
+    secrets: BTreeMap<String, Secret>,
     open_tasks: usize,
     last_job: JobId,
     /// The number of the last job in the database at the time of loading, if all later jobs are known to be new.

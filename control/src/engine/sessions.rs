@@ -156,8 +156,8 @@ impl Engine {
             } else if is_cancelled {
                 let reason = format!("cancelled before it reached {name}");
                 self.end_task(now, place, State::Canceled, Some(reason));
-            } else {
-                self.send_order(place, order);
+            } else if let Some(action) = self.order_action_or_fail(now, place) {
+                self.send_order(place, order, action);
             }
         }
     }

@@ -166,6 +166,7 @@ impl Engine {
             task_count += hosts.len();
             self.check_task_limit(task_count)?;
             self.check_agents(&hosts, &stage.action, &options.host)?;
+            self.check_stage_secrets(i, &hosts, &options.host)?;
 
             let NewStage { on: _, parallel, tolerate, wait, timeout, action } = stage;
             let percent_of_hosts = |percent| {
@@ -188,6 +189,12 @@ impl Engine {
         }
 
         Ok((exclusive, stages))
+    }
+
+    /// Refuses the stage with this index if one of its hosts cannot get the secrets to which it refers.
+    fn check_stage_secrets(&self, index: usize, hosts: &[String], options: &HostOptions) -> Result<(), Refusal> {
+        self.check_secrets(hosts, options)
+            .map_err(|detail| refuse(Problem::Conflict, format!("stage {}: {detail}", index + 1)))
     }
 
     /// Refuses an action or option that the agent of one of the hosts does not implement. A host that has not sent its
@@ -313,6 +320,7 @@ impl Engine {
             if !hosts.is_empty() {
                 let hosts: Vec<String> = hosts.into_iter().collect();
                 self.check_agents(&hosts, &stage.action, &old_options.stage(i).host)?;
+                self.check_stage_secrets(i, &hosts, &old_options.stage(i).host)?;
                 stages.push((stage, hosts));
                 options.stages.push(old_options.stage(i).clone());
             }

@@ -46,8 +46,12 @@ impl Engine {
         }
     }
 
-    /// Starts a due task by sending its order to the host, which must have a session.
+    /// Starts a due task by sending its order to the host, which must have a session. The task fails instead if the
+    /// host cannot get its secrets.
     pub(super) fn start_task(&mut self, now: Now, place: TaskPlace) {
+        let Some(action) = self.order_action_or_fail(now, place) else {
+            return;
+        };
         let Some(job) = self.jobs.get_mut(&place.job) else {
             return;
         };
@@ -81,11 +85,27 @@ impl Engine {
             detail,
         );
         self.save(Change::Task(task));
-        self.send_order(place, number);
+        self.send_order(place, number, action);
+    }
+
+    /// Returns the JSON action of a task's order, with the present values of its secrets. If one of them is unusable,
+    /// it fails the task and returns `None`, because a command must never run without a secret.
+    pub(super) fn order_action_or_fail(&mut self, now: Now, place: TaskPlace) -> Option<String> {
+        let job = self.jobs.get(&place.job)?;
+        let stage = &job.stages[place.stage];
+        let host = self.hosts.get(&stage.tasks[place.task].host)?;
+
+        match self.resolve_secrets(&job.options.stage(place.stage).host, &host.row.cluster) {
+            Ok(options) => Some(Work::order_json(&stage.row.action, &options)),
+            Err(reason) => {
+                self.end_task(now, place, State::Failed, Some(reason));
+                None
+            }
+        }
     }
 
     /// Sends the order of a running task, for the first time or again.
-    pub(super) fn send_order(&mut self, place: TaskPlace, number: u64) {
+    pub(super) fn send_order(&mut self, place: TaskPlace, number: u64, action: String) {
         let job = &self.jobs[&place.job];
         let stage = &job.stages[place.stage];
         let host = stage.tasks[place.task].host.clone();
@@ -101,7 +121,7 @@ impl Engine {
 
         let order = Order {
             number,
-            action: Work::order_json(&stage.row.action, &job.options.stage(place.stage).host),
+            action,
             variables: variables
                 .map(|(name, value)| (name.to_owned(), value.to_string()))
                 .into_iter()

@@ -3,12 +3,15 @@
 //! batches from the engine's jobs. A *batch* runs one command for each of many items, and a *component* is a named
 //! piece of software that updates install.
 
+use std::collections::BTreeMap;
+
 use super::batches::{self, SavedBatch, Wanted};
 use super::{Begin, Change, HostComponent, Request, ServiceChange};
 use crate::engine::{self, Call, Effect};
 use crate::model::batch::BatchId;
 use crate::model::job::JobId;
 use crate::model::options::JobOptions;
+use crate::model::secret::Secret;
 use crate::model::update::SavedUpdate;
 use crate::services::{Operation, Service};
 
@@ -28,6 +31,9 @@ pub struct Saved {
     pub batches: Vec<SavedBatch>,
     /// The highest number of a batch that ever existed.
     pub last_batch: BatchId,
+    /// The named secrets, by name.
+    #[doc(hidden)]
+    pub secrets: BTreeMap<String, Secret>,
 }
 
 /// Something that happens to the fleet.
@@ -48,6 +54,9 @@ pub enum Input {
     Batch(u64, batches::Request),
     /// The batch items that the fleet has just asked for, each with its number.
     Items(Wanted, Vec<(u32, String)>),
+    /// The secret of this name is set, or with `None` removed. The driver saves that itself, in the next transaction.
+    #[doc(hidden)]
+    Secret(String, Option<Secret>),
 }
 
 /// All that the fleet has decided since the last [`drain`](super::Fleet::drain).

@@ -105,11 +105,15 @@ impl Fleet {
             operations,
             batches,
             last_batch,
+            secrets,
         } = saved;
         let mut fleet = Self { engine, ..Self::default() };
         // The jobs from here on are new, so no earlier server can have run them.
         fleet.engine.begin_new_jobs();
 
+        for (name, secret) in secrets {
+            fleet.engine.put_secret(name, Some(secret));
+        }
         fleet.add_services(services, operations);
         for row in components {
             fleet
@@ -137,6 +141,7 @@ impl Fleet {
             Input::Service(id, begin) => self.on_service_request(now, id, *begin),
             Input::Batch(id, request) => self.on_batch_request(now, id, request),
             Input::Items(wanted, items) => self.on_items(&wanted, items),
+            Input::Secret(name, secret) => self.engine.put_secret(name, secret),
         }
         self.advance_all(now);
     }

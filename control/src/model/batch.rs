@@ -254,7 +254,8 @@ impl NewBatch {
         let action = self.action();
         action.check()?;
 
-        if self.options.variables().any(|(name, _)| name == ITEM_VARIABLE) {
+        let mut variables = self.options.variables().chain(&self.options.secrets);
+        if variables.any(|(name, _)| name == ITEM_VARIABLE) {
             return Err(format!(
                 "`env` has {ITEM_VARIABLE}, which the batch sets itself: choose another name"
             ));

@@ -2,6 +2,7 @@
 //!
 //! - Jobs: `spec` is a job as users write it, `command` has short forms of common jobs, and `select` and `ranges`
 //!   choose hosts. A `step` is work that the agent's own program does, and `reason` reads why a task did not succeed.
+//!   A `secret` is a value at the server to which a job refers by name.
 //! - Updates: a `component` is a named piece of software, and a `release` is one version of it. A `patch` upgrades the
 //!   installed packages, and a `report` is what a host says about an update.
 //! - Texts: `text` validates names and texts, `field` finds the field of a request that an error blames, and
@@ -29,6 +30,8 @@ mod ranges;
 pub(crate) mod reason;
 pub mod release;
 pub mod report;
+#[doc(hidden)]
+pub mod secret;
 pub mod select;
 pub mod spec;
 pub mod step;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::{Map, Value};
 
 use super::action::Action;
-use super::text;
+use super::{secret, text};
 
 /// The feature level of [`HostOptions`] that this version implements. An agent reports it to the server as `options` in
 /// its facts (its report about its host).
@@ -68,6 +68,10 @@ pub struct HostOptions {
     /// `exec`: further environment variables, whose values are also masked in the output.
     #[serde(deserialize_with = "variables", skip_serializing_if = "is_default")]
     pub secret_env: BTreeMap<String, String>,
+    /// `exec`: further environment variables, each with the name of a secret at the server. An order has no such key,
+    /// because the server puts the secrets' values into `secret_env`.
+    #[serde(deserialize_with = "variables", skip_serializing_if = "is_default")]
+    pub secrets: BTreeMap<String, String>,
     /// `exec`: standard input, which is secret.
     #[serde(rename = "stdin_base64", with = "base64_option", skip_serializing_if = "is_default")]
     pub stdin: Option<Vec<u8>>,
@@ -117,6 +121,7 @@ impl JobOptions {
                 cwd: None,
                 env: BTreeMap::new(),
                 secret_env: BTreeMap::new(),
+                secrets: BTreeMap::new(),
                 stdin: None,
                 script: None,
                 owner: None,
@@ -162,6 +167,7 @@ impl HostOptions {
             cwd,
             env,
             secret_env,
+            secrets,
             stdin,
             script,
             owner,
@@ -173,6 +179,7 @@ impl HostOptions {
             ("cwd", cwd.is_some()),
             ("env", !env.is_empty()),
             ("secret_env", !secret_env.is_empty()),
+            ("secrets", !secrets.is_empty()),
             ("stdin", stdin.is_some()),
             ("script", script.is_some()),
             ("owner", owner.is_some()),
@@ -187,7 +194,11 @@ impl HostOptions {
 
     /// Returns the [`LEVEL`] that an agent needs for these options.
     pub(crate) fn required_level(&self) -> u64 {
-        if self.secret_env.is_empty() { 1 } else { 2 }
+        if self.secret_env.is_empty() && self.secrets.is_empty() {
+            1
+        } else {
+            2
+        }
     }
 
     /// Returns the variables of `env` and `secret_env`.
@@ -251,19 +262,32 @@ impl HostOptions {
     }
 
     fn check_env(&self) -> Result<(), String> {
-        for (name, value) in self.variables() {
+        for (variable, secret_name) in &self.secrets {
+            secret::check_reference(variable, secret_name)?;
+            if self.variables().any(|(name, _)| name == variable) {
+                let shown = text::clean(variable, text::NAME_MAX);
+                return Err(format!("{shown} is in `secrets`, and also has a value: remove one"));
+            }
+        }
+
+        for (name, value) in self.variables().chain(&self.secrets) {
+            let key = if self.secrets.contains_key(name) {
+                "secrets"
+            } else {
+                "env"
+            };
             let is_name = name.starts_with(|first: char| !first.is_ascii_digit())
                 && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
             let shown = text::clean(name, text::NAME_MAX);
             if !is_name {
                 return Err(format!(
-                    "`env` has the name {shown:?}: use letters, digits and `_`, with no digit first"
+                    "`{key}` has the name {shown:?}: use letters, digits and `_`, with no digit first"
                 ));
             }
 
             if ["HEARSAY_HOST", "HEARSAY_INDEX", "HEARSAY_COUNT", "HEARSAY_TASK"].contains(&name.as_str()) {
                 return Err(format!(
-                    "`env` has {name}, which the host sets itself: choose another name"
+                    "`{key}` has {name}, which the host sets itself: choose another name"
                 ));
             }
             if self.env.contains_key(name) && self.secret_env.contains_key(name) {
@@ -272,6 +296,10 @@ impl HostOptions {
             text::check(&format!("the value of {shown}"), value, Action::BYTES_MAX)?;
         }
 
+        self.check_env_size()
+    }
+
+    pub(crate) fn check_env_size(&self) -> Result<(), String> {
         // Linux limits each `NAME=value` to 128 KiB, with its terminator.
         let total_bytes: usize = self.variables().map(|(name, value)| name.len() + value.len() + 2).sum();
         if total_bytes > Action::BYTES_MAX {
@@ -386,6 +414,7 @@ mod tests {
             cwd: Some("/srv".to_owned()),
             env: [("A".to_owned(), "tiger".to_owned())].into(),
             secret_env: [("B".to_owned(), "tiger".to_owned())].into(),
+            secrets: BTreeMap::new(),
             stdin: Some(vec![0, 255]),
             script: Some("id\n".to_owned()),
             owner: Some(":adm".to_owned()),
@@ -433,6 +462,12 @@ mod tests {
             (
                 r#"{"env":{"A":""},"secret_env":{"A":""}}"#,
                 "A is in `env` and in `secret_env`",
+            ),
+            (r#"{"secrets":{"1A":"db"}}"#, "`secrets` has the name \"1A\""),
+            (r#"{"secrets":{"A":"p@ss"}}"#, "the name of a secret for A, not a value"),
+            (
+                r#"{"env":{"A":""},"secrets":{"A":"db"}}"#,
+                "A is in `secrets`, and also",
             ),
             (r#"{"env":{"":""}}"#, "the name \"\""),
             (r#"{"env":{"HEARSAY_HOST":"h2"}}"#, "the host sets itself"),

@@ -89,6 +89,8 @@ struct ExecFields {
     env: BTreeMap<String, String>,
     #[serde(default, deserialize_with = "super::options::variables")]
     secret_env: BTreeMap<String, String>,
+    #[serde(default, deserialize_with = "super::options::variables")]
+    secrets: BTreeMap<String, String>,
     user: Option<String>,
     cwd: Option<String>,
     stdin: Option<String>,
@@ -235,6 +237,7 @@ impl ExecFields {
             env_file,
             env,
             secret_env,
+            secrets,
             user,
             cwd,
             stdin,
@@ -263,6 +266,7 @@ impl ExecFields {
             cwd,
             env,
             secret_env,
+            secrets,
             stdin: stdin.map(String::into_bytes).or(stdin_base64),
             script,
             ..HostOptions::default()

@@ -91,6 +91,15 @@ impl AccountCommand {
     }
 }
 
+/// Returns a list such as `viewer, operator in web`.
+pub(super) fn describe_roles(Roles(role_by_cluster): &Roles) -> String {
+    let roles = role_by_cluster.iter().map(|(cluster, role)| match cluster.as_str() {
+        ALL => role.name().to_owned(),
+        cluster => format!("{} in {cluster}", role.name()),
+    });
+    roles.collect::<Vec<_>>().join(", ")
+}
+
 /// Prints the server's JSON list of accounts, as it is or as a table.
 fn print_accounts(text: &str, json: bool) -> Result<(), Error> {
     if json {
@@ -99,15 +108,10 @@ fn print_accounts(text: &str, json: bool) -> Result<(), Error> {
 
     let accounts: Vec<Account> = parse(text)?;
     let row = |Account { name, roles, has_password }: Account| {
-        let Roles(role_by_cluster) = roles;
-        let roles = role_by_cluster.iter().map(|(cluster, role)| match cluster.as_str() {
-            ALL => role.name().to_owned(),
-            cluster => format!("{} in {cluster}", role.name()),
-        });
         [
             name,
             if has_password { "password" } else { "tokens" }.to_owned(),
-            roles.collect::<Vec<_>>().join(", "),
+            describe_roles(&roles),
         ]
     };
 

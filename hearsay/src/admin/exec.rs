@@ -11,9 +11,9 @@ use control::model::action::{Action, Exec};
 use control::model::options::HostOptions;
 use control::model::spec::JobSpec;
 
-use super::input;
 use super::submit::{self, SubmitFlags};
 use super::target::TargetFlags;
+use super::{input, secret};
 use crate::client::Client;
 use crate::error::Error;
 use crate::output;
@@ -69,6 +69,9 @@ pub(super) struct LaunchFlags {
     /// Like --env, and its value is replaced by *** in the output. May be repeated.
     #[arg(long, value_name = "NAME[=VALUE]")]
     secret_env: Vec<String>,
+    /// Like --secret-env, with the value of a secret of `hearsay secret set`. May be repeated.
+    #[arg(long, value_name = "VARIABLE=NAME")]
+    secret: Vec<String>,
     /// File at the hosts with secrets for the command's environment: a line NAME=value for each.
     #[arg(long, value_name = "PATH")]
     env_file: Option<String>,
@@ -159,6 +162,7 @@ impl LaunchFlags {
             cwd,
             env,
             secret_env,
+            secret,
             env_file,
         } = self;
         if env.iter().chain(&secret_env).any(|variable| variable.contains('=')) {
@@ -170,6 +174,7 @@ impl LaunchFlags {
         options.cwd = cwd;
         options.env = parse_variables("--env", &env)?;
         options.secret_env = parse_variables("--secret-env", &secret_env)?;
+        options.secrets = secret::parse_references(&secret)?;
 
         if let Some(path) = &script {
             if stdin && is_standard_input(path) {

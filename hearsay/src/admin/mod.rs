@@ -36,6 +36,7 @@ mod patch;
 mod put;
 mod reboot;
 mod schedule;
+mod secret;
 mod service;
 mod stack;
 mod stats;
@@ -54,6 +55,10 @@ use crate::error::Error;
 pub(crate) enum AdminCommand {
     /// Log in to a server. The other commands for hosts and jobs then use it.
     Login(login::LoginArguments),
+    /// End the login at the server, and remove its file.
+    Logout(login::LogoutArguments),
+    /// Print the account, roles and server of the login.
+    Whoami,
     /// List, add, label and remove hosts.
     #[command(subcommand)]
     Host(host::HostCommand),
@@ -87,6 +92,9 @@ pub(crate) enum AdminCommand {
     /// Save jobs, patches and syncs, and run them on request or at set times.
     #[command(subcommand, after_help = schedule::EXAMPLES)]
     Schedule(schedule::ScheduleCommand),
+    /// Set, list and remove the passwords and keys that jobs and services use by name.
+    #[command(subcommand, after_help = secret::EXAMPLES)]
+    Secret(secret::SecretCommand),
     /// Upload, list and remove the files that jobs and updates use.
     #[command(subcommand)]
     Artifact(artifact::ArtifactCommand),
@@ -113,6 +121,8 @@ impl AdminCommand {
     pub(crate) async fn run(self, json: bool) -> Result<(), Error> {
         match self {
             Self::Login(arguments) => arguments.run().await,
+            Self::Logout(arguments) => arguments.run().await,
+            Self::Whoami => login::whoami(json).await,
             Self::Host(command) => command.run(&login::client()?, json).await,
             Self::Exec(arguments) => arguments.run(&login::client()?, json).await,
             Self::Batch(command) => command.run(&login::client()?, json).await,
@@ -126,6 +136,7 @@ impl AdminCommand {
             Self::Stack(command) => command.run(&login::client()?, json).await,
             Self::Job(command) => command.run(&login::client()?, json).await,
             Self::Schedule(command) => command.run(&login::client()?, json).await,
+            Self::Secret(command) => command.run(&login::client()?, json).await,
             Self::Artifact(command) => command.run(&login::client()?, json).await,
             Self::Account(command) => command.run(&login::client()?, json).await,
             Self::Token(command) => command.run(&login::client()?, json).await,

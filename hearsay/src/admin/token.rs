@@ -20,8 +20,11 @@ pub(crate) enum TokenCommand {
         /// Account as which the program acts. Default: your own.
         #[arg(long)]
         account: Option<String>,
+        /// Name by which `token ls` shows it, such as that of the program.
+        #[arg(long)]
+        name: Option<String>,
     },
-    /// List the logins and tokens that you can remove.
+    /// List the logins and tokens that you can remove, with their last use.
     Ls,
     /// Remove one.
     Rm { id: u64 },
@@ -36,14 +39,21 @@ struct Token {
     cluster: Option<String>,
     host: Option<String>,
     expires_at: Time,
+    name: Option<String>,
+    last_used_at: Option<Time>,
 }
 
 impl TokenCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
-            Self::Add { valid, account } => {
-                let body = json!({ "valid": valid, "account": account }).to_string();
-                let text = client.send("POST", "/api/tokens", &body).await?;
+            Self::Add { valid, account, name } => {
+                let mut body = json!({ "valid": valid, "account": account });
+                // An older server refuses this key, even if it is null.
+                if let Some(name) = name {
+                    body["name"] = name.into();
+                }
+
+                let text = client.send("POST", "/api/tokens", &body.to_string()).await?;
                 if json {
                     output::print_json(&text)
                 } else {
@@ -63,16 +73,27 @@ fn print_tokens(text: &str, json: bool) -> Result<(), Error> {
     }
 
     let tokens: Vec<Token> = parse(text)?;
-    let row = |Token { id, purpose, account, cluster, host, expires_at }: Token| {
+    let row = |Token {
+                   id,
+                   purpose,
+                   account,
+                   cluster,
+                   host,
+                   expires_at,
+                   name,
+                   last_used_at,
+               }: Token| {
         let cluster = cluster.map(|cluster| format!("{} in {cluster}", host.unwrap_or_else(|| "new hosts".to_owned())));
         [
             id.to_string(),
             purpose,
             account.or(cluster).unwrap_or_default(),
             expires_at.to_string(),
+            last_used_at.map_or_else(|| "-".to_owned(), |time| time.to_string()),
+            output::escape(&name.unwrap_or_default()),
         ]
     };
-    let head = ["TOKEN", "PURPOSE", "FOR", "VALID UNTIL"].map(str::to_owned);
+    let head = ["TOKEN", "PURPOSE", "FOR", "VALID UNTIL", "LAST USE", "NAME"].map(str::to_owned);
     let rows: Vec<_> = std::iter::once(head).chain(tokens.into_iter().map(row)).collect();
     output::print(output::table(&rows))
 }

@@ -5,6 +5,7 @@
 
 use control::model::action::{Action, ActionView};
 use control::model::job::{JobId, State};
+use control::model::secret::SecretReferences;
 use control::model::step::Step;
 use control::model::time::Time;
 use serde::Deserialize;
@@ -67,6 +68,7 @@ pub(super) struct ActionOptions {
     pub(super) cwd: Option<String>,
     pub(super) owner: Option<String>,
     pub(super) env_names: Vec<String>,
+    pub(super) secrets: SecretReferences,
     pub(super) stdin_bytes: Option<u64>,
     pub(super) script_bytes: Option<u64>,
     pub(super) script: Option<String>,

@@ -84,12 +84,20 @@ fn an_administrator_manages_accounts_from_another_machine() {
         "{plain:?}"
     );
 
-    server.run_ok(
-        "correct horse\n",
-        &["account", "add", "olga", "--role", "operator", "--cluster", "web"],
-    );
+    for (arguments, cluster) in [
+        (&["account", "add", "olga", "--role", "operator"][..], "web"),
+        (&["account", "role", "olga", "viewer"], "db"),
+    ] {
+        let ended = server.run(
+            "login",
+            "correct horse\n",
+            &[arguments, &["--cluster", cluster]].concat(),
+        );
+        let warning = format!("warning: the cluster {cluster} has no host");
+        assert!(ended.code == Some(0) && ended.stderr.contains(&warning), "{ended:?}");
+    }
+    server.run_ok("", &["account", "role", "olga", "none", "--cluster", "lab"]);
     server.run_ok("", &["account", "add", "ci", "--no-password"]);
-    server.run_ok("", &["account", "role", "olga", "viewer", "--cluster", "db"]);
     let accounts = "ACCOUNT  LOGIN     ROLES\nadmin    password  admin\nci       tokens    viewer\n\
                     olga     password  viewer in db, operator in web\n";
     assert_eq!(server.run_ok("", &["account", "ls"]), accounts);
@@ -158,4 +166,61 @@ fn an_administrator_manages_accounts_from_another_machine() {
     }
 
     server.process.terminate();
+}
+
+#[test]
+fn logout_ends_the_token_or_keeps_the_file() {
+    let mut server = HttpsServer::start(112);
+    let password = fs::read_to_string(server.sandbox.path("server/first-password")).unwrap();
+    server.run("login", &password, &["login", &format!("https://{}", server.address)]);
+    let exists = |name: &str| server.sandbox.path(name).exists();
+
+    let token = server.run_ok("", &["token", "add", "--name", "nightly CI"]);
+    for name in ["ci", "copy", "offline"] {
+        server.sandbox.write(name, &token);
+    }
+    assert!(
+        server
+            .run_ok("", &["token", "ls"])
+            .lines()
+            .nth(1)
+            .unwrap()
+            .contains(" -  ")
+    );
+
+    let shown = server.run("ci", "", &["whoami"]).stdout;
+    assert!(shown.starts_with("account  admin\nroles    admin\n"), "{shown}");
+    assert!(shown.contains("token    2 (nightly CI), api, valid until "), "{shown}");
+    let tokens = server.run_ok("", &["token", "ls"]);
+    assert!(
+        tokens.contains("  nightly CI\n") && !tokens.contains(" -  "),
+        "{tokens}"
+    );
+
+    let refused = server.run("ci", "", &["logout"]);
+    assert!(
+        refused.code == Some(1) && refused.stderr.contains("add --force") && exists("ci"),
+        "{refused:?}"
+    );
+    assert_eq!(server.run("ci", "", &["logout", "--force"]).code, Some(0));
+    assert!(server.run("copy", "", &["whoami"]).stderr.contains("has ended"));
+
+    // A token that has ended before, and a login that is gone, are no errors.
+    for name in ["copy", "copy", "login"] {
+        let ended = server.run(name, "", &["logout"]);
+        assert!(ended.code == Some(0) && !exists(name), "{ended:?}");
+    }
+
+    server.process.terminate();
+    let offline = server.sandbox.path("offline");
+    let failed = server.run("offline", "", &["logout"]);
+    assert!(
+        failed.code == Some(3) && failed.stderr.contains("--local") && offline.exists(),
+        "{failed:?}"
+    );
+    let forgotten = server.run("offline", "", &["logout", "--local"]);
+    assert!(
+        forgotten.stderr.contains("stays valid") && !offline.exists(),
+        "{forgotten:?}"
+    );
 }

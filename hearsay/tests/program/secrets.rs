@@ -2,8 +2,124 @@
 //! demo: a server and its hosts as local processes. `Demo::up("1")` starts one with the host h1, and `demo.0` is its
 //! temporary folder.
 
+use std::fs::{self, File};
+use std::path::Path;
+
 use crate::jobs::Demo;
-use crate::support::clean_command;
+use crate::support::{CommandOutput, clean_command, hearsay};
+use crate::updates::backup::restore_backup;
+
+/// Runs `hearsay secret set` with these arguments, and with `input` as its standard input.
+pub(crate) fn set_secret(demo: &Demo, arguments: &[&str], input: &[u8]) -> CommandOutput {
+    let file = demo.0.path("input");
+    fs::write(&file, input).unwrap();
+
+    let mut command = hearsay(&[&["secret", "set"], arguments].concat());
+    command.env("HEARSAY_LOGIN", demo.0.path("login.toml"));
+    command.stdin(File::open(file).unwrap()).output().unwrap().into()
+}
+
+#[track_caller]
+pub(crate) fn assert_in_no_file(text: &str, folder: &Path) {
+    let grep = clean_command("grep")
+        .args(["-rl", "-e", text])
+        .arg(folder)
+        .output()
+        .unwrap();
+    // grep exits with 1 if it finds nothing.
+    assert_eq!(
+        (grep.status.code(), String::from_utf8_lossy(&grep.stdout).as_ref()),
+        (Some(1), "")
+    );
+}
+
+#[test]
+fn a_named_secret_reaches_commands_survives_a_restore_and_is_in_no_file() {
+    let demo = Demo::up("1");
+    let received = demo.0.path("received");
+    let script = format!(r#"printf %s "$TOKEN" >{received:?}; echo "got $TOKEN"; [ "${{TOKEN#*-}}" = moth ]"#);
+    let exec = ["exec", "--on", "h1", "--secret", "TOKEN=db", "--shell", &script];
+    assert!(demo.run(&exec).stderr.contains("there is no secret db"));
+
+    assert_eq!(
+        set_secret(&demo, &["db"], b"tiger-lily\n").stdout,
+        "set the secret db for all clusters\n"
+    );
+    let failed = demo.run(&exec);
+    assert!(
+        failed.code == Some(1) && failed.stdout.contains("got ***\n"),
+        "{failed:?}"
+    );
+    assert_eq!(fs::read_to_string(&received).unwrap(), "tiger-lily");
+
+    set_secret(&demo, &["db"], b"tiger-moth\n");
+    assert!(demo.run_ok(&["job", "retry", "1", "--follow"]).contains("got ***\n"));
+    let batch = demo.run(&[&["batch", "run", "--count", "1"], &exec[1..]].concat());
+    assert_eq!((batch.code, batch.stdout.as_str()), (Some(0), "got ***\n"));
+    assert!(demo.run_ok(&["secret", "ls"]).contains("\ndb      all clusters  "));
+
+    let data = demo.0.path("demo/server");
+    let backup = demo.0.write("backup.tar.gz", "");
+    demo.run_ok(&["server", "backup", &backup, "--data", data.to_str().unwrap()]);
+    let unpacked = demo.0.path("unpacked");
+    fs::create_dir(&unpacked).unwrap();
+    assert!(
+        clean_command("tar")
+            .args(["-xzf", &backup, "-C"])
+            .arg(&unpacked)
+            .status()
+            .unwrap()
+            .success()
+    );
+    assert_in_no_file("tiger-", &demo.0.path("demo/server"));
+    assert_in_no_file("tiger-", &unpacked);
+
+    let moved = set_secret(&demo, &["db", "--cluster", "lab"], b"tiger-moth");
+    assert!(moved.stderr.contains("the cluster lab has no host"), "{moved:?}");
+    assert!(demo.run(&exec).stderr.contains("the secret db is not for the cluster"));
+    demo.run_ok(&["secret", "rm", "db"]);
+    assert_eq!(demo.run_ok(&["secret", "ls"]).lines().count(), 1);
+
+    assert_eq!(restore_backup(&demo, &backup).code, Some(0));
+    assert_eq!(demo.run(&["demo", "up", "1"]).code, Some(0));
+    assert!(demo.run_ok(&exec).contains("got ***\n"));
+}
+
+#[test]
+fn a_value_means_the_same_however_its_file_was_saved() {
+    let demo = Demo::up("1");
+    let received = demo.0.path("received");
+    let script = format!(r#"printf %s "$KEY" >{received:?}"#);
+    let utf_16: Vec<u8> = "\u{feff}größe\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+
+    for (arguments, input, value) in [
+        (
+            &["KEY"][..],
+            "\u{feff} it's\r\n$two \r\n\r\n".as_bytes(),
+            " it's\n$two ",
+        ),
+        (&["KEY"], &utf_16, "größe"),
+        (&["KEY", "--keep-line-ends"], b"one\r\ntwo\n", "one\r\ntwo\n"),
+    ] {
+        assert_eq!(set_secret(&demo, arguments, input).code, Some(0));
+        demo.run_ok(&["exec", "--on", "h1", "--secret", "KEY", "--shell", &script]);
+        assert_eq!(fs::read_to_string(&received).unwrap(), value);
+    }
+
+    for (arguments, input, error) in [
+        (&["KEY"][..], &b"\r\n"[..], "is empty"),
+        (&["KEY"], b"tiger\0", "NUL"),
+        (&["KEY"], b"tiger\xff", "not UTF-8"),
+        (&["KEY"], &b"tiger".repeat(14_000), "may have 65536"),
+        (&["KEY"], &b"tiger".repeat(60_000), "may have 65536"),
+        (&["KEY", "tiger"], b"", "on standard input"),
+        (&["KEY=tiger"], b"", "on standard input"),
+    ] {
+        let refused = set_secret(&demo, arguments, input);
+        let is_explained = refused.stderr.contains(error) && !refused.stderr.contains("tiger");
+        assert!(refused.code == Some(2) && is_explained, "{refused:?}");
+    }
+}
 
 #[test]
 fn a_secret_variable_is_in_no_output_and_no_file() {
@@ -59,13 +175,7 @@ fn a_secret_variable_is_in_no_output_and_no_file() {
     assert!(!demo.run_ok(&["history"]).contains("echo $TOKEN\n"));
     assert!(demo.run_ok(&["job", "show", "1"]).contains("PLAIN TOKEN"));
 
-    let grep = clean_command("grep")
-        .args(["-rl", "-e", "tiger-lily"])
-        .arg(demo.0.path("demo/server"))
-        .output()
-        .unwrap();
-    // grep exits with 1 if it finds nothing.
-    assert_eq!((grep.status.code(), grep.stdout.as_slice()), (Some(1), &b""[..]));
+    assert_in_no_file("tiger-lily", &demo.0.path("demo/server"));
 
     assert!(demo.run(&["job", "rm", "2"]).stderr.contains("`hearsay batch rm 1`"));
     assert_eq!(demo.run_ok(&["job", "rm", "1"]), "removed job 1\n");
@@ -149,7 +259,7 @@ fn the_trace_of_a_shell_reveals_no_secret_with_an_apostrophe() {
 fn removing_a_job_names_the_artifact_that_has_its_file() {
     let demo = Demo::up("1");
     let keytab = demo.0.path("keytab");
-    std::fs::write(&keytab, b"\x05\x02\xff secret").unwrap();
+    fs::write(&keytab, b"\x05\x02\xff secret").unwrap();
     demo.run_ok(&[
         "put",
         keytab.to_str().unwrap(),

@@ -27,9 +27,9 @@ use crate::store::{self, Store, Token, TokenPurpose, unknown_job};
 #[derive(Debug, Clone)]
 pub(crate) struct Account {
     pub(crate) name: String,
-    roles: Roles,
+    pub(super) roles: Roles,
     /// The hash of the request's token.
-    token_hash: String,
+    pub(super) token_hash: String,
     /// True if the token comes from a login with a password, and false for a program's token from `POST /api/tokens`.
     is_login: bool,
     /// The artifacts that the account may use without having uploaded them, because it acts for a schedule that has
@@ -65,6 +65,7 @@ pub(super) async fn authenticate(State(app): AppState, mut request: Request, nex
 
     match account {
         Ok(account) => {
+            app.shared.token_uses.note(account.token_hash.clone(), wall_time());
             request.extensions_mut().insert(account);
             next.run(request).await
         }
@@ -79,7 +80,7 @@ fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-fn no_token() -> Problem {
+pub(super) fn no_token() -> Problem {
     let detail =
         "send the header \"Authorization: Bearer TOKEN\" with a token of POST /api/login. An old one may have ended";
     Problem::new(401, "no valid token", detail).at("Authorization")

@@ -1,34 +1,40 @@
 //! The API routes that manage the control server's accounts, and the tokens with which people and programs
-//! authenticate. Every change needs a login with a password, so a program's token cannot make one.
+//! authenticate. A program's token can change nothing here, except that it can end itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
 use control::model::account::{ALL, Role, Roles};
 use control::model::{duration, text};
 use gossip_node::http::{Body, Parameters, Problem, Segment};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
-use super::access::Account;
+use super::access::{Account, no_token};
 use super::login::NewToken;
-use super::{App, AppState, internal_error, list_limit};
+use super::{App, AppState, internal_error, list_limit, warnings};
 use crate::clock::wall_time;
 use crate::driver::DriverMessage;
 use crate::opening::FIRST_PASSWORD_FILE;
 use crate::secret;
-use crate::store::TokenPurpose;
 use crate::store::accounts::{self, AccessChange, TokenRow};
+use crate::store::{Store, TokenPurpose};
 
 /// The smallest length of a password, in bytes.
 const PASSWORD_BYTES_MIN: usize = 8;
 
 /// The largest length of a password, in bytes.
 const PASSWORD_BYTES_MAX: usize = 1024;
+
+/// The largest length of a token's name, in bytes.
+const TOKEN_NAME_BYTES_MAX: usize = 100;
+
+/// The most clusters without hosts that one warning names. A response has little room for headers.
+const WARNED_CLUSTERS_MAX: usize = 10;
 
 type AccountResponse = Result<Json<accounts::AccountRow>, Problem>;
 
@@ -46,6 +52,37 @@ impl App {
         let mut found = self.read(move |store| store.accounts(Some(&name))).await?;
         let gone = || Problem::new(404, "not found", "somebody has just removed the account");
         found.pop().map(Json).ok_or_else(gone)
+    }
+
+    /// Returns the headers of a response that warns of those `clusters` that have no host. A cluster exists only as a
+    /// name, so this is the only sign of a typing error.
+    pub(super) async fn warn_of_empty_clusters(
+        self: &Arc<Self>,
+        clusters: &BTreeSet<String>,
+    ) -> Result<HeaderMap, Problem> {
+        let mut empty = clusters.clone();
+        let find_empty = move |store: &Store| {
+            for cluster in store.clusters_with_hosts()? {
+                empty.remove(&cluster);
+            }
+            Ok(empty)
+        };
+        let empty = self.read(find_empty).await?;
+
+        let mut headers = HeaderMap::new();
+        for cluster in empty.iter().filter(|cluster| *cluster != ALL).take(WARNED_CLUSTERS_MAX) {
+            let text = format!("the cluster {cluster} has no host: check its name with `hearsay host ls`");
+            warnings::add(&mut headers, &text);
+        }
+        Ok(headers)
+    }
+
+    /// Returns the token with which the account has sent its request.
+    async fn own_token(self: &Arc<Self>, account: &Account) -> Result<TokenRow, Problem> {
+        let hash = account.token_hash.clone();
+        self.read(move |store| store.token_row(&hash))
+            .await?
+            .ok_or_else(no_token)
     }
 }
 
@@ -69,7 +106,7 @@ async fn hash_new_password(password: Option<String>) -> Result<Option<String>, P
 }
 
 /// Checks that each cluster in a request's `roles` is a valid name, or stands for all clusters.
-fn check_clusters<'a>(mut clusters: impl Iterator<Item = &'a String>) -> Result<(), Problem> {
+pub(super) fn check_clusters<'a>(mut clusters: impl Iterator<Item = &'a String>) -> Result<(), Problem> {
     let check = |cluster: &String| {
         if cluster == ALL {
             Ok(())
@@ -119,7 +156,7 @@ pub(super) async fn add(
     State(app): AppState,
     Extension(account): Extension<Account>,
     Body(new): Body<NewAccount>,
-) -> Result<(StatusCode, Json<accounts::AccountRow>), Problem> {
+) -> Result<(StatusCode, HeaderMap, Json<accounts::AccountRow>), Problem> {
     account.require_login()?;
     account.require_role(Role::Admin, ALL)?;
 
@@ -128,6 +165,9 @@ pub(super) async fn add(
     text::check_name("the account", &name).map_err(invalid_name)?;
     let Roles(roles_by_cluster) = &roles;
     check_clusters(roles_by_cluster.keys())?;
+    let headers = app
+        .warn_of_empty_clusters(&roles_by_cluster.keys().cloned().collect())
+        .await?;
 
     let change = AccessChange::AddAccount {
         name: name.clone(),
@@ -136,7 +176,7 @@ pub(super) async fn add(
         at: wall_time(),
     };
     app.save_access_change(account, change).await?;
-    Ok((StatusCode::CREATED, app.account_response(name).await?))
+    Ok((StatusCode::CREATED, headers, app.account_response(name).await?))
 }
 
 /// The body of a request that changes an account.
@@ -155,7 +195,7 @@ pub(super) async fn change(
     Extension(account): Extension<Account>,
     Segment(name): Segment,
     Body(AccountChanges { password, roles }): Body<AccountChanges>,
-) -> AccountResponse {
+) -> Result<(HeaderMap, Json<accounts::AccountRow>), Problem> {
     account.require_login()?;
     // People may change their own password.
     if account.name != name || !roles.is_empty() {
@@ -163,6 +203,10 @@ pub(super) async fn change(
     }
 
     check_clusters(roles.keys())?;
+    let granted = roles.iter().filter(|(_, role)| role.is_some());
+    let granted = granted.map(|(cluster, _)| cluster.clone()).collect();
+    let headers = app.warn_of_empty_clusters(&granted).await?;
+
     let password = hash_new_password(password).await?;
     let has_password = password.is_some();
     app.save_access_change(
@@ -177,7 +221,7 @@ pub(super) async fn change(
         let _ = tokio::fs::remove_file(app.data_folder.join(FIRST_PASSWORD_FILE)).await;
     }
 
-    app.account_response(name).await
+    Ok((headers, app.account_response(name).await?))
 }
 
 /// `DELETE /api/accounts/{name}`
@@ -207,11 +251,19 @@ pub(super) async fn list_tokens(
     Extension(account): Extension<Account>,
     Parameters(filter): Parameters<TokenListQuery>,
 ) -> Result<Json<Vec<TokenRow>>, Problem> {
+    // The unsaved uses are read first, because the driver forgets them once they are in the database.
+    let unsaved_uses = app.shared.token_uses.snapshot();
+
     // The list has the newest token first, so the page `after` an id has the tokens with lower ids.
     let limit = list_limit(filter.limit);
-    app.read(move |store| store.tokens(&account.name, filter.after, limit, wall_time()))
-        .await
-        .map(Json)
+    let mut tokens = app
+        .read(move |store| store.tokens(&account.name, filter.after, limit, wall_time()))
+        .await?;
+
+    for token in &mut tokens {
+        token.last_used_at = token.last_used_at.max(unsaved_uses.get(&token.hash).copied());
+    }
+    Ok(Json(tokens))
 }
 
 /// The body of a request for a program's token.
@@ -223,13 +275,15 @@ pub(super) struct TokenRequest {
     valid: Duration,
     /// The account that will own the token. The default is the caller's account.
     account: Option<String>,
+    /// A name for people, such as that of the program.
+    name: Option<String>,
 }
 
 /// `POST /api/tokens`
 pub(super) async fn add_token(
     State(app): AppState,
     Extension(account): Extension<Account>,
-    Body(TokenRequest { valid, account: requested_owner }): Body<TokenRequest>,
+    Body(TokenRequest { valid, account: requested_owner, name }): Body<TokenRequest>,
 ) -> Result<(StatusCode, Json<NewToken>), Problem> {
     account.require_login()?;
     let owner = requested_owner.unwrap_or_else(|| account.name.clone());
@@ -238,8 +292,62 @@ pub(super) async fn add_token(
     }
 
     let (token, new) = NewToken::generate(TokenPurpose::Api { account: owner }, valid)?;
-    app.save_access_change(account, AccessChange::AddToken(token)).await?;
+    let change = match name {
+        Some(name) => AccessChange::AddNamedToken(token, check_token_name(name)?),
+        None => AccessChange::AddToken(token),
+    };
+    app.save_access_change(account, change).await?;
     Ok((StatusCode::CREATED, Json(new)))
+}
+
+fn check_token_name(name: String) -> Result<String, Problem> {
+    if name.trim().is_empty() || name.len() > TOKEN_NAME_BYTES_MAX || name.contains(char::is_control) {
+        let detail = format!("a token's name is one line of 1 to {TOKEN_NAME_BYTES_MAX} bytes, such as \"nightly CI\"");
+        return Err(Problem::new(400, "not valid", detail).at("name"));
+    }
+    Ok(name)
+}
+
+/// The sender of a request, as the server knows it.
+#[derive(Serialize)]
+pub(super) struct CallerView {
+    name: String,
+    roles: Roles,
+    token: TokenRow,
+    /// True if the server has a language model for `hearsay ask`.
+    adviser: bool,
+}
+
+/// `GET /api/whoami`
+pub(super) async fn whoami(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+) -> Result<Json<CallerView>, Problem> {
+    let mut token = app.own_token(&account).await?;
+    token.last_used_at = Some(wall_time());
+
+    #[cfg(feature = "advice")]
+    let adviser = app.adviser.is_some();
+    #[cfg(not(feature = "advice"))]
+    let adviser = false;
+
+    Ok(Json(CallerView {
+        name: account.name,
+        roles: account.roles,
+        token,
+        adviser,
+    }))
+}
+
+/// `POST /api/logout`
+pub(super) async fn logout(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+) -> Result<StatusCode, Problem> {
+    let token = app.own_token(&account).await?;
+    app.save_access_change(account, AccessChange::RemoveToken(token.id))
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// `DELETE /api/tokens/{id}`

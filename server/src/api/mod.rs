@@ -30,6 +30,7 @@ mod openapi;
 mod output;
 mod patches;
 pub(crate) mod schedules;
+mod secrets;
 mod services;
 mod sources;
 mod statistics;
@@ -135,6 +136,7 @@ fn authenticated_routes() -> Routes {
         ("/api/jobs/{id}/retry", post(jobs::retry)),
         ("/api/jobs/{id}/stream", get(output::stream)),
         ("/api/join-tokens", post(hosts::add_join_token)),
+        ("/api/logout", post(accounts::logout)),
         ("/api/openapi.json", get(document)),
         ("/api/statistics", get(statistics::statistics)),
         ("/api/tokens", get(accounts::list_tokens).post(accounts::add_token)),
@@ -143,6 +145,7 @@ fn authenticated_routes() -> Routes {
         ("/api/updates/{id}", get(updates::show)),
         ("/api/updates/{id}/cancel", post(updates::cancel)),
         ("/api/updates/{id}/rollback", post(updates::roll_back)),
+        ("/api/whoami", get(accounts::whoami)),
         ("/metrics", get(statistics::metrics)),
     ];
 
@@ -151,6 +154,7 @@ fn authenticated_routes() -> Routes {
         batches::routes(),
         patches::routes(),
         schedules::routes(),
+        secrets::routes(),
         services::routes(),
         sources::routes(),
         webhooks::routes(),

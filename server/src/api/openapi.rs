@@ -10,6 +10,7 @@ const PARTS: &[&str] = &[
     include_str!("openapi/batches.json"),
     include_str!("openapi/patches.json"),
     include_str!("openapi/schedules.json"),
+    include_str!("openapi/secrets.json"),
     include_str!("openapi/services.json"),
     include_str!("openapi/sources.json"),
     include_str!("openapi/webhooks.json"),

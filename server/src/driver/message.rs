@@ -65,6 +65,8 @@ pub(crate) enum DriverMessage {
     Inbox(super::inbox::InboxDriverMessage),
     /// Changes a webhook.
     Webhook(String, webhooks::WebhookChangeRequest, Reply<Answer>),
+    /// Sets or removes a named secret.
+    Secret(super::secrets::SecretRequest, Reply<Answer>),
     /// Reports a failed login from an address. The account's name is `None` if no such account exists.
     FailedLogin(Option<String>, IpAddr),
     /// Enrols a machine as a host.

@@ -18,9 +18,11 @@ mod message;
 mod removal;
 mod retention;
 mod schedules;
+pub(crate) mod secrets;
 pub(crate) mod services;
 mod sessions;
 mod task_logs;
+mod token_uses;
 mod updates;
 mod watch;
 mod webhooks;
@@ -53,6 +55,7 @@ pub(crate) use message::{
 };
 use sessions::{PendingSession, Session};
 pub(crate) use task_logs::sync_finished_logs;
+use token_uses::UnsavedTokenUses;
 pub(crate) use updates::no_such_update;
 
 /// The maximum number of messages in the driver's queue, and in one transaction.
@@ -60,6 +63,9 @@ pub(crate) const MESSAGE_BATCH_MAX: usize = 64;
 
 /// The delay before each attempt to reload the state after a failure of the database.
 const RELOAD_DELAY: Duration = Duration::from_secs(1);
+
+/// The kind of the event that records a login with the right password.
+const LOGIN_SUCCEEDED_EVENT: &str = "login.succeeded";
 
 /// A caller that waits for the fleet's answer to a request.
 enum WaitingCaller {
@@ -80,6 +86,7 @@ pub(crate) struct SharedState {
     pub(crate) alive: Mutex<BTreeMap<String, bool>>,
     /// The feed of saved changes, for tasks that follow jobs or events.
     pub(crate) feed: ChangeFeed,
+    pub(crate) token_uses: UnsavedTokenUses,
 }
 
 pub(crate) struct Driver {
@@ -105,6 +112,7 @@ pub(crate) struct Driver {
     failed_logins: FailedLogins,
     /// The time of the last clean-up of old jobs. `None` means that a clean-up is due.
     cleaned_at: Option<Instant>,
+    token_uses_saved_at: Instant,
     /// The last number that was given to a request or a session.
     last_issued_number: u64,
     is_ending: bool,
@@ -137,6 +145,7 @@ impl Driver {
             absences,
             failed_logins: FailedLogins::default(),
             cleaned_at: None,
+            token_uses_saved_at: Instant::now(),
             is_ending: false,
         }
     }
@@ -212,6 +221,7 @@ impl Driver {
             DriverMessage::Schedule(change, notes, reply) => self.change_schedule(change, notes, reply),
             DriverMessage::Inbox(message) => self.handle_inbox_message(message)?,
             DriverMessage::Webhook(who, request, reply) => self.change_webhook(&who, request, reply)?,
+            DriverMessage::Secret(request, reply) => self.change_secret(request, reply)?,
             DriverMessage::FailedLogin(account, from) => self.record_failed_login(account.as_deref(), from),
 
             DriverMessage::Enrol(request, reply) => {
@@ -241,9 +251,13 @@ impl Driver {
                         .handle_input(self.now(), Input::Membership { host, is_alive });
                 }
                 self.clean_up_if_due();
+                self.save_token_uses_if_due();
             }
 
-            DriverMessage::Stop => self.is_ending = true,
+            DriverMessage::Stop => {
+                self.save_token_uses();
+                self.is_ending = true;
+            }
             DriverMessage::SessionClosed(id) => {
                 if self.is_current_session(&id) {
                     self.forget_session(&id.host);
@@ -286,8 +300,11 @@ impl Driver {
             return Ok(());
         }
 
-        if let Some((what, detail)) = change.event() {
-            // A note records an event in the server's history.
+        // A note records an event in the server's history.
+        if let accounts::AccessChange::LogIn { from, .. } = &change {
+            let detail = format!("from {}", from.to_canonical());
+            self.fleet.note(self.now(), &who, LOGIN_SUCCEEDED_EVENT, None, detail);
+        } else if let Some((what, detail)) = change.event() {
             self.fleet.handle_input(self.now(), Input::Note { who, what, detail });
         }
         self.pending_writes.push((StoreWrite::Access(change), reply));
@@ -345,6 +362,7 @@ impl Driver {
                 && let Some(WaitingCaller::Enrol(token, _)) = self.waiting.get(id)
             {
                 changes.push(StoreWrite::UseToken(token.clone()));
+                changes.push(StoreWrite::TokenLastUse(token.clone(), now.wall));
             }
         }
 

@@ -5,6 +5,7 @@
 //! `token`, with the purpose `removed`.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use control::engine::{Problem, Refusal};
 use control::model::account::{ALL, Role, Roles};
@@ -36,10 +37,14 @@ pub(crate) enum AccessChange {
     },
     RemoveAccount(String),
     AddToken(Token),
+    /// Adds a program's token that has a name for people.
+    AddNamedToken(Token, String),
     /// Adds the token of a login. `password` is the hash that was verified, and must still be the account's.
     LogIn {
         token: Token,
         password: Option<String>,
+        /// The address of the caller.
+        from: IpAddr,
     },
     RemoveToken(u64),
 }
@@ -63,7 +68,14 @@ pub(crate) struct TokenRow {
     host: Option<String>,
     uses_left: Option<u64>,
     expires_at: Time,
+    name: Option<String>,
+    pub(crate) last_used_at: Option<Time>,
+    #[serde(skip)]
+    pub(crate) hash: String,
 }
+
+/// The columns that `read_token_row` reads.
+const TOKEN_COLUMNS: &str = "id, purpose, account, cluster, host, uses_left, expires_at, name, last_used_at, hash";
 
 /// Returns an SQL condition that holds if the account sees all clusters.
 pub(super) fn sees_all(account: &str) -> String {
@@ -148,23 +160,29 @@ impl Store {
 
     /// Returns the valid tokens that belong to an account or that it may revoke as an admin, the newest first.
     pub(crate) fn tokens(&self, account: &str, before: Option<u64>, limit: u64, now: Time) -> Result<Vec<TokenRow>> {
-        let sql = "SELECT id, purpose, account, cluster, host, uses_left, expires_at FROM token
+        let sql = format!(
+            "SELECT {TOKEN_COLUMNS} FROM token
              WHERE id < ?2 AND purpose <> 'removed' AND expires_at > ?4 AND (uses_left IS NULL OR uses_left > 0) AND (account = ?1
                OR EXISTS (SELECT 1 FROM permission WHERE permission.account = ?1 AND role = 'admin'
                           AND (permission.cluster = '*' OR permission.cluster = token.cluster)))
-             ORDER BY id DESC LIMIT ?3";
+             ORDER BY id DESC LIMIT ?3"
+        );
         let before = before.map_or(i64::MAX, sql_int);
-        self.query_all(sql, params![account, before, sql_int(limit), sql_int(now.0)], |row| {
-            Ok(TokenRow {
-                id: read_u64(row, 0)?,
-                purpose: row.get(1)?,
-                account: row.get(2)?,
-                cluster: row.get(3)?,
-                host: row.get(4)?,
-                uses_left: read_optional_u64(row, 5)?,
-                expires_at: Time(read_u64(row, 6)?),
-            })
-        })
+        self.query_all(
+            &sql,
+            params![account, before, sql_int(limit), sql_int(now.0)],
+            read_token_row,
+        )
+    }
+
+    /// Returns the token with this hash, as the API shows it.
+    pub(crate) fn token_row(&self, hash: &str) -> Result<Option<TokenRow>> {
+        let sql = format!("SELECT {TOKEN_COLUMNS} FROM token WHERE hash = ?1");
+        self.query_one(&sql, params![hash], read_token_row)
+    }
+
+    pub(crate) fn clusters_with_hosts(&self) -> Result<Vec<String>> {
+        self.query_all("SELECT DISTINCT cluster FROM host", &[], |row| row.get(0))
     }
 
     /// Returns the reason why a change is impossible. With `None`, the change cannot make the transaction fail.
@@ -184,12 +202,16 @@ impl Store {
             AccessChange::EditAccount { name, .. } | AccessChange::RemoveAccount(name) if !exists(name)? => {
                 missing(name)
             }
-            AccessChange::AddToken(Token { purpose: TokenPurpose::Api { account }, .. }) if !exists(account)? => {
+            AccessChange::AddToken(Token { purpose: TokenPurpose::Api { account }, .. })
+            | AccessChange::AddNamedToken(Token { purpose: TokenPurpose::Api { account }, .. }, _)
+                if !exists(account)? =>
+            {
                 missing(account)
             }
             AccessChange::LogIn {
                 token: Token { purpose: TokenPurpose::Login { account }, .. },
                 password,
+                ..
             } if self.password_hash(account)? != *password => refuse(
                 Problem::Conflict,
                 format!("{account} has a new password: log in with that one"),
@@ -213,13 +235,29 @@ impl Store {
     }
 }
 
+fn read_token_row(row: &SqlRow) -> Result<TokenRow> {
+    Ok(TokenRow {
+        id: read_u64(row, 0)?,
+        purpose: row.get(1)?,
+        account: row.get(2)?,
+        cluster: row.get(3)?,
+        host: row.get(4)?,
+        uses_left: read_optional_u64(row, 5)?,
+        expires_at: Time(read_u64(row, 6)?),
+        name: row.get(7)?,
+        last_used_at: read_optional_u64(row, 8)?.map(Time),
+        hash: row.get(9)?,
+    })
+}
+
 fn refuse_last_admin(name: &str) -> Result<Option<Refusal>> {
     let detail = format!("{name} is the last admin of all clusters with a password: make another one first");
     Ok(Some(Refusal { problem: Problem::Conflict, detail }))
 }
 
 impl AccessChange {
-    /// Returns the kind and the detail of the event that records this change. A login has no event.
+    /// Returns the kind and the detail of the event that records this change. The event of a login is not one of
+    /// the kinds of `What`.
     pub(crate) fn event(&self) -> Option<(What, String)> {
         let describe_roles = |roles: &mut dyn Iterator<Item = (&String, Option<Role>)>| {
             let roles = roles.map(|(cluster, role)| format!("{} in {cluster}", role.map_or("nothing", Role::name)));
@@ -241,7 +279,10 @@ impl AccessChange {
                 (What::AccountChanged, format!("{name}: {}", parts.join(", ")))
             }
             Self::RemoveAccount(name) => (What::AccountRemoved, name.clone()),
-            Self::AddToken(token) => match &token.purpose {
+            Self::AddNamedToken(Token { purpose: TokenPurpose::Api { account }, .. }, name) => {
+                (What::TokenAdded, format!("for {account}, named {name}"))
+            }
+            Self::AddToken(token) | Self::AddNamedToken(token, _) => match &token.purpose {
                 TokenPurpose::Api { account } => (What::TokenAdded, format!("for {account}")),
                 TokenPurpose::Join { cluster, host: None, .. } => {
                     (What::TokenAdded, format!("for new hosts in the cluster {cluster}"))
@@ -289,6 +330,10 @@ pub(super) fn write(database: &Database, change: &AccessChange) -> Result<()> {
         }
         AccessChange::RemoveAccount(name) => database.execute("DELETE FROM account WHERE name = ?1", params![name])?,
         AccessChange::AddToken(token) | AccessChange::LogIn { token, .. } => rows::write_token(database, token)?,
+        AccessChange::AddNamedToken(token, name) => {
+            rows::write_token(database, token)?;
+            database.execute("UPDATE token SET name = ?2 WHERE hash = ?1", params![token.hash, name])?;
+        }
         AccessChange::RemoveToken(id) => {
             // Record the highest token number before a row is deleted, because older releases did not save it.
             let increment = 0;

@@ -85,6 +85,13 @@ const ENCRYPTED_COLUMNS: &[EncryptedColumn] = &[
         noun: "webhook",
         erase_statements: super::webhooks::ERASE_STATEMENTS,
     },
+    EncryptedColumn {
+        table: "secret",
+        name: "value",
+        id_column: "name",
+        noun: "secret",
+        erase_statements: &["DELETE FROM secret WHERE name = ?1"],
+    },
 ];
 
 /// A type whose values may contain secrets, and must then be stored encrypted.

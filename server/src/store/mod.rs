@@ -26,6 +26,7 @@ pub(crate) mod readers;
 mod removal;
 mod rows;
 pub(crate) mod schedules;
+pub(crate) mod secrets;
 pub(crate) mod services;
 mod sqlite;
 pub(crate) mod statistics;
@@ -65,7 +66,12 @@ const MIGRATIONS: [&str; 6] = [
         include_str!("0005-schedules.sql"),
         include_str!("0005-webhooks.sql")
     ),
-    concat!(include_str!("0006-grants.sql"), include_str!("0006-webhooks.sql")),
+    concat!(
+        include_str!("0006-grants.sql"),
+        include_str!("0006-secrets.sql"),
+        include_str!("0006-tokens.sql"),
+        include_str!("0006-webhooks.sql")
+    ),
 ];
 
 /// The first schema version that encrypts secrets.
@@ -106,6 +112,10 @@ pub(crate) enum StoreWrite {
     Webhook(webhooks::WebhookChange),
     /// Consumes one use of the join token with this hash.
     UseToken(String),
+    /// Records the time at which the token with this hash was last used.
+    TokenLastUse(String, Time),
+    /// A change to named secrets.
+    Secret(secrets::SecretChange),
 }
 
 impl TryFrom<fleet::Save> for StoreWrite {
@@ -255,6 +265,11 @@ impl Store {
                 StoreWrite::Inbox(change) => inbox::write(&self.0, change),
                 StoreWrite::Schedule(change, events) => schedules::write(&self.0, &change.0, &change.1, events),
                 StoreWrite::Webhook(change) => webhooks::write(&self.0, change),
+                StoreWrite::Secret(change) => secrets::write(&self.0, change),
+                StoreWrite::TokenLastUse(hash, at) => self.0.execute(
+                    "UPDATE token SET last_used_at = ?2 WHERE hash = ?1",
+                    params![hash, sql_int(at.0)],
+                ),
                 StoreWrite::UseToken(hash) => self.0.execute(
                     "UPDATE token SET uses_left = uses_left - 1 WHERE hash = ?1",
                     params![hash],
@@ -342,6 +357,7 @@ impl Store {
         fleet.components = self.components()?;
         fleet.services = self.services()?;
         fleet.operations = self.open_operations()?;
+        fleet.secrets = self.secrets_with_values()?;
         (fleet.batches, fleet.last_batch) = self.open_batches()?;
 
         Ok(LoadedState {
@@ -532,7 +548,11 @@ mod tests {
             let purpose = TokenPurpose::Login { account: account.to_owned() };
             let token = Token { hash: "h".to_owned(), purpose, expires_at: Time(9) };
             store
-                .refuse_access_change(&accounts::AccessChange::LogIn { token, password: Some(password.to_owned()) })
+                .refuse_access_change(&accounts::AccessChange::LogIn {
+                    token,
+                    password: Some(password.to_owned()),
+                    from: [127, 0, 0, 1].into(),
+                })
                 .unwrap()
                 .is_some()
         };

@@ -7,6 +7,8 @@
 //!
 //! `ApiClient::send` takes the method, the path, further headers and the body, and returns the status and the response.
 
+mod tokens;
+
 use std::time::Duration;
 
 use control::session::ToHost;

@@ -5,6 +5,8 @@
 //! has seen and the orders that it still has. `succeed` takes an order and the length of its log, and `send_log` takes
 //! an order, an offset in its log and a text.
 
+mod named;
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;

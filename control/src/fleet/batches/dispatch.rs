@@ -56,6 +56,13 @@ impl Fleet {
                 continue;
             };
 
+            // The batch stops, because all its further items would fail in the same way.
+            if let Err(reason) = self.engine.check_secrets([&host], &self.batches.open[&id].row.options) {
+                self.cancel_pending_items(id, &reason);
+                queue.insert((load, host));
+                continue;
+            }
+
             if self.batches.running.len() >= RUNNING_ITEMS_MAX || self.engine.check_task_limit(1).is_err() {
                 self.batches.hit_task_limit = true;
                 return;

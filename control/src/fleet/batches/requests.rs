@@ -67,6 +67,9 @@ impl Fleet {
         let hosts = rows.map(|row| (row.name.clone(), row.cluster.clone())).collect();
         // This refuses an action or an option that the agent of one of the hosts does not implement.
         self.engine.check_agents(&chosen, &new.action(), &new.options)?;
+        self.engine
+            .check_secrets(&chosen, &new.options)
+            .map_err(|detail| refuse(Problem::Conflict, detail))?;
         self.check_batch_limit()?;
 
         self.batches.last_id += 1;
@@ -184,6 +187,13 @@ impl Fleet {
                 format!("all hosts of batch {id} were removed: start a new one"),
             ));
         }
+        let own_hosts = row
+            .hosts
+            .iter()
+            .filter(|(host, cluster)| is_still_enrolled((host.as_str(), cluster.as_str())));
+        self.engine
+            .check_secrets(own_hosts.map(|(host, _)| host), &row.options)
+            .map_err(|detail| refuse(Problem::Conflict, detail))?;
         self.check_batch_limit()?;
 
         let detail = format!("{remaining} of {} items", row.count);

@@ -3,9 +3,11 @@
 
 use control::model::batch::{BatchId, Item, PLACEHOLDER, is_failed_items_reason};
 use control::model::job::State;
+use control::model::secret::SecretReferences;
 use control::model::time::Time;
 use serde::Deserialize;
 
+use crate::admin::secret::describe_references;
 use crate::admin::view::{format_duration, shell_quote};
 use crate::client::{Client, parse};
 use crate::error::Error;
@@ -57,6 +59,7 @@ pub(super) struct BatchOptions {
     user: Option<String>,
     cwd: Option<String>,
     env_names: Vec<String>,
+    secrets: SecretReferences,
     stdin_bytes: Option<u64>,
     script_bytes: Option<u64>,
     /// True if the log of a successful command contains only its standard output.
@@ -77,6 +80,7 @@ impl Batch {
             user,
             cwd,
             env_names,
+            secrets,
             stdin_bytes,
             script_bytes,
             stdout_only,
@@ -85,6 +89,7 @@ impl Batch {
             user.as_ref().map(|user| format!("user {user}")),
             cwd.as_ref().map(|cwd| format!("cwd {cwd}")),
             (!env_names.is_empty()).then(|| format!("env {}", env_names.join(" "))),
+            describe_references(secrets).map(|references| format!("secrets {references}")),
             self.env_file.as_ref().map(|path| format!("env file {path}")),
             stdin_bytes.map(|bytes| format!("stdin of {bytes} bytes")),
             script_bytes.map(|bytes| format!("script of {bytes} bytes")),

@@ -4,6 +4,7 @@
 mod certificate;
 mod file;
 mod password;
+mod session;
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +17,8 @@ use crate::output;
 use crate::tls::Trust;
 use certificate::TrustFlags;
 use file::Login;
-pub(crate) use password::read_new_password;
+pub(crate) use password::{read_new_password, read_twice};
+pub(crate) use session::{LogoutArguments, whoami};
 
 /// The environment variable that names the login file.
 const LOGIN_FILE_VARIABLE: &str = "HEARSAY_LOGIN";
@@ -59,7 +61,7 @@ impl LoginArguments {
                 "warning: {url} is not encrypted, so the network can read the password"
             ));
         }
-        let password = password::read_password(&format!("password of {name}: "))?;
+        let password = password::read_hidden(&format!("password of {name}: "), "password")?;
         let login = Login { url, trust, account: name, token: String::new() };
         log_in(&path, login, &password).await
     }

@@ -1,4 +1,4 @@
-//! Reads passwords from standard input, without echo if that is a terminal.
+//! Reads passwords and other secrets from standard input, without echo if that is a terminal.
 
 use std::io::{self, IsTerminal as _};
 
@@ -7,20 +7,23 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use crate::error::Error;
 use crate::output;
 
-/// Reads a new password for an account. A terminal does not show what is typed, so there it asks twice to catch typing
-/// errors.
+/// Reads a new password for an account.
 pub(crate) fn read_new_password(name: &str) -> Result<String, Error> {
-    let password = read_password(&format!("new password of {name}: "))?;
-    if io::stdin().is_terminal() && read_password("the same again: ")? != password {
-        return Err(Error::Failed(
-            "these were two different passwords: try again".to_owned(),
-        ));
-    }
-    Ok(password)
+    read_twice(&format!("new password of {name}: "), "password")
 }
 
-pub(super) fn read_password(prompt: &str) -> Result<String, Error> {
-    read_secret(prompt).map_err(|error| Error::Failed(format!("cannot read a password: {error}")))
+/// Reads one line, which errors call `noun`. A terminal does not show what is typed, so there it asks twice to catch
+/// typing errors.
+pub(crate) fn read_twice(prompt: &str, noun: &str) -> Result<String, Error> {
+    let line = read_hidden(prompt, noun)?;
+    if io::stdin().is_terminal() && read_hidden("the same again: ", noun)? != line {
+        return Err(Error::Failed(format!("these were two different {noun}s: try again")));
+    }
+    Ok(line)
+}
+
+pub(super) fn read_hidden(prompt: &str, noun: &str) -> Result<String, Error> {
+    read_secret(prompt).map_err(|error| Error::Failed(format!("cannot read a {noun}: {error}")))
 }
 
 /// Reads one line. On a terminal, it prints the prompt first and turns off the echo.

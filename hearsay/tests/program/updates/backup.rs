@@ -102,7 +102,7 @@ fn a_waiting_command_does_not_take_another_job_with_its_number_for_its_own() {
 }
 
 /// Kills the demo's server, and replaces its data folder with the backup in `file`. Returns the output of the restore.
-fn restore_backup(demo: &Demo, file: &str) -> CommandOutput {
+pub(crate) fn restore_backup(demo: &Demo, file: &str) -> CommandOutput {
     let data = demo.0.path("demo/server");
     // The server writes its process id into the file `lock`, and keeps that file locked while it runs.
     let server = fs::read_to_string(data.join("lock")).unwrap().trim().parse().unwrap();

@@ -4,7 +4,7 @@
 //! A *component* is a named piece of software. `demo.0` is the test's temporary folder.
 
 mod api;
-mod backup;
+pub(crate) mod backup;
 mod into;
 mod packages;
 mod releases;

@@ -1,0 +1,87 @@
+//! Named secrets: values that the server stores once, and to which jobs and services refer by name.
+//!
+//! A job holds only a *reference*, which is the name of an environment variable with the name of a secret. The value is
+//! looked up whenever a task is sent to a host, so it is never stored with the job.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use super::account::ALL;
+use super::text;
+
+/// The maximum length of a secret's value, in bytes. It is half of the limit on all variables of a command.
+pub const VALUE_BYTES_MAX: usize = 64 << 10;
+
+/// The name of a secret for each of some environment variables.
+pub type SecretReferences = BTreeMap<String, String>;
+
+/// A secret without its name.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Secret {
+    /// The clusters whose hosts may get the value. [`ALL`] stands for every cluster.
+    pub clusters: BTreeSet<String>,
+    /// The value, or `None` if the server cannot decrypt it.
+    pub value: Option<String>,
+}
+
+/// The reason why a host cannot get the value of a secret.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SecretObstacle {
+    Missing,
+    OtherCluster,
+    Unreadable,
+}
+
+impl SecretObstacle {
+    /// Explains why the secret `name` is unusable in `cluster`, and what to do.
+    #[must_use]
+    pub fn describe(self, name: &str, cluster: &str) -> String {
+        match self {
+            Self::Missing => format!("there is no secret {name}: set it with `hearsay secret set {name}`"),
+            Self::OtherCluster => format!(
+                "the secret {name} is not for the cluster {cluster}: choose other hosts, or add that cluster with \
+                 `hearsay secret set {name} --cluster`"
+            ),
+            Self::Unreadable => format!(
+                "the server cannot decrypt the secret {name}: restore the key that its log names, or run \
+                 `hearsay secret set {name}` again"
+            ),
+        }
+    }
+}
+
+/// Returns whether a secret with these `clusters` is meant for the hosts of `cluster`.
+#[must_use]
+pub fn covers(clusters: &BTreeSet<String>, cluster: &str) -> bool {
+    clusters.contains(ALL) || clusters.contains(cluster)
+}
+
+/// Checks the value of a secret.
+///
+/// # Errors
+/// An environment variable cannot hold the value, or hosts could not mask it. The error does not quote it.
+pub fn check_value(value: &str) -> Result<(), String> {
+    if value.trim().is_empty() {
+        return Err("the value is empty, or has only blanks: give the secret itself".to_owned());
+    }
+    text::check("the value", value, VALUE_BYTES_MAX)
+}
+
+/// Checks that a reference names a secret. The error does not quote the text, which may be a value by mistake.
+pub(crate) fn check_reference(variable: &str, name: &str) -> Result<(), String> {
+    text::check_name("the secret", name).map_err(|_| {
+        format!(
+            "`secrets` needs the name of a secret for {}, not a value: `hearsay secret ls` lists the names",
+            text::clean(variable, text::NAME_MAX)
+        )
+    })
+}
+
+impl fmt::Debug for Secret {
+    /// Leaves out the value.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secret")
+            .field("clusters", &self.clusters)
+            .finish_non_exhaustive()
+    }
+}

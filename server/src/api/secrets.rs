@@ -1,0 +1,179 @@
+//! The API routes for named secrets: values to which jobs and services refer by name. No route returns a value.
+//!
+//! A secret is meant for some clusters. An operator of one of them may use it there, and an admin of all of them may
+//! change it.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use axum::routing::{get, put};
+use axum::{Extension, Json};
+use control::model::account::{ALL, Role};
+use control::model::{secret, text};
+use gossip_node::http::{Body, Problem, Segment};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::access::Account;
+use super::accounts::check_clusters;
+use super::{App, AppState, Routes};
+use crate::clock::wall_time;
+use crate::driver::DriverMessage;
+use crate::driver::secrets::SecretRequest;
+use crate::store::Store;
+use crate::store::readers::ReadKind;
+use crate::store::secrets::{SecretChange, SecretRow};
+
+/// The maximum number of clusters that a secret may name.
+const CLUSTERS_MAX: usize = 100;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewSecretValue {
+    /// Any JSON is accepted at first, because serde's error for a value of another type would quote it.
+    value: Value,
+    clusters: Option<BTreeSet<String>>,
+}
+
+pub(super) fn routes() -> Routes {
+    vec![
+        ("/api/secrets", get(list)),
+        ("/api/secrets/{name}", put(set).delete(remove)),
+    ]
+}
+
+/// `GET /api/secrets`
+async fn list(State(app): AppState, Extension(account): Extension<Account>) -> Result<Json<Vec<SecretRow>>, Problem> {
+    let mut secrets = app.read_in(ReadKind::List, Store::secrets).await?;
+    secrets.retain(|row| may_use(&account, row));
+    Ok(Json(secrets))
+}
+
+/// `PUT /api/secrets/{name}`
+async fn set(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+    Segment(name): Segment,
+    Body(NewSecretValue { value, clusters }): Body<NewSecretValue>,
+) -> Result<(StatusCode, HeaderMap, Json<SecretRow>), Problem> {
+    account.require_role_somewhere(Role::Admin)?;
+
+    text::check_name("the secret", &name).map_err(|detail| invalid("name", detail))?;
+    let Value::String(value) = value else {
+        return Err(invalid("value", "the value needs quotes"));
+    };
+    secret::check_value(&value).map_err(|detail| invalid("value", detail))?;
+    let clusters = clusters.map(normalise_clusters).transpose()?;
+
+    let former_clusters = app.read_secret(&name).await?.map(|row| row.clusters);
+    if let Some(former) = &former_clusters {
+        require_admin(&account, former).map_err(|mut problem| {
+            problem.detail =
+                format!("the secret {name} exists, and is not only for your clusters: choose another name");
+            problem
+        })?;
+    }
+
+    let clusters = clusters
+        .or_else(|| former_clusters.clone())
+        .unwrap_or_else(|| [ALL.to_owned()].into());
+    require_admin(&account, &clusters).map_err(|mut problem| {
+        problem.detail += ". Or name only your own clusters for the secret, with --cluster";
+        problem
+    })?;
+
+    let headers = app.warn_of_empty_clusters(&clusters).await?;
+    let status = if former_clusters.is_some() {
+        StatusCode::OK
+    } else {
+        StatusCode::CREATED
+    };
+    let row = SecretRow {
+        name,
+        clusters,
+        updated_at: wall_time(),
+        updated_by: account.name.clone(),
+        is_readable: true,
+    };
+
+    let change = SecretChange::Put { row: row.clone(), value };
+    app.change_secret(account, change, former_clusters).await?;
+    Ok((status, headers, Json(row)))
+}
+
+/// `DELETE /api/secrets/{name}`
+async fn remove(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+    Segment(name): Segment,
+) -> Result<StatusCode, Problem> {
+    let found = app.read_secret(&name).await?.filter(|row| may_use(&account, row));
+    let Some(row) = found else {
+        let shown = text::clean(&name, text::NAME_MAX);
+        let detail = format!("there is no secret {shown}: `hearsay secret ls` lists the secrets");
+        return Err(Problem::new(404, "not found", detail));
+    };
+    require_admin(&account, &row.clusters)?;
+
+    app.change_secret(account, SecretChange::Remove(name), Some(row.clusters))
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+impl App {
+    async fn read_secret(self: &Arc<Self>, name: &str) -> Result<Option<SecretRow>, Problem> {
+        let name = name.to_owned();
+        self.read(move |store| store.secret(&name)).await
+    }
+
+    /// Has the driver, the thread that writes to the database, save a change. It refuses if the secret no longer has
+    /// the `checked_clusters`, for which the account's rights were checked.
+    async fn change_secret(
+        &self,
+        account: Account,
+        change: SecretChange,
+        checked_clusters: Option<BTreeSet<String>>,
+    ) -> Result<(), Problem> {
+        let request = SecretRequest { who: account.name, change, checked_clusters };
+        self.ask_driver(|reply| DriverMessage::Secret(request, reply))
+            .await
+            .map(drop)
+    }
+}
+
+/// Returns whether the account is an operator in one of the secret's clusters.
+fn may_use(account: &Account, row: &SecretRow) -> bool {
+    if row.clusters.contains(ALL) {
+        return account.require_role_somewhere(Role::Operator).is_ok();
+    }
+    row.clusters
+        .iter()
+        .any(|cluster| account.require_role(Role::Operator, cluster).is_ok())
+}
+
+fn require_admin(account: &Account, clusters: &BTreeSet<String>) -> Result<(), Problem> {
+    clusters
+        .iter()
+        .try_for_each(|cluster| account.require_role(Role::Admin, cluster))
+}
+
+/// Checks the clusters of a request. If they include all clusters, the result has only that entry.
+fn normalise_clusters(mut clusters: BTreeSet<String>) -> Result<BTreeSet<String>, Problem> {
+    if !(1..=CLUSTERS_MAX).contains(&clusters.len()) {
+        let detail = format!("a secret has 1 to {CLUSTERS_MAX} clusters: write \"{ALL}\" for all");
+        return Err(invalid("clusters", detail));
+    }
+    check_clusters(clusters.iter()).map_err(|problem| problem.at("clusters"))?;
+
+    if clusters.contains(ALL) {
+        clusters.retain(|cluster| cluster == ALL);
+    }
+    Ok(clusters)
+}
+
+fn invalid(field: &str, detail: impl Display) -> Problem {
+    Problem::new(400, "not valid", detail).at(field)
+}
