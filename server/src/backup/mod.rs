@@ -11,11 +11,11 @@ use std::fs;
 use std::path::Path;
 
 use control::model::time::Time;
-use serde::{Deserialize, Serialize};
 use server_base::folder::write_secret;
 use tracing::warn;
 
 use crate::error::Error;
+use crate::files::last_backup::BackupManifest;
 use crate::store::DatabaseLocation;
 pub use restore::restore;
 pub use write::back_up;
@@ -34,15 +34,6 @@ const SQLITE_FILE: &str = "hearsay.db";
 
 /// The marker file that exists in the data folder until a restore is complete.
 const UNFINISHED_MARKER: &str = "restore-unfinished";
-
-#[derive(Serialize, Deserialize)]
-struct BackupManifest {
-    format: u32,
-    created_at: Time,
-    /// The number of the newest job in the backup.
-    #[serde(default)]
-    last_job: u64,
-}
 
 /// Summary of a backup.
 #[derive(Debug, Clone)]

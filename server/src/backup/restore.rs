@@ -195,6 +195,9 @@ fn restore_database(
     preflight::check_database(&sqlite_place, was_used)?;
     let mut store = Store::open(&sqlite_place)?;
     let cancelled_batches = store.prevent_repetition(wall_time()).map_err(|error| failed(&error))?;
+    store
+        .record_restore(manifest, wall_time())
+        .map_err(|error| failed(&error))?;
     let open_jobs = store.all_open_jobs().map_err(|error| failed(&error))?;
     let contents = store.summary().map_err(|error| failed(&error))?;
 
@@ -266,7 +269,7 @@ fn finalise_folder(data: &Path, keeps_database: bool) -> io::Result<()> {
 }
 
 /// Gives `path` recursively to the owner of the data folder, if the restore runs as root.
-fn give_to_owner(data: &Path, path: &Path) -> io::Result<()> {
+pub(super) fn give_to_owner(data: &Path, path: &Path) -> io::Result<()> {
     let owner = fs::metadata(data)?;
     if !rustix::process::geteuid().is_root() || owner.uid() == 0 {
         return Ok(());

@@ -20,6 +20,7 @@ use super::{
 use crate::clock::wall_time;
 use crate::error::Error;
 use crate::files;
+use crate::files::last_backup::LAST_BACKUP_FILE;
 use crate::secret::IDENTITY_FILE;
 use crate::store::{DatabaseLocation, Store};
 
@@ -82,7 +83,7 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
     let missing_artifacts =
         snapshot.drop_missing_artifacts(|name| archive.artifacts.contains(Path::new(name.as_str())));
     let warning = |name| format!("the artifact {name} is left out: its file is gone");
-    let warnings = missing_artifacts.map_err(copy_error)?.iter().map(warning).collect();
+    let mut warnings: Vec<String> = missing_artifacts.map_err(copy_error)?.iter().map(warning).collect();
 
     // Closing the snapshot merges its write-ahead log into the database file.
     drop(snapshot);
@@ -92,6 +93,13 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
         .and_then(|()| draft.commit())
         .map_err(write_error)?;
 
+    if let Err(error) = leave_manifest(data, &manifest) {
+        warnings.push(format!(
+            "the backup is complete, but the server's history and metrics will not show it: cannot write {}: {error}",
+            data.join(LAST_BACKUP_FILE).display()
+        ));
+    }
+
     Ok(Backup {
         created_at,
         database: location.to_string(),
@@ -100,6 +108,13 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
         files,
         warnings,
     })
+}
+
+/// Copies the manifest of a complete backup into the data folder, where the server finds it.
+fn leave_manifest(data: &Path, manifest: &str) -> io::Result<()> {
+    let path = data.join(LAST_BACKUP_FILE);
+    base::atomic::write(&path, manifest.as_bytes())?;
+    restore::give_to_owner(data, &path)
 }
 
 /// Checks that the data folder belongs to a server, is completely restored, and was last used with this database.
@@ -219,7 +234,7 @@ impl<W: Write> ArchiveWriter<'_, W> {
         // `artifacts/parts` has unfinished uploads. `logs` and `fetched` have a folder for each job, with its output
         // and with the files that it has fetched from hosts.
         match (names.next(), names.next()) {
-            (Some("lock" | "lost+found" | LAST_DATABASE_FILE | MANIFEST_FILE), _)
+            (Some("lock" | "lost+found" | LAST_BACKUP_FILE | LAST_DATABASE_FILE | MANIFEST_FILE), _)
             | (Some("artifacts"), Some("parts")) => false,
             (Some("logs" | "fetched"), Some(job)) => job.parse::<u64>().ok().is_none_or(|job| job <= self.last_job),
             // Leave out the live database, the copies that migrations have made, and temporary files.

@@ -1,18 +1,19 @@
 //! Records the events that the driver notices itself, because the engine (the state machine for hosts and jobs) does
-//! not see them: lost hosts and failed logins. The events are recorded through the *fleet*, which wraps the engine.
-//! The *driver* is the server's thread that decides about jobs.
+//! not see them: lost hosts, failed logins and backups. The events are recorded through the *fleet*, which wraps the
+//! engine. The *driver* is the server's thread that decides about jobs.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use control::engine::Change;
 use control::model::event::Event;
+use tokio::sync::oneshot;
 use tracing::warn;
 
 use super::Driver;
 use super::failed_logins::LOGIN_FAILED_EVENT;
-use crate::store::HOST_LOST;
-use crate::store::StoreWrite;
+use crate::files::last_backup::{BackupManifest, SERVER_BACKED_UP};
+use crate::store::{self, HOST_LOST, StoreWrite};
 
 /// Replaces a login name that belongs to no account, because it may be a password typed into the wrong field.
 const UNKNOWN_ACCOUNT: &str = "(unknown)";
@@ -38,6 +39,25 @@ impl Driver {
         for (host, reason) in self.absences.take_lost(now.steady, alive) {
             self.fleet.note_host(now, HOST_LOST, &host, reason.to_owned());
         }
+    }
+
+    /// Records an event for the latest backup of the data folder, unless it has one.
+    pub(super) fn record_backup(&mut self) -> store::Result<()> {
+        let Some(backup) = BackupManifest::read_latest(&self.data_folder) else {
+            return Ok(());
+        };
+        if self.store.last_backup()? == Some(backup.created_at) {
+            return Ok(());
+        }
+
+        self.fleet
+            .note(self.now(), "server", SERVER_BACKED_UP, None, backup.describe());
+        // Nobody waits for this write.
+        let (reply, _) = oneshot::channel();
+        self.pending_writes
+            .push((StoreWrite::last_backup(backup.created_at), reply));
+        self.flush();
+        Ok(())
     }
 
     /// Records an event for a failed login, unless it exceeds the rate limit and is only counted.

@@ -8,9 +8,10 @@
 //! ```
 //!
 //! `parts` stores the unfinished uploads, and `fetched` the files from hosts. Both write through `sink`, a file that
-//! computes its SHA-256 as it grows.
+//! computes its SHA-256 as it grows. `last_backup` reads the file with which a backup makes itself known to the server.
 
 pub(crate) mod fetched;
+pub(crate) mod last_backup;
 pub(crate) mod parts;
 pub(crate) mod sink;
 

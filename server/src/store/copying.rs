@@ -3,17 +3,25 @@
 
 use std::path::Path;
 
-use control::fleet::Input;
 use control::fleet::batches::Request;
+use control::fleet::{self, Event, Input};
 use control::model::batch::BatchId;
 use control::model::digest::Digest;
 use control::model::job::JobId;
 use control::model::time::{Now, Time};
 
 use super::database::{Database, Result, SqlRow, StoreError, params};
-use super::inbox::RESTORED_POSITION;
+use super::inbox::{InboxChange, RESTORED_POSITION, SourcePosition};
 use super::rows::{read_name, read_optional_u64, read_u64};
 use super::{DatabaseLocation, MIGRATIONS, Store, StoreWrite, VERSION_QUERY, artifacts, parse_version};
+use crate::files::last_backup::BackupManifest;
+
+/// The kind of the event that records a restore.
+const SERVER_RESTORED: &str = "server.restored";
+
+/// The source and the name of the position that holds the time of the latest backup that the history has.
+const BACKUP_SOURCE: &str = "backup";
+const LAST_BACKUP_POSITION: &str = "last";
 
 /// The maximum number of rows that are held in memory at once. A row may be as large as a megabyte.
 const PAGE_ROWS_MAX: usize = 200;
@@ -215,5 +223,39 @@ impl Store {
         self.0
             .transaction(|| self.0.execute(sql, params![RESTORED_POSITION, now.0.to_string()]))?;
         Ok(open)
+    }
+
+    /// Adds the event for a restore to a database that no server uses yet.
+    pub(crate) fn record_restore(&mut self, backup: &BackupManifest, now: Time) -> Result<()> {
+        let mut event = Event::default();
+        event.id = self.last_event()? + 1;
+        event.at = now;
+        event.who = "server".to_owned();
+        event.what = SERVER_RESTORED.to_owned();
+        event.detail = format!("from {}. Later changes are undone", backup.describe());
+
+        // The backup was made before its database could learn of it.
+        self.write(&[
+            StoreWrite::Fleet(fleet::Change::Event(event)),
+            StoreWrite::last_backup(backup.created_at),
+        ])
+    }
+
+    /// Returns the time of the latest complete backup. It is kept longer than the backup's event.
+    pub(crate) fn last_backup(&self) -> Result<Option<Time>> {
+        let positions = self.source_positions(BACKUP_SOURCE)?;
+        let millis = positions.get(LAST_BACKUP_POSITION).and_then(|text| text.parse().ok());
+        Ok(millis.map(Time))
+    }
+}
+
+impl StoreWrite {
+    /// Returns the write that sets the time of the latest backup.
+    pub(crate) fn last_backup(created_at: Time) -> Self {
+        Self::Inbox(InboxChange::Positions(vec![SourcePosition {
+            source: BACKUP_SOURCE,
+            name: LAST_BACKUP_POSITION.to_owned(),
+            value: Some(created_at.0.to_string()),
+        }]))
     }
 }
