@@ -1,11 +1,12 @@
 #!/usr/bin/env -S python3 -B
 """`host import` finds the hosts and groups that `ansible-inventory --list` does."""
 # programs: hearsay
-# needs: pip:ansible-core isolated
+# needs: pip:ansible-core,kolla-ansible isolated
 # minutes: 2
 
 import json
 import random
+import sys
 from pathlib import Path
 
 from lib.demo import Demo
@@ -126,9 +127,9 @@ def judged(scene: Scene, *files: Path) -> Groups:
     return groups
 
 
-def imported(demo: Demo, *files: Path) -> Groups:
+def imported(demo: Demo, *arguments: object) -> Groups:
     """Returns the labels that the server has afterwards, and the groups of the hosts that are not enrolled."""
-    report = json.loads(demo.run("host", "import", *files, "--prune", "--json"))
+    report = json.loads(demo.run("host", "import", *arguments, "--prune", "--json"))
     named = {change["host"] for change in report["hosts"] if change["alias"]}
     labels = {host["name"]: set(host["labels"]) for host in demo.api("GET", "hosts")}
     enrolled = {name: own for name, own in labels.items() if own or name in named}
@@ -136,6 +137,7 @@ def imported(demo: Demo, *files: Path) -> Groups:
 
 
 def write(scene: Scene, name: str, text: str) -> Path:
+    (scene.folder / name).parent.mkdir(parents=True, exist_ok=True)
     (scene.folder / name).write_bytes(text.encode())
     return scene.folder / name
 
@@ -169,6 +171,50 @@ def drawn(scene: Scene) -> None:
         equal(imported(demo, file), judged(scene, file), f"seed {seed}")
 
 
+def folders(scene: Scene) -> None:
+    """A folder has the files that Ansible reads, in its order."""
+    demo = scene.enter_context(Demo(scene.program, scene.folder, 3))
+
+    # Each file names the group of the one before as a child, which fails in any other order.
+    chain = ["10", "9", "B", "a/z.ini", "a-b", "a.b/c/d", "notes.TXT", "vars", "é"]
+    for number, name in enumerate(chain):
+        child = f"g{number - 1}" if number else ""
+        write(scene, f"site/{name}", f"[g{number}]\nn{number}\n[g{number}:children]\n{child}\n")
+    write(scene, "site/hosts.yml", YAML)
+    write(scene, "site/empty", "")
+    (scene.folder / "site/link").symlink_to(write(scene, "elsewhere/hosts", "[linked]\nh2\n").parent)
+
+    suffixes = ["~", ".bak", ".cfg", ".md", ".orig", ".pyc", ".pyo", ".retry", ".rpm", ".rst", ".swp", ".txt"]
+    for name in [".hidden", ".git/config", "old.bak/hosts", "vars_plugins/a", *(f"hosts{end}" for end in suffixes)]:
+        write(scene, f"site/{name}", "[ignored]\nh1\n")
+    for name in ["group_vars/web.yml", "host_vars/h1", "a/group_vars/all"]:
+        write(scene, f"site/{name}", "ignored:\n  hosts:\n    h1:\n")
+
+    sources = [scene.folder / "site", write(scene, "more", "[more:children]\ng8\n")]
+    expected = judged(scene, *sources)
+    equal(expected["n0"], {"more", *(f"g{number}" for number in range(len(chain)))}, "the groups in Ansible")
+    equal(imported(demo, *sources), expected, "the groups")
+
+
+def kolla(scene: Scene) -> None:
+    """Kolla-Ansible's stock inventory needs --groups, and each chosen group has the hosts that it has in Ansible."""
+    demo = scene.enter_context(Demo(scene.program, scene.folder, 3))
+    stock = Path(sys.prefix, "share/kolla-ansible/ansible/inventory/multinode").read_text()
+    file = write(scene, "multinode", stock.replace("control01", "h1").replace("compute01", "h2"))
+    everything = judged(scene, file)
+
+    refusal = run(scene.program, "host", "import", file, code=1, env=demo.variables)
+    expect(f"h1 would have {len(everything['h1'])} labels" in refusal and "--groups" in refusal, refusal)
+
+    nova = {group for groups in everything.values() for group in groups if group.startswith("nova-")}
+    for choice, chosen in [
+        ("control,network,compute,nova-*,!nova-ssh", {"control", "network", "compute"} | nova - {"nova-ssh"}),
+        ("mariadb,baremetal", {"mariadb", "baremetal"}),
+    ]:
+        expected = {host: groups & chosen for host, groups in everything.items()}
+        equal(imported(demo, file, "--groups", choice), expected, choice)
+
+
 def refusals(scene: Scene) -> None:
     """What Ansible refuses is refused."""
     demo = scene.enter_context(Demo(scene.program, scene.folder, 1))
@@ -188,4 +234,4 @@ def guide(scene: Scene) -> None:
     expect(shown in printed, printed)
 
 
-main(formats, drawn, refusals, guide)
+main(formats, drawn, folders, kolla, refusals, guide)

@@ -1,6 +1,8 @@
-//! Tests `hearsay host import`, which turns the groups of an Ansible inventory into labels, and the labelling of
-//! several hosts at once. The tests run on a demo: a server and the hosts `h1`, `h2` … as local processes.
+//! Tests `hearsay host import`, which turns the groups of an Ansible inventory into labels, the labelling of several
+//! hosts at once, and `host show`. The tests run on a demo: a server and the hosts `h1`, `h2` … as local processes.
 //! `Demo::up` takes the number of hosts, and `demo.0` is the demo's temporary folder.
+
+use std::fs;
 
 use serde_json::Value;
 
@@ -80,6 +82,104 @@ fn groups_become_labels_and_a_second_import_follows_the_inventory() {
 
     assert_eq!(import(yaml_inventory, &["--prune", "--on", "!h2"]).code, Some(0));
     assert_eq!(host_labels(&demo), ["rack=7,web=true", "db=true,prod=true", ""]);
+}
+
+#[test]
+fn chosen_groups_add_up_over_imports_until_one_prunes() {
+    let demo = Demo::up("2");
+    let roles: Vec<String> = (1..=130)
+        .map(|number| format!("[role{number}:children]\ncontrol\n"))
+        .collect();
+    let file = demo
+        .0
+        .write("hosts", &format!("[control]\nh1\n[compute]\nh2\n{}", roles.concat()));
+    let import = |flags: &[&str]| demo.run(&[&["host", "import", &file], flags].concat());
+
+    assert!(
+        import(&[])
+            .stderr
+            .contains("131 labels, and may have 64: choose fewer groups with --groups")
+    );
+    assert_eq!(import(&["--groups", "co*,!compute, role7"]).code, Some(0));
+    assert_eq!(host_labels(&demo), ["control=true,role7=true", ""]);
+
+    assert_eq!(import(&["--groups", "compute"]).code, Some(0));
+    let before = host_labels(&demo);
+    assert_eq!(before, ["control=true,role7=true", "compute=true"]);
+
+    for (groups, expected) in [
+        ("compute,Control", "it has \"control\", and letter case counts"),
+        ("!rloe*", "fits no group"),
+        ("", "fits no group"),
+        ("control,!all", "leaves out every group"),
+    ] {
+        let refused = import(&["--prune", "--groups", groups]);
+        assert!(
+            refused.code == Some(1) && refused.stderr.contains(expected),
+            "{refused:?}"
+        );
+    }
+    assert_eq!(host_labels(&demo), before);
+
+    assert_eq!(import(&["--prune", "--groups", "!role*"]).code, Some(0));
+    assert_eq!(host_labels(&demo), ["control=true", "compute=true"]);
+}
+
+#[test]
+fn a_folder_is_read_in_order_without_its_variables_and_backups() {
+    let demo = Demo::up("2");
+    let scratch = tempfile::tempdir().unwrap();
+    let folder = scratch.path();
+    let import = || demo.run(&["host", "import", folder.to_str().unwrap()]);
+    let write = |name: &str, text: &str| {
+        fs::create_dir_all(folder.join(name).parent().unwrap()).unwrap();
+        fs::write(folder.join(name), text).unwrap();
+    };
+
+    for ignored in [
+        "group_vars/web.yml",
+        "eu/host_vars/h1",
+        ".git/config",
+        "hosts.bak",
+        "hosts~",
+        "README.md",
+    ] {
+        write(ignored, "[wrong]\nh1\n");
+    }
+    assert!(import().stderr.contains("has no inventory"));
+
+    // The later file refers to a group of the earlier one, and overrides its address.
+    write("eu/hosts.yml", "web:\n  hosts:\n    www: {ansible_host: h1}\n");
+    write("parents", "www ansible_host=h2\n[prod:children]\nweb\n");
+    assert_eq!(import().code, Some(0));
+    assert_eq!(host_labels(&demo), ["", "prod=true,web=true"]);
+
+    write("more.toml", "[db.hosts.h1]\n");
+    assert!(import().stderr.contains("more.toml: this inventory is TOML"));
+
+    std::os::unix::fs::symlink("..", folder.join("eu/up")).unwrap();
+    assert!(import().stderr.contains("eu/up links to a folder that contains it"));
+}
+
+#[test]
+fn a_host_is_shown_with_its_labels_and_its_machine() {
+    let demo = Demo::up("1");
+    demo.run_ok(&["host", "label", "h1", "rack=7"]);
+
+    let shown = demo.run_ok(&["host", "show", "h1"]);
+    let words = shown.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(
+        words.starts_with("host h1 cluster demo labels rack=7 enrolled 2"),
+        "{shown}"
+    );
+    assert!(
+        words.contains(" session connected ") && words.contains(" GiB free of "),
+        "{shown}"
+    );
+
+    let host: Value = serde_json::from_str(&demo.run_ok(&["host", "show", "h1", "--json"])).unwrap();
+    assert_eq!(host["labels"]["rack"], "7");
+    assert_eq!(demo.run(&["host", "show", "h9"]).code, Some(1));
 }
 
 #[test]

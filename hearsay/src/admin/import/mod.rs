@@ -1,6 +1,7 @@
 //! `hearsay host import`: reads Ansible inventories, and gives each enrolled host a label `GROUP=true` for each of its
 //! groups.
 
+mod folder;
 pub(super) mod inventory;
 mod plan;
 
@@ -15,7 +16,7 @@ use super::{input, label};
 use crate::client::Client;
 use crate::error::Error;
 use crate::output::{self, escape};
-use inventory::{Inventory, ResolvedInventory};
+use inventory::{CONVERSION_ADVICE, Inventory, ResolvedInventory};
 use plan::{EnrolledHost, GROUP_LABEL_VALUE, ImportPlan, ImportRules, LabelChange};
 
 /// The largest size of an inventory file, in bytes.
@@ -27,12 +28,13 @@ const LISTED_MAX: usize = 100;
 const EXAMPLES: &str = "\
 Examples:
   hearsay host import hosts.ini --dry-run
+  hearsay host import inventories/production --groups 'control,compute,ceph-*,!ceph-test'
   ansible-inventory -i aws_ec2.yml --list --yaml | hearsay host import - --prefix aws. --prune";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct HostImportArguments {
-    /// Inventories in INI or YAML, which count as one. - is standard input.
+    /// Inventories in INI or YAML, or folders of them, which count as one. - is standard input.
     #[arg(required = true, value_name = "INVENTORY")]
     files: Vec<PathBuf>,
     /// Change only these hosts: a choice as for `hearsay exec`.
@@ -102,15 +104,23 @@ impl HostImportArguments {
     }
 }
 
-/// Reads the files as one inventory, and prints warnings about their content.
-fn read_inventory(files: &[PathBuf]) -> Result<ResolvedInventory, Error> {
+/// Reads files and folders as one inventory, and prints warnings about their content.
+fn read_inventory(sources: &[PathBuf]) -> Result<ResolvedInventory, Error> {
+    let mut files = Vec::new();
+    for source in sources {
+        if source != "-" && source.is_dir() {
+            files.extend(folder::list_inventories(source)?);
+        } else {
+            files.push(source.clone());
+        }
+    }
+
     let mut inventory = Inventory::default();
-    for path in files {
-        if path.is_dir() {
-            return Err(Error::Usage(format!(
-                "{} is a folder: name the inventories in it",
-                path.display()
-            )));
+    for path in &files {
+        // Some inventories in TOML would pass as INI, with groups in place of their hosts.
+        if path.extension().is_some_and(|extension| extension == "toml") {
+            let detail = format!("{}: this inventory is TOML: {CONVERSION_ADVICE}", path.display());
+            return Err(Error::Usage(escape(&detail)));
         }
 
         let name = if path == "-" { Path::new("standard input") } else { path };
@@ -161,7 +171,7 @@ fn print_warnings(plan: &ImportPlan) {
     });
     if let Some(labels) = join_names(kept.collect()) {
         output::warn(format_args!(
-            "these labels are not from the inventory, and stay without --prune: {labels}"
+            "this import does not give these labels, which stay without --prune: {labels}"
         ));
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use control::model::host::LABELS_MAX;
-use control::model::text;
+use control::model::{select, text};
 use serde::{Deserialize, Serialize};
 
 use super::inventory::{InventoryHost, ResolvedInventory};
@@ -26,6 +26,9 @@ pub(super) struct EnrolledHost {
 
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct ImportRules {
+    /// Import only these groups, separated by commas. * stands for any characters, and !GROUP leaves a group out.
+    #[arg(long, value_name = "GROUPS", value_delimiter = ',')]
+    groups: Vec<String>,
     /// Text before the name of each group, such as ansible. for the label ansible.web=true.
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     prefix: String,
@@ -42,7 +45,7 @@ pub(super) struct ImportRules {
 pub(super) struct ImportPlan {
     /// The chosen hosts that are in the inventory, or that have a label which could come from a group.
     pub(super) hosts: Vec<LabelChange>,
-    /// The inventory's hosts that match no enrolled host, each with its groups.
+    /// The inventory's hosts that match no enrolled host, each with its chosen groups.
     pub(super) not_enrolled: BTreeMap<String, BTreeSet<String>>,
     /// The groups that cannot become labels, each with the reason.
     pub(super) skipped_groups: BTreeMap<String, String>,
@@ -75,9 +78,10 @@ impl ImportPlan {
         text::check_name("--prefix", &format!("{}a", rules.prefix))
             .map_err(|_| "--prefix may have letters, digits, `-`, `_` and `.`, with a letter or digit first")?;
 
+        let chosen_groups = rules.choose_groups(&inventory.groups)?;
         let mut plan = Self::default();
         let mut labels = BTreeMap::new();
-        for group in &inventory.groups {
+        for &group in &chosen_groups {
             match rules.group_label(group) {
                 Ok(label) => labels.insert(group, label),
                 Err(reason) => plan.skipped_groups.insert(group.clone(), reason),
@@ -94,7 +98,7 @@ impl ImportPlan {
             let unwanted = host.labels.iter().filter(|&(label, value)| {
                 value == GROUP_LABEL_VALUE && label.starts_with(&rules.prefix) && !wanted.contains(label)
             });
-            // Without `--prune`, a label is removed only if the inventory has both the host and that group.
+            // Without `--prune`, a label is removed only if the inventory has the host, and that group is imported.
             let (removed, kept) = unwanted
                 .map(|(label, _)| label.clone())
                 .partition(|label| rules.prune || (alias.is_some() && group_labels.contains(label)));
@@ -107,13 +111,7 @@ impl ImportPlan {
                 kept,
                 error: None,
             };
-            let count = host.labels.len() + change.added.len() - change.removed.len();
-            if count > LABELS_MAX {
-                return Err(format!(
-                    "{} would have {count} labels, and may have {LABELS_MAX}: drop groups",
-                    host.name
-                ));
-            }
+            change.check_label_count(host)?;
 
             if change.alias.is_some() || !change.is_empty() || !change.kept.is_empty() {
                 plan.hosts.push(change);
@@ -125,8 +123,12 @@ impl ImportPlan {
             .hosts
             .iter()
             .filter(|(name, _)| !paired.contains(name.as_str()));
+        let chosen_groups_of = |host: &InventoryHost| {
+            let groups = host.groups.iter().filter(|group| chosen_groups.contains(group));
+            groups.cloned().collect()
+        };
         plan.not_enrolled = missing
-            .map(|(name, host)| (name.clone(), host.groups.clone()))
+            .map(|(name, host)| (name.clone(), chosen_groups_of(host)))
             .collect();
         Ok(plan)
     }
@@ -136,9 +138,54 @@ impl LabelChange {
     pub(super) fn is_empty(&self) -> bool {
         self.added.is_empty() && self.removed.is_empty()
     }
+
+    /// Fails if the change would give `host` too many labels.
+    fn check_label_count(&self, host: &EnrolledHost) -> Result<(), String> {
+        let count = host.labels.len() + self.added.len() - self.removed.len();
+        if count <= LABELS_MAX {
+            return Ok(());
+        }
+
+        let pruning = match self.kept.len() {
+            0 => String::new(),
+            kept => format!(", or add --prune, which removes {kept} others"),
+        };
+        Err(format!(
+            "{} would have {count} labels, and may have {LABELS_MAX}: choose fewer groups with --groups A,B{pruning}",
+            host.name
+        ))
+    }
 }
 
 impl ImportRules {
+    /// Returns the groups that `--groups` chooses. Fails for a term that fits no group, because with `--prune` a
+    /// mistyped name would remove labels.
+    fn choose_groups<'a>(&self, groups: &'a BTreeSet<String>) -> Result<BTreeSet<&'a String>, String> {
+        let mut included = None::<BTreeSet<&String>>;
+        let mut excluded = BTreeSet::new();
+
+        for term in self.groups.iter().map(|term| term.trim()) {
+            let (pattern, target) = match term.strip_prefix('!') {
+                Some(pattern) => (pattern, &mut excluded),
+                None => (term, included.get_or_insert_default()),
+            };
+
+            // In Ansible, the group `all` contains every other group.
+            let is_fitting = |group: &&String| pattern == "all" || select::fits(pattern, group);
+            let fitting: Vec<&String> = groups.iter().filter(is_fitting).collect();
+            if fitting.is_empty() {
+                return Err(unknown_group(pattern, groups));
+            }
+            target.extend(fitting);
+        }
+
+        let chosen = &included.unwrap_or_else(|| groups.iter().collect()) - &excluded;
+        if chosen.is_empty() && !self.groups.is_empty() {
+            return Err("--groups leaves out every group: exclude fewer".to_owned());
+        }
+        Ok(chosen)
+    }
+
     /// Returns the label for a group, or the reason why the group cannot become one.
     fn group_label(&self, group: &str) -> Result<String, String> {
         let label = format!("{}{group}", self.prefix);
@@ -175,6 +222,19 @@ impl EnrolledHost {
             .ok()
             .and_then(|address: SocketAddr| identifying_ip(address.ip()))
     }
+}
+
+/// Returns the error for a term of `--groups` that fits none of `groups`.
+fn unknown_group(pattern: &str, groups: &BTreeSet<String>) -> String {
+    let lower_case = pattern.to_lowercase();
+    let remedy = match groups
+        .iter()
+        .find(|group| select::fits(&lower_case, &group.to_lowercase()))
+    {
+        Some(group) => format!("it has {group:?}, and letter case counts"),
+        None => "write names of groups, separated by commas".to_owned(),
+    };
+    format!("--groups has {pattern:?}, which fits no group of the inventory: {remedy}")
 }
 
 /// Matches enrolled hosts with hosts of the inventory, and returns a map from the enrolled name to the inventory's
@@ -338,7 +398,7 @@ mod tests {
             &ImportRules {
                 prefix: "g.".to_owned(),
                 prune: true,
-                short_names: false,
+                ..ImportRules::default()
             },
         )
         .unwrap();

@@ -1,4 +1,6 @@
-//! `hearsay host`: lists, adds, labels, moves and removes the hosts of the control server.
+//! `hearsay host`: lists, shows, adds, labels, moves and removes the hosts of the control server.
+
+mod show;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,6 +24,8 @@ pub(crate) enum HostCommand {
         #[arg(long, default_value = "")]
         on: String,
     },
+    /// Show a host with its labels, its machine and its software.
+    Show { name: String },
     /// Print the commands that make a machine a host. Its shell can read them: hearsay host add | ssh root@h4 sh
     Add {
         /// Name of the host, which it takes over if there is one. Default: any new name.
@@ -68,7 +72,46 @@ struct Host {
     connected: bool,
     /// Whether gossip considers the host alive, or `None` if that is unknown.
     alive: Option<bool>,
+    gossip_address: String,
+    enrolled_at: Time,
     seen_at: Time,
+}
+
+impl Host {
+    fn gossip_state(&self) -> &'static str {
+        match self.alive {
+            Some(true) => "alive",
+            Some(false) => "dead",
+            None if self.facts["ssh"].is_string() => "by ssh",
+            None => "unknown",
+        }
+    }
+
+    fn session_state(&self) -> String {
+        match (self.connected, self.seen_at) {
+            (true, _) => "connected".to_owned(),
+            (false, Time(0)) => "never".to_owned(),
+            (false, Time(seen)) => {
+                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+                let seconds = now.saturating_sub(Duration::from_millis(seen)).as_secs();
+                format!("lost {} ago", humantime::format_duration(Duration::from_secs(seconds)))
+            }
+        }
+    }
+
+    fn agent_version(&self) -> &str {
+        match self.facts["agent"].as_str() {
+            // All releases before 0.1.4 report this number.
+            Some("0.1.0") => "<0.1.4",
+            reported => reported.unwrap_or_default(),
+        }
+    }
+
+    /// Returns the labels as `KEY=VALUE`, separated by commas.
+    fn label_list(&self) -> String {
+        let labels = self.labels.iter().map(|(key, value)| format!("{key}={value}"));
+        labels.collect::<Vec<_>>().join(",")
+    }
 }
 
 /// The server's response with a join token, which lets a machine enrol as a host.
@@ -81,6 +124,7 @@ impl HostCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
             Self::Ls { on } => print_hosts(client, &on, json).await,
+            Self::Show { name } => show::run(client, &name, json).await,
             Self::Add { name, cluster, uses, valid, ssh } => {
                 let mut body = json!({ "cluster": cluster, "uses": uses, "valid": valid });
                 if let Some(name) = &name {
@@ -172,46 +216,19 @@ async fn print_hosts(client: &Client, on: &str, json: bool) -> Result<(), Error>
     }
 
     let hosts: Vec<Host> = parse(&text)?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let row = |host: Host| {
-        let gossip = match host.alive {
-            Some(true) => "alive",
-            Some(false) => "dead",
-            None if host.facts["ssh"].is_string() => "by ssh",
-            None => "unknown",
-        };
-        let session = match (host.connected, host.seen_at) {
-            (true, _) => "connected".to_owned(),
-            (false, Time(0)) => "never".to_owned(),
-            (false, Time(seen)) => {
-                let seconds = now.saturating_sub(Duration::from_millis(seen)).as_secs();
-                format!("lost {} ago", humantime::format_duration(Duration::from_secs(seconds)))
-            }
-        };
-
-        let labels: Vec<_> = host
-            .labels
-            .iter()
-            .map(|(key, value)| format!("{key}={value}"))
-            .collect();
-        let system = host.facts["system"].as_str().unwrap_or_default();
-        let version = match host.facts["agent"].as_str() {
-            // All releases before 0.1.4 report this number.
-            Some("0.1.0") => "<0.1.4".to_owned(),
-            reported => output::escape(reported.unwrap_or_default()),
-        };
+    let row = |host: &Host| {
         [
-            host.name,
-            host.cluster,
-            gossip.to_owned(),
-            session,
-            output::escape(system),
-            version,
-            output::escape(&labels.join(",")),
+            host.name.clone(),
+            host.cluster.clone(),
+            host.gossip_state().to_owned(),
+            host.session_state(),
+            output::escape(host.facts["system"].as_str().unwrap_or_default()),
+            output::escape(host.agent_version()),
+            output::escape(&host.label_list()),
         ]
     };
 
     let head = ["HOST", "CLUSTER", "GOSSIP", "SESSION", "SYSTEM", "VERSION", "LABELS"].map(str::to_owned);
-    let rows: Vec<_> = std::iter::once(head).chain(hosts.into_iter().map(row)).collect();
+    let rows: Vec<_> = std::iter::once(head).chain(hosts.iter().map(row)).collect();
     output::print(output::table(&rows))
 }
