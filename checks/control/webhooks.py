@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""Webhooks of a demo, verified by PyPI's standardwebhooks: every kind of event, an outage, and TLS."""
+"""Webhooks, verified by PyPI's standardwebhooks: each event, an outage, a new secret, refusals and TLS."""
 # programs: hearsay
 # needs: isolated apt:openssl pip:standardwebhooks
-# minutes: 2
+# minutes: 3
 
+import email.utils
 import http.server
 import os
 import signal
@@ -12,21 +13,39 @@ import threading
 import time
 from typing import Any
 
-from standardwebhooks.webhooks import Webhook  # type: ignore[import-not-found]
+from standardwebhooks.webhooks import Webhook, WebhookVerificationError  # type: ignore[import-not-found]
 
 from lib.demo import EXAMPLE, Demo
 from lib.harness import Scene, equal, expect, free_port, main, run, until, wait_for
 
 SECRET = "tiger-lily"
+GOOD_NEWS = "job.succeeded,batch.succeeded,update.succeeded,backup.succeeded,host.returned"
 
 
 class Receiver:
-    """Verifies requests, and keeps their bodies by message ID."""
+    """Verifies requests, and keeps their bodies by message ID. A wrong signature gets the status 400."""
 
-    def __init__(self, scene: Scene, demo: Demo, name: str, scheme: str = "http") -> None:
+    def __init__(self, scene: Scene, demo: Demo, name: str, *flags: str, scheme: str = "http") -> None:
         self.scene, self.port = scene, free_port()
         self.messages: dict[str, Any] = {}
-        self.verifier = Webhook(demo.run("webhook", "add", name, f"{scheme}://localhost:{self.port}/in").strip())
+        self.arrivals: list[float] = []
+        # The next requests get these statuses and headers, and are not kept.
+        self.failures: list[tuple[int, dict[str, str]]] = []
+
+        url = f"{scheme}://localhost:{self.port}/in"
+        self.verifier = Webhook(demo.run("webhook", "add", name, url, *flags).strip())
+
+    def receive(self, body: bytes, headers: dict[str, str]) -> tuple[int, dict[str, str]]:
+        """Returns the status and the headers of the response."""
+        self.arrivals.append(time.time())
+        if self.failures:
+            return self.failures.pop(0)
+
+        try:
+            self.messages[headers["webhook-id"]] = self.verifier.verify(body, headers)
+        except WebhookVerificationError:
+            return 400, {}
+        return 204, {}
 
     def start(self, tls: ssl.SSLContext | None = None, delay: float = 0) -> None:
         receiver = self
@@ -35,8 +54,11 @@ class Receiver:
             def do_POST(self) -> None:
                 body = self.rfile.read(int(self.headers["Content-Length"]))
                 time.sleep(delay)
-                receiver.messages[self.headers["webhook-id"]] = receiver.verifier.verify(body, dict(self.headers))
-                self.send_response(204)
+                status, headers = receiver.receive(body, dict(self.headers))
+
+                self.send_response(status)
+                for name, value in headers.items():
+                    self.send_header(name, value)
                 self.end_headers()
 
             def log_message(self, *_: object) -> None:
@@ -61,6 +83,9 @@ def kinds(scene: Scene) -> None:
     demo = scene.enter_context(Demo(scene.program, scene.folder, 4))
     receiver = Receiver(scene, demo, "all")
     receiver.start()
+    news = Receiver(scene, demo, "news", "--events", GOOD_NEWS)
+    news.start()
+
     # The first stops as for a reboot, which membership does not call dead.
     os.kill(demo.pid("h4"), signal.SIGTERM)
     os.kill(demo.pid("h3"), signal.SIGKILL)
@@ -87,6 +112,19 @@ def kinds(scene: Scene) -> None:
     expect(SECRET not in str(receiver.messages), f"a secret in {receiver.messages}")
     print(*(f"  {message['text']}" for message in receiver.messages.values()), sep="\n")
 
+    # Of all the work above, only the first update has succeeded. The job that restored h1 is a part of the second.
+    demo.up()
+    until(lambda: sorted(data["host"] for data in news.of("host.returned")), ["h3", "h4"], "returned hosts", 60)
+    demo.run("exec", "--on", "h2", "--shell", f"echo {SECRET}")
+    demo.run("batch", "run", "--on", "h2", "--count", 3, "--", "true")
+    demo.run("server", "backup", scene.folder / "backup.tar.gz", "--data", scene.folder / "demo/server")
+
+    expected = ["update.succeeded", *["host.returned"] * 2, "job.succeeded", "batch.succeeded", "backup.succeeded"]
+    until(lambda: [message["type"] for message in list(news.messages.values())], expected, "the good news")
+    expect(SECRET not in str(news.messages), f"a secret in {news.messages}")
+    expect(all(message["type"] not in GOOD_NEWS for message in receiver.messages.values()), "news by default")
+    print(*(f"  {message['text']}" for message in news.messages.values()), sep="\n")
+
 
 def outage(scene: Scene) -> None:
     """A receiver that is down for a minute gets every event in order. Neither it nor one that hangs delays a job."""
@@ -110,6 +148,65 @@ def outage(scene: Scene) -> None:
     until(lambda: demo.api("GET", "webhooks/down")["state"], "healthy", "state")
 
 
+def rotation(scene: Scene) -> None:
+    """While a secret is replaced, the library accepts a message with the old secret and with the new one."""
+    demo = scene.enter_context(Demo(scene.program, scene.folder, 1))
+    receiver = Receiver(scene, demo, "site")
+    receiver.start()
+    old = receiver.verifier
+    new = Webhook(demo.run("webhook", "set", "site", "--new-secret", "--keep-old-secret", "1h").strip())
+    expect("also signs with its old secret" in demo.run("webhook", "ls"), "the list does not show the old secret")
+
+    for verifier in (old, new):
+        receiver.verifier = verifier
+        demo.run("webhook", "test", "site")
+
+    demo.run("webhook", "set", "site", "--keep-old-secret", "0s")
+    demo.run("webhook", "test", "site")
+    receiver.verifier = old
+    expect("400" in fail(demo, "webhook", "test", "site"), "the old secret still signs")
+
+
+def refusals(scene: Scene) -> None:
+    """Messages that were set aside are listed, and arrive with a valid signature when they are sent again."""
+    demo = scene.enter_context(Demo(scene.program, scene.folder, 1))
+    receiver = Receiver(scene, demo, "site", "--set-aside")
+    receiver.failures = [(422, {}), (413, {}), (400, {})]
+    receiver.start()
+    for _ in range(4):
+        fail(demo, "exec", "--on", "h1", "--", "false")
+    until(lambda: [data["job"] for data in receiver.of("job.failed")], [4], "delivered jobs")
+
+    expect("site has set messages aside (3)" in demo.run("webhook", "ls"), "the list does not show them")
+    rows = demo.run("webhook", "refused", "site").splitlines()[1:]
+    expect("413" in rows[1] and "Job 2 of admin failed" in rows[1], str(rows))
+    demo.run("webhook", "discard", "site", rows[1].split()[0])
+
+    receiver.failures = [(422, {})]
+    expect("1 of 2 messages were not delivered" in fail(demo, "webhook", "resend", "site", "--all"), "the summary")
+    demo.run("webhook", "resend", "site", "--all")
+    equal([data["job"] for data in receiver.of("job.failed")], [4, 3, 1], "delivered jobs")
+    equal(demo.run("webhook", "refused", "site", "--json"), "", "the remaining messages")
+
+
+def backoff(scene: Scene) -> None:
+    """The standard backoff waits for the date in Retry-After, stops at 410, and loses nothing."""
+    demo = scene.enter_context(Demo(scene.program, scene.folder, 1))
+    receiver = Receiver(scene, demo, "site", "--backoff", "standard")
+    later = int(time.time()) + 12
+    receiver.failures = [(503, {"Retry-After": email.utils.formatdate(later, usegmt=True)}), (410, {})]
+    receiver.start()
+
+    fail(demo, "exec", "--on", "h1", "--", "false")
+    wait_for(lambda: " disabled " in demo.run("webhook", "ls"), "the disabled webhook")
+    expect(later <= receiver.arrivals[1] < later + 5, f"attempts at {receiver.arrivals}, for the date {later}")
+
+    fail(demo, "exec", "--on", "h1", "--", "false")
+    equal(len(receiver.arrivals), 2, "attempts")
+    demo.run("webhook", "resume", "site")
+    until(lambda: [data["job"] for data in receiver.of("job.failed")], [1, 2], "delivered jobs")
+
+
 def tls(scene: Scene) -> None:
     """An unknown certificate gets nothing until its authority is set."""
     demo = scene.enter_context(Demo(scene.program, scene.folder, 1))
@@ -120,7 +217,7 @@ def tls(scene: Scene) -> None:
     run(*new, "-subj", "/CN=site", "-CA", ca, "-CAkey", ca_key, *extensions, "-out", certificate, "-keyout", key)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate, key)
-    receiver = Receiver(scene, demo, "site", "https")
+    receiver = Receiver(scene, demo, "site", scheme="https")
     receiver.start(context)
     expect("certificate" in fail(demo, "webhook", "test", "site") and not receiver.messages, "it trusts anybody")
     demo.run("webhook", "set", "site", "--ca", ca)
@@ -128,4 +225,4 @@ def tls(scene: Scene) -> None:
     equal(receiver.of("webhook.test"), [{"webhook": "site"}], "the test")
 
 
-main(kinds, outage, tls)
+main(kinds, outage, rotation, refusals, backoff, tls)

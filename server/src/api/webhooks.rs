@@ -1,32 +1,39 @@
-//! The API routes that manage webhooks, the URLs to which the server posts events that need attention. Webhooks report
-//! events of all clusters, so only an admin of all clusters may see or change them.
+//! The API routes that manage webhooks, the URLs to which the server posts events. Webhooks report events of all
+//! clusters, so only an admin of all clusters may see or change them. A message is *set aside* if its receiver has
+//! refused it, and the webhook has gone on without it.
 //!
 //! Changes go through the *driver*, the server's thread that owns the database.
 
 use std::sync::Arc;
 
-use axum::extract::State;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::routing::{get, post};
+use axum::routing::{delete, get, post};
 use axum::{Extension, Json};
 use control::model::account::{ALL, Role};
-use gossip_node::http::{Body, Problem, Segment, gauge};
+use gossip_node::http::{Body, Parameters, Problem, Segment, gauge};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::access::Account;
-use super::{App, AppState, Routes, refusal_to_problem};
+use super::{App, AppState, Routes, list_limit, refusal_to_problem};
 use crate::clock::wall_time;
 use crate::driver::DriverMessage;
 use crate::health;
 use crate::store::Store;
-use crate::store::webhooks::{WebhookChangeRequest, unknown_webhook};
-use crate::webhooks::{Webhook, WebhookEdit, WebhookNotice, WebhookReceiver};
+use crate::store::webhooks::{SetAsideOutcome, WebhookChangeRequest, unknown_message, unknown_webhook};
+use crate::webhooks::{SetAsideMessage, Webhook, WebhookEdit, WebhookNotice, WebhookReceiver};
 
 pub(super) fn routes() -> Routes {
     vec![
         ("/api/webhooks", get(list).post(add)),
         ("/api/webhooks/{name}", get(show).patch(edit).delete(remove)),
         ("/api/webhooks/{name}/test", post(test)),
+        ("/api/webhooks/{name}/resume", post(resume)),
+        ("/api/webhooks/{name}/set-aside", get(list_set_aside)),
+        ("/api/webhooks/{name}/set-aside/{event}", delete(discard)),
+        ("/api/webhooks/{name}/set-aside/{event}/send", post(resend)),
     ]
 }
 
@@ -36,32 +43,59 @@ impl App {
         self.read(move |store| store.webhook(&name)).await?.ok_or(missing)
     }
 
-    /// Returns a webhook without its secret, and with only the origin of its URL. `text_only` says that the body of its
-    /// messages has only the field `text`.
-    fn webhook_view(&self, webhook: &Webhook) -> Value {
-        let Webhook { name, events, text_only, author, created_at, .. } = webhook;
-        let health::HealthReport { state, problem, .. } = self.webhook_health.report(name);
-        json!({
-            "name": name, "origin": webhook.origin(), "events": events, "text_only": text_only, "author": author,
-            "created_at": created_at, "state": state, "problem": problem,
-        })
+    async fn change_webhook(&self, account: Account, request: WebhookChangeRequest) -> Result<(), Problem> {
+        let message = |reply| DriverMessage::Webhook(account.name, request, reply);
+        self.ask_driver(message).await.map(drop)
     }
+
+    /// Returns a webhook without its secrets, and with only the origin of its URL.
+    async fn webhook_view(self: &Arc<Self>, webhook: &Webhook) -> Result<Value, Problem> {
+        let name = webhook.name.clone();
+        let set_aside_count = self.read(move |store| store.set_aside_count(Some(&name))).await?;
+        let health = self.webhook_health.report(&webhook.name);
+
+        Ok(json!({
+            "name": webhook.name,
+            "origin": webhook.origin(),
+            "events": webhook.events,
+            "schedules": webhook.schedules,
+            "text_only": webhook.text_only,
+            "backoff": webhook.backoff,
+            "set_aside": webhook.set_aside,
+            "set_aside_count": set_aside_count,
+            "old_secret_until": webhook.old_secret_until(wall_time()),
+            "author": webhook.author,
+            "created_at": webhook.created_at,
+            "disabled": webhook.disabled.is_some(),
+            "state": health.state,
+            "problem": health.problem,
+        }))
+    }
+
+    async fn read_webhook_view(self: &Arc<Self>, name: String) -> Result<Value, Problem> {
+        self.webhook_view(&self.read_webhook(name).await?).await
+    }
+}
+
+fn invalid(detail: String) -> Problem {
+    Problem::new(400, "not valid", detail)
 }
 
 /// `GET /api/webhooks`
 async fn list(State(app): AppState, Extension(account): Extension<Account>) -> Result<Json<Vec<Value>>, Problem> {
     account.require_role(Role::Admin, ALL)?;
 
-    let view = |(name, webhook): (String, Option<Webhook>)| match webhook {
-        Some(webhook) => app.webhook_view(&webhook),
-        // The key that encrypts this webhook's row is missing, so only its name and health are known.
-        None => {
+    let mut views = Vec::new();
+    for (name, webhook) in app.read(Store::webhooks).await? {
+        views.push(if let Some(webhook) = webhook {
+            app.webhook_view(&webhook).await?
+        } else {
+            // The key that encrypts this webhook's row is missing, so only its name and health are known.
             let health::HealthReport { state, problem, .. } = app.webhook_health.report(&name);
             json!({ "name": name, "state": state, "problem": problem })
-        }
-    };
-
-    Ok(Json(app.read(Store::webhooks).await?.into_iter().map(view).collect()))
+        });
+    }
+    Ok(Json(views))
 }
 
 /// `POST /api/webhooks`
@@ -73,13 +107,12 @@ async fn add(
     account.require_role(Role::Admin, ALL)?;
 
     let webhook = Webhook::new(account.name.clone(), wall_time(), settings);
-    let webhook = Box::new(webhook.map_err(|detail| Problem::new(400, "not valid", detail))?);
+    let webhook = Box::new(webhook.map_err(invalid)?);
 
-    let mut view = app.webhook_view(&webhook);
+    let mut view = app.webhook_view(&webhook).await?;
     view["secret"] = webhook.secret.as_str().into();
 
-    app.ask_driver(|reply| DriverMessage::Webhook(account.name, WebhookChangeRequest::Add(webhook), reply))
-        .await?;
+    app.change_webhook(account, WebhookChangeRequest::Add(webhook)).await?;
     Ok((StatusCode::CREATED, Json(view)))
 }
 
@@ -90,7 +123,7 @@ async fn show(
     Segment(name): Segment,
 ) -> Result<Json<Value>, Problem> {
     account.require_role(Role::Admin, ALL)?;
-    Ok(Json(app.webhook_view(&app.read_webhook(name).await?)))
+    app.read_webhook_view(name).await.map(Json)
 }
 
 /// `PATCH /api/webhooks/{name}`
@@ -98,20 +131,36 @@ async fn edit(
     State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
-    Body(settings): Body<WebhookEdit>,
+    Body(mut settings): Body<WebhookEdit>,
 ) -> Result<Json<Value>, Problem> {
     account.require_role(Role::Admin, ALL)?;
     // Reading the webhook first gives a specific error if the key that encrypts its row is missing.
     app.read_webhook(name.clone()).await?;
-    app.ask_driver(|reply| {
-        DriverMessage::Webhook(
-            account.name,
-            WebhookChangeRequest::Edit(name.clone(), Box::new(settings)),
-            reply,
-        )
-    })
-    .await?;
-    Ok(Json(app.webhook_view(&app.read_webhook(name).await?)))
+
+    let drawn_secret = settings.draw_secret().map_err(invalid)?;
+    let request = WebhookChangeRequest::Edit(name.clone(), Box::new(settings));
+    app.change_webhook(account, request).await?;
+
+    let mut view = app.read_webhook_view(name).await?;
+    if let Some(secret) = drawn_secret {
+        view["secret"] = secret.into();
+    }
+    Ok(Json(view))
+}
+
+/// `POST /api/webhooks/{name}/resume`
+async fn resume(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+    Segment(name): Segment,
+) -> Result<Json<Value>, Problem> {
+    account.require_role(Role::Admin, ALL)?;
+    // Reading the webhook first gives a specific error if the key that encrypts its row is missing.
+    app.read_webhook(name.clone()).await?;
+
+    app.change_webhook(account, WebhookChangeRequest::Resume(name.clone()))
+        .await?;
+    app.read_webhook_view(name).await.map(Json)
 }
 
 /// `DELETE /api/webhooks/{name}`
@@ -121,9 +170,8 @@ async fn remove(
     Segment(name): Segment,
 ) -> Result<StatusCode, Problem> {
     account.require_role(Role::Admin, ALL)?;
-    app.ask_driver(|reply| DriverMessage::Webhook(account.name, WebhookChangeRequest::Remove(name), reply))
-        .await
-        .map(|_| StatusCode::NO_CONTENT)
+    app.change_webhook(account, WebhookChangeRequest::Remove(name)).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// `POST /api/webhooks/{name}/test`
@@ -133,28 +181,95 @@ async fn test(
     Segment(name): Segment,
 ) -> Result<Json<Value>, Problem> {
     account.require_role(Role::Admin, ALL)?;
-    let failure = send_test(&app, &app.read_webhook(name).await?, &account.name)
-        .await
-        .err();
-    Ok(Json(json!({ "delivered": failure.is_none(), "detail": failure })))
-}
+    let webhook = app.read_webhook(name).await?;
 
-/// Sends a test message immediately, without retrying.
-async fn send_test(app: &App, webhook: &Webhook, who: &str) -> Result<(), String> {
     let now = wall_time();
     let id = format!("msg_{}_test_{}", webhook.id, now.0);
-    let notice = WebhookNotice::test(now, &webhook.name, who);
-    WebhookReceiver::new(webhook)?
-        .send(&id, &notice.body(webhook.text_only))
-        .await
-        .map_err(|failure| failure.detail)?;
-    app.webhook_health
-        .update(&webhook.name, |health| health.on_success("test"));
-    Ok(())
+    let sent = send_once(&webhook, &id, &WebhookNotice::test(now, &webhook.name, &account.name)).await;
+    if sent.is_ok() {
+        app.webhook_health
+            .update(&webhook.name, |health| health.on_success("test"));
+    }
+    Ok(outcome_view(&sent))
 }
 
-/// Appends a Prometheus gauge with the number of failing webhooks.
-pub(super) fn add_metrics(app: &App, text: &mut String) {
+/// Sends a message immediately, without retrying.
+async fn send_once(webhook: &Webhook, id: &str, notice: &WebhookNotice) -> Result<(), String> {
+    let receiver = WebhookReceiver::new(webhook)?;
+    let sent = receiver.send(id, &notice.body(webhook.text_only)).await;
+    sent.map_err(|failure| failure.detail)
+}
+
+fn outcome_view(sent: &Result<(), String>) -> Json<Value> {
+    Json(json!({ "delivered": sent.is_ok(), "detail": sent.as_ref().err() }))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SetAsideQuery {
+    /// The number of the event after which the list begins.
+    after: Option<u64>,
+    limit: Option<u64>,
+}
+
+/// `GET /api/webhooks/{name}/set-aside`
+async fn list_set_aside(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+    Segment(name): Segment,
+    Parameters(SetAsideQuery { after, limit }): Parameters<SetAsideQuery>,
+) -> Result<Json<Vec<Value>>, Problem> {
+    account.require_role(Role::Admin, ALL)?;
+    let name = app.read_webhook(name).await?.name;
+
+    let read = move |store: &Store| store.set_aside_messages(&name, after.unwrap_or(0), list_limit(limit));
+    let view = |SetAsideMessage { notice, refused_at, refusal }| json!({ "event": notice.event, "type": notice.kind, "text": notice.text, "at": refused_at, "detail": refusal });
+    Ok(Json(app.read(read).await?.into_iter().map(view).collect()))
+}
+
+/// The name of a webhook and the number of an event, or the reason why a path does not have them.
+type MessagePath = Result<Path<(String, u64)>, PathRejection>;
+
+/// `POST /api/webhooks/{name}/set-aside/{event}/send`
+async fn resend(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+    path: MessagePath,
+) -> Result<Json<Value>, Problem> {
+    account.require_role(Role::Admin, ALL)?;
+    let Path((name, event)) = path.map_err(|error| invalid(error.body_text()))?;
+
+    let webhook = app.read_webhook(name.clone()).await?;
+    let message = app.read(move |store| store.set_aside_message(&name, event)).await?;
+    let message = message.ok_or_else(|| refusal_to_problem(unknown_message(&webhook.name, event)))?;
+
+    let id = webhook.message_id(event, message.notice.at);
+    let sent = send_once(&webhook, &id, &message.notice).await;
+    if sent.is_ok() {
+        let request = WebhookChangeRequest::Settle(webhook.name, event, SetAsideOutcome::Resent);
+        app.change_webhook(account, request).await?;
+    }
+    Ok(outcome_view(&sent))
+}
+
+/// `DELETE /api/webhooks/{name}/set-aside/{event}`
+async fn discard(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+    path: MessagePath,
+) -> Result<StatusCode, Problem> {
+    account.require_role(Role::Admin, ALL)?;
+    let Path((name, event)) = path.map_err(|error| invalid(error.body_text()))?;
+
+    let name = app.read_webhook(name).await?.name;
+    let request = WebhookChangeRequest::Settle(name, event, SetAsideOutcome::Discarded);
+    app.change_webhook(account, request).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Appends Prometheus gauges with the numbers of failing webhooks and of messages that were set aside. They name no
+/// webhook, because viewers may read them.
+pub(super) async fn add_metrics(app: &Arc<App>, text: &mut String) -> Result<(), Problem> {
     let failing = app
         .webhook_health
         .reports()
@@ -168,4 +283,13 @@ pub(super) fn add_metrics(app: &App, text: &mut String) {
         // The gauge has one value, without labels.
         [(String::new(), failing)],
     );
+
+    let set_aside = app.read(|store| store.set_aside_count(None)).await?;
+    gauge(
+        text,
+        "webhook_messages_set_aside",
+        "Messages that a receiver has refused, and that wait for an admin.",
+        [("", set_aside as usize)],
+    );
+    Ok(())
 }

@@ -1,11 +1,11 @@
-//! The driver's handling of requests to add, change or remove a webhook. Each change is saved together with an event.
-//! The driver is the thread that writes the database and owns the *fleet*, the server's state machine, whose method
-//! `note` records an event.
+//! The driver's handling of requests to change webhooks and their refused messages. Each change is saved together with
+//! an event. The driver is the thread that writes the database and owns the *fleet*, the server's state machine, whose
+//! method `note` records an event.
 
 use control::engine::Answer;
 
 use super::{Driver, Reply};
-use crate::store::webhooks::{WebhookChange, WebhookChangeRequest};
+use crate::store::webhooks::{SetAsideOutcome, WebhookChange, WebhookChangeRequest};
 use crate::store::{self, StoreWrite};
 
 impl Driver {
@@ -18,19 +18,39 @@ impl Driver {
         // Save pending changes first, because one of them may forbid this change.
         self.flush();
 
-        match self.store.check_webhook_request(request)? {
+        match self.store.check_webhook_request(request, self.now().wall)? {
             Ok(change) => {
-                // Only a new webhook comes with a number, that of the event after which it starts to receive events.
-                let (what, detail) = match &change {
-                    WebhookChange::Put(webhook, Some(_)) => ("webhook.added", webhook.to_string()),
-                    WebhookChange::Put(webhook, None) => ("webhook.changed", webhook.to_string()),
-                    WebhookChange::Remove(name) => ("webhook.removed", name.clone()),
-                };
+                let (what, detail) = event_of(&change);
                 self.fleet.note(self.now(), who, what, None, detail);
                 self.pending_writes.push((StoreWrite::Webhook(change), reply));
             }
             Err(refusal) => drop(reply.send(Err(refusal))),
         }
         Ok(())
+    }
+}
+
+/// Returns the kind and the detail of the event that records a change.
+fn event_of(change: &WebhookChange) -> (&'static str, String) {
+    match change {
+        WebhookChange::Add(webhook, _) => ("webhook.added", webhook.to_string()),
+        WebhookChange::Edit(webhook) => ("webhook.changed", webhook.to_string()),
+        WebhookChange::Resume(webhook) => ("webhook.resumed", webhook.name.clone()),
+        WebhookChange::Remove(name) => ("webhook.removed", name.clone()),
+        WebhookChange::Disable(webhook) => {
+            let reason = webhook.disabled.as_ref().map_or("", |disabled| &disabled.reason);
+            ("webhook.disabled", format!("{}: {reason}", webhook.name))
+        }
+        WebhookChange::SetAside(webhook, message) => {
+            let detail = format!("{}: event {}: {}", webhook.name, message.notice.event, message.refusal);
+            ("webhook.set_aside", detail)
+        }
+        WebhookChange::Settle(name, event, outcome) => {
+            let what = match outcome {
+                SetAsideOutcome::Resent => "webhook.resent",
+                SetAsideOutcome::Discarded => "webhook.discarded",
+            };
+            (what, format!("{name}: event {event}"))
+        }
     }
 }

@@ -157,6 +157,14 @@ impl Store {
         Ok(last.flatten().unwrap_or(0))
     }
 
+    /// Returns whether a host counted as lost just before the event with this number.
+    pub(crate) fn was_lost_before(&self, host: &str, event: u64) -> Result<bool> {
+        let sql = "SELECT what FROM event WHERE host = ?1 AND id < ?2
+                   AND what IN (?3, 'host.connected', 'host.removed') ORDER BY id DESC LIMIT 1";
+        let latest: Option<String> = self.query_one(sql, params![host, sql_int(event), HOST_LOST], |row| row.get(0))?;
+        Ok(latest.is_some_and(|what| what == HOST_LOST))
+    }
+
     /// Returns the hosts that have not been reported as lost since they last connected, enrolled or started a task.
     pub(super) fn expected_hosts(&self) -> Result<Vec<String>> {
         let sql = "SELECT name FROM host WHERE (SELECT what FROM event WHERE event.host = host.name

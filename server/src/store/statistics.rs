@@ -1,5 +1,5 @@
-//! Queries that count the tasks and jobs in the control server's database, for its statistics and metrics. A task is
-//! one stage of a job on one host.
+//! Queries about the tasks, jobs and runs of schedules in the control server's database, for its statistics and
+//! metrics. A task is one stage of a job on one host.
 
 use control::model::time::Time;
 use serde::{Deserialize, Serialize};
@@ -8,6 +8,7 @@ use super::accounts::sees_job;
 use super::database::{SqlRow, params};
 use super::rows::{read_optional_u64, read_u64, sql_int};
 use super::{Result, Store};
+use crate::schedules::{SCHEDULE_RETRIED, SCHEDULE_STARTED};
 
 /// The property by which the statistics group tasks.
 #[derive(Debug, Clone, Copy, Deserialize)]
@@ -29,7 +30,49 @@ pub(crate) struct TaskStatistics {
     median_ms: Option<u64>,
 }
 
+/// A finished run of a schedule, or a finished retry of a run.
+#[derive(Clone, Copy)]
+pub(crate) struct EndedRun {
+    pub(crate) started_at: Time,
+    pub(crate) ended_at: Time,
+    pub(crate) is_successful: bool,
+}
+
+/// The finished runs that a query considers.
+#[derive(Clone, Copy)]
+pub(crate) enum RunFilter {
+    Any,
+    Successful,
+}
+
 impl Store {
+    /// Returns the newest finished run of the schedule with this ID that the history has.
+    pub(crate) fn last_ended_run(&self, schedule_id: &str, filter: RunFilter) -> Result<Option<EndedRun>> {
+        // A patch or a sync ends with its row of `rollout`, which may be later than its first job.
+        let state = "coalesce(rollout.state, job.state)";
+        let ended_at = "CASE WHEN rollout.id IS NULL THEN job.ended_at ELSE rollout.ended_at END";
+        let condition = match filter {
+            RunFilter::Any => String::new(),
+            RunFilter::Successful => format!("AND {state} = 'SUCCESSFUL'"),
+        };
+
+        let sql = format!(
+            "SELECT coalesce(job.created_at, event.at), {ended_at}, {state}
+             FROM schedule_event JOIN event ON event.id = event_id
+               LEFT JOIN job ON job.id = event.job_id LEFT JOIN rollout ON rollout.id = event.job_id
+             WHERE schedule_id = ?1 AND event.what IN ('{SCHEDULE_STARTED}', '{SCHEDULE_RETRIED}')
+               AND {ended_at} IS NOT NULL {condition}
+             ORDER BY event_id DESC LIMIT 1"
+        );
+        self.query_one(&sql, params![schedule_id], |row| {
+            Ok(EndedRun {
+                started_at: Time(read_u64(row, 0)?),
+                ended_at: Time(read_u64(row, 1)?),
+                is_successful: row.get::<String>(2)? == "SUCCESSFUL",
+            })
+        })
+    }
+
     /// Returns the figures for each group of tasks that have ended since a time. Only the jobs that the account may see
     /// are counted.
     pub(crate) fn statistics(&self, by: GroupBy, since: Time, account: &str) -> Result<Vec<TaskStatistics>> {

@@ -18,10 +18,24 @@ pub(crate) enum WebhookEventKind {
     HostLost,
     #[serde(rename = "schedule.skipped")]
     Skipped,
+    /// A job has succeeded that is no part of a batch, an update, a patch or a service's change.
+    #[serde(rename = "job.succeeded")]
+    JobSucceeded,
+    #[serde(rename = "batch.succeeded")]
+    BatchSucceeded,
+    /// An update, a patch or a service's change has succeeded as a whole.
+    #[serde(rename = "update.succeeded")]
+    UpdateSucceeded,
+    #[serde(rename = "backup.succeeded")]
+    BackupSucceeded,
+    /// A host that was lost has connected again.
+    #[serde(rename = "host.returned")]
+    HostReturned,
 }
 
 impl WebhookEventKind {
-    pub(super) const ALL: [Self; 6] = [
+    /// The kinds that a webhook gets if it names none. Receivers treat them as alerts, so good news is not among them.
+    pub(super) const DEFAULTS: [Self; 6] = [
         Self::JobFailed,
         Self::BatchFailed,
         Self::Rollback,
@@ -38,6 +52,19 @@ impl WebhookEventKind {
             Self::Unhealthy => "component.unhealthy",
             Self::HostLost => "host.lost",
             Self::Skipped => "schedule.skipped",
+            Self::JobSucceeded => "job.succeeded",
+            Self::BatchSucceeded => "batch.succeeded",
+            Self::UpdateSucceeded => "update.succeeded",
+            Self::BackupSucceeded => "backup.succeeded",
+            Self::HostReturned => "host.returned",
         }
+    }
+
+    /// Returns whether an event of this kind can come from a schedule.
+    pub(crate) fn can_have_schedule(self) -> bool {
+        matches!(
+            self,
+            Self::JobFailed | Self::JobSucceeded | Self::Rollback | Self::UpdateSucceeded | Self::Skipped
+        )
     }
 }

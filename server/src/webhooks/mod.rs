@@ -1,12 +1,14 @@
-//! Webhooks: URLs to which the control server posts events, such as a failed job. This module has their settings, and
-//! sends a single message. `integrations::webhooks` chooses the events, and repeats the messages that fail.
+//! Webhooks: URLs to which the control server posts events, such as a failed job. This module has their settings, sends
+//! a single message, and decides what follows a failure. `integrations::webhooks` chooses the events, and sends them.
 
 mod kind;
 mod notice;
 mod receiver;
+mod retry;
 mod settings;
 
 pub(crate) use kind::WebhookEventKind;
-pub(crate) use notice::WebhookNotice;
-pub(crate) use receiver::{DeliveryFailure, WebhookReceiver};
+pub(crate) use notice::{SetAsideMessage, WebhookNotice};
+pub(crate) use receiver::WebhookReceiver;
+pub(crate) use retry::{AfterFailure, Backoff, DeliveryAttempts, DeliveryFailure};
 pub(crate) use settings::{Webhook, WebhookEdit};

@@ -7,7 +7,9 @@ use serde_json::{Value, json};
 
 /// The content of a webhook's message.
 pub(crate) struct WebhookNotice {
-    pub(crate) kind: &'static str,
+    /// The number of its event, which is 0 for a test.
+    pub(crate) event: u64,
+    pub(crate) kind: String,
     pub(crate) at: Time,
     /// A sentence for people to read.
     pub(crate) text: String,
@@ -15,11 +17,20 @@ pub(crate) struct WebhookNotice {
     pub(crate) data: Value,
 }
 
+/// A message that its receiver has refused, and that waits for an admin to send it again or discard it.
+pub(crate) struct SetAsideMessage {
+    pub(crate) notice: WebhookNotice,
+    pub(crate) refused_at: Time,
+    /// The description of the receiver's response.
+    pub(crate) refusal: String,
+}
+
 impl WebhookNotice {
     pub(crate) fn test(at: Time, webhook: &str, who: &str) -> Self {
         let text = format!("{who} is testing the webhook {webhook}");
         Self {
-            kind: "webhook.test",
+            event: 0,
+            kind: "webhook.test".to_owned(),
             at,
             text,
             data: json!({ "webhook": webhook }),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use control::model::time::Time;
 use hyper::header::{AUTHORIZATION, RETRY_AFTER};
 use hyper::http::uri::PathAndQuery;
 use hyper::{Request, StatusCode};
@@ -15,7 +16,7 @@ use server_base::tls;
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 
-use super::Webhook;
+use super::{DeliveryFailure, Webhook};
 use crate::clock::wall_time;
 use crate::http_client;
 
@@ -35,13 +36,8 @@ pub(crate) struct WebhookReceiver {
     /// The value of the `Authorization` header, if the URL has a user and password.
     authorization: Option<String>,
     signing_key: hmac::Key,
-}
-
-/// A failed attempt to send a message.
-pub(crate) struct DeliveryFailure {
-    pub(crate) detail: String,
-    /// The delay that the receiver requested with `Retry-After`.
-    pub(crate) retry_after: Option<Duration>,
+    /// The key of a replaced secret, with the time until which it also signs.
+    old_signing_key: Option<(hmac::Key, Time)>,
 }
 
 /// Splits a URL into its address and its path with the query. The fragment is dropped.
@@ -75,6 +71,27 @@ pub(super) fn origin(url: &str) -> String {
     format!("{scheme}://{}", server.strip_suffix(default_port).unwrap_or(server))
 }
 
+fn signing_key(secret: &str) -> Result<hmac::Key, &'static str> {
+    let encoded = secret.strip_prefix(SECRET_PREFIX).unwrap_or(secret);
+    let bytes = STANDARD
+        .decode(encoded)
+        .ok()
+        .filter(|key| (24..=64).contains(&key.len()));
+    let bytes = bytes.ok_or("the secret is not `whsec_` and the base64 of 24 to 64 bytes: leave it out to get one")?;
+    Ok(hmac::Key::new(HMAC_SHA256, &bytes))
+}
+
+/// Parses the header `Retry-After`, which has either a number of seconds or a date (RFC 9110 §10.2.3).
+fn parse_retry_after(value: &str, now: Time) -> Option<Duration> {
+    if let Ok(seconds) = value.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+
+    let date = jiff::fmt::rfc2822::parse(value).ok()?;
+    let unix_millis = u64::try_from(date.timestamp().as_millisecond()).ok()?;
+    Some(Time(unix_millis).since(now))
+}
+
 impl WebhookReceiver {
     pub(crate) fn new(webhook: &Webhook) -> Result<Self, String> {
         if webhook.url.len() > URL_BYTES_MAX {
@@ -95,13 +112,10 @@ impl WebhookReceiver {
             (None, _) => tls::client_config_with_hint(&address, "--ca FILE")?,
         };
 
-        let encoded_key = webhook.secret.strip_prefix(SECRET_PREFIX).unwrap_or(&webhook.secret);
-        let key = STANDARD
-            .decode(encoded_key)
-            .ok()
-            .filter(|key| (24..=64).contains(&key.len()));
-        let key = key.ok_or("the secret is not `whsec_` and the base64 of 24 to 64 bytes: leave it out to get one")?;
-
+        let old_signing_key = match &webhook.old_secret {
+            Some(old) => Some((signing_key(&old.secret)?, old.until)),
+            None => None,
+        };
         let credentials = address
             .login
             .as_ref()
@@ -111,25 +125,26 @@ impl WebhookReceiver {
             tls,
             path,
             authorization: credentials.map(|credentials| format!("Basic {credentials}")),
-            signing_key: hmac::Key::new(HMAC_SHA256, &key),
+            signing_key: signing_key(&webhook.secret)?,
+            old_signing_key,
         })
     }
 
     /// Posts `body` once. `id` identifies the message, and stays the same across retries.
     pub(crate) async fn send(&self, id: &str, body: &str) -> Result<(), DeliveryFailure> {
-        let unix_millis = wall_time().0;
-        let timestamp = unix_millis / 1000;
-        let signature = hmac::sign(&self.signing_key, format!("{id}.{timestamp}.{body}").as_bytes());
+        let now = wall_time();
+        let timestamp = now.0 / 1000;
+        let signatures = self.sign(&format!("{id}.{timestamp}.{body}"), now);
         let mut head = Request::builder()
             .uri(self.path.clone())
             .header("webhook-id", id)
             .header("webhook-timestamp", timestamp)
-            .header("webhook-signature", format!("v1,{}", STANDARD.encode(signature)));
+            .header("webhook-signature", signatures);
         if let Some(login) = &self.authorization {
             head = head.header(AUTHORIZATION, login);
         }
 
-        let failed = |detail| DeliveryFailure { detail, retry_after: None };
+        let failed = |detail| DeliveryFailure { detail, status: None, retry_after: None };
         let post = http_client::post_json(&self.server, self.tls.as_ref(), head, body.to_owned());
         let response = timeout(SEND_TIMEOUT, post)
             .await
@@ -152,11 +167,38 @@ impl WebhookReceiver {
         let retry_after = response
             .headers()
             .get(RETRY_AFTER)
-            .and_then(|value| value.to_str().ok()?.parse().ok());
+            .and_then(|value| parse_retry_after(value.to_str().ok()?, wall_time()));
         let detail = format!("{} responds with {}{remedy}", self.server, response.status());
         Err(DeliveryFailure {
             detail,
-            retry_after: retry_after.map(Duration::from_secs),
+            status: Some(response.status().as_u16()),
+            retry_after,
         })
+    }
+
+    /// Returns the value of the header `webhook-signature`: a signature for each valid secret, separated by spaces.
+    fn sign(&self, content: &str, now: Time) -> String {
+        let old_key = self.old_signing_key.iter().filter(|(_, until)| now < *until);
+        let keys = std::iter::once(&self.signing_key).chain(old_key.map(|(key, _)| key));
+
+        let signatures = keys.map(|key| format!("v1,{}", STANDARD.encode(hmac::sign(key, content.as_bytes()))));
+        signatures.collect::<Vec<_>>().join(" ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_has_seconds_or_a_date() {
+        // This is 1994-11-06 08:48:37 UTC.
+        let now = Time(784_111_717_000);
+        let seconds = |value| parse_retry_after(value, now).map(|pause| pause.as_secs());
+
+        assert_eq!(seconds("120"), Some(120));
+        assert_eq!(seconds("Sun, 06 Nov 1994 08:49:37 GMT"), Some(60));
+        assert_eq!(seconds("Sat, 05 Nov 1994 08:49:37 GMT"), Some(0));
+        assert_eq!(seconds("soon"), None);
     }
 }

@@ -3,18 +3,19 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use control::model::text;
 use control::model::time::Time;
+use control::model::{duration, text};
 use serde::{Deserialize, Serialize};
 
-use super::WebhookEventKind;
 use super::receiver::{SECRET_PREFIX, WebhookReceiver, origin};
+use super::{Backoff, WebhookEventKind};
 use crate::secret;
 
-/// A webhook as it is stored.
+/// A webhook as it is stored. The fields that have a default came with format 2.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Webhook {
     pub(crate) name: String,
@@ -24,13 +25,43 @@ pub(crate) struct Webhook {
     pub(super) url: String,
     /// The key that signs messages: `whsec_` and its bytes in base64.
     pub(crate) secret: String,
+    #[serde(default)]
+    pub(super) old_secret: Option<OldSecret>,
     /// The certificate authorities to trust instead of the system's, as PEM.
     pub(super) ca: Option<String>,
     pub(crate) events: BTreeSet<WebhookEventKind>,
+    /// The only schedules whose jobs, updates and skips are reported. If it is empty, there is no such limit.
+    #[serde(default)]
+    pub(crate) schedules: BTreeSet<String>,
     /// True if a message's body has only the field `text`.
     pub(crate) text_only: bool,
+    #[serde(default)]
+    pub(crate) backoff: Backoff,
+    /// True if a message that the receiver refuses is set aside instead of repeated.
+    #[serde(default)]
+    pub(crate) set_aside: bool,
+    #[serde(default)]
+    pub(crate) disabled: Option<Disablement>,
+    /// The time at which an admin last resumed the webhook. Like any change, a new value restarts its sender, which
+    /// ends a pause between attempts.
+    #[serde(default)]
+    resumed_at: Option<Time>,
     pub(crate) author: String,
     pub(crate) created_at: Time,
+}
+
+/// A replaced secret that also signs messages for a while, so that the receiver can change over at any moment.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct OldSecret {
+    pub(super) secret: String,
+    pub(super) until: Time,
+}
+
+/// The time at which a webhook stopped sending, and the reason.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Disablement {
+    pub(crate) at: Time,
+    pub(crate) reason: String,
 }
 
 /// The settings that an API request changes. Fields that are `None` stay as they are.
@@ -41,56 +72,153 @@ pub(crate) struct WebhookEdit {
     pub(crate) name: Option<String>,
     url: Option<String>,
     secret: Option<String>,
+    /// True if the server is to choose the next secret.
+    new_secret: Option<bool>,
+    /// The time from now for which the replaced secret still signs.
+    #[serde(default, with = "duration::option")]
+    keep_old_secret: Option<Duration>,
     /// An empty string restores the system's certificate authorities.
     ca: Option<String>,
     events: Option<BTreeSet<WebhookEventKind>>,
+    schedules: Option<BTreeSet<String>>,
     text_only: Option<bool>,
+    backoff: Option<Backoff>,
+    set_aside: Option<bool>,
+}
+
+impl WebhookEdit {
+    /// Turns `new_secret` into a random `secret`, and returns that.
+    pub(crate) fn draw_secret(&mut self) -> Result<Option<String>, String> {
+        if self.new_secret.take() != Some(true) {
+            return Ok(None);
+        }
+        if self.secret.is_some() {
+            return Err("`new_secret` and `secret` exclude each other: send one of them".to_owned());
+        }
+
+        self.secret = Some(random_secret()?);
+        Ok(self.secret.clone())
+    }
 }
 
 impl Webhook {
-    /// Creates a webhook from `edit`. By default it has a random secret and subscribes to all kinds of events.
+    /// Creates a webhook from `edit`. By default it has a random secret and subscribes to the events that need
+    /// attention.
     pub(crate) fn new(author: String, now: Time, mut edit: WebhookEdit) -> Result<Self, String> {
         let (Some(name), Some(_)) = (edit.name.take(), &edit.url) else {
             return Err("a new webhook needs `name` and `url`".to_owned());
         };
         text::check_name("the name", &name)?;
+        if edit.new_secret.is_some() || edit.keep_old_secret.is_some() {
+            return Err("a new webhook has no secret to replace: leave out `new_secret` and `keep_old_secret`".into());
+        }
 
-        let draw = || secret::generate().map_err(|error| error.to_string());
         let defaults = Self {
             name,
-            id: secret::hash(&secret::encode(&draw()?))[..16].to_owned(),
+            id: secret::hash(&random_secret()?)[..16].to_owned(),
             url: String::new(),
-            secret: format!("{SECRET_PREFIX}{}", STANDARD.encode([draw()?, draw()?].concat())),
+            secret: random_secret()?,
+            old_secret: None,
             ca: None,
-            events: WebhookEventKind::ALL.into(),
+            events: WebhookEventKind::DEFAULTS.into(),
+            schedules: BTreeSet::new(),
             text_only: false,
+            backoff: Backoff::default(),
+            set_aside: false,
+            disabled: None,
+            resumed_at: None,
             author,
             created_at: now,
         };
-        defaults.apply_edit(edit)
+        defaults.apply_edit(edit, now)
     }
 
-    /// Applies `edit`, and validates the result.
-    pub(crate) fn apply_edit(self, edit: WebhookEdit) -> Result<Self, String> {
-        let WebhookEdit { name, url, secret, ca, events, text_only } = edit;
-        if name.is_some_and(|name| name != self.name) {
+    /// Applies `edit`, and validates the result. Another URL also enables a disabled webhook.
+    pub(crate) fn apply_edit(self, edit: WebhookEdit, now: Time) -> Result<Self, String> {
+        if edit.name.is_some_and(|name| name != self.name) {
             return Err("a webhook keeps its name: add another one, and remove this one".to_owned());
         }
 
+        let url = edit.url.as_deref().map_or(&*self.url, str::trim).to_owned();
+        let secret = edit.secret.as_deref().map(str::trim);
         let new = Self {
-            url: url.map_or(self.url, |url| url.trim().to_owned()),
-            secret: secret.map_or(self.secret, |secret| secret.trim().to_owned()),
-            ca: ca.or(self.ca).filter(|ca| !ca.is_empty()),
-            events: events.unwrap_or(self.events),
-            text_only: text_only.unwrap_or(self.text_only),
+            old_secret: self.old_secret_after(secret, edit.keep_old_secret, now)?,
+            secret: secret.map_or(self.secret, str::to_owned),
+            disabled: self.disabled.filter(|_| url == self.url),
+            url,
+            ca: edit.ca.or(self.ca).filter(|ca| !ca.is_empty()),
+            events: edit.events.unwrap_or(self.events),
+            schedules: edit.schedules.unwrap_or(self.schedules),
+            text_only: edit.text_only.unwrap_or(self.text_only),
+            backoff: edit.backoff.unwrap_or(self.backoff),
+            set_aside: edit.set_aside.unwrap_or(self.set_aside),
             ..self
         };
 
         if new.events.is_empty() {
             return Err("`events` is empty: name at least one, or leave it out".to_owned());
         }
+        for schedule in &new.schedules {
+            text::check_name("the schedule", schedule)?;
+        }
         // Building a receiver validates the URL, the certificates and the secret.
         WebhookReceiver::new(&new).map(|_| new)
+    }
+
+    /// Returns the old secret that signs after an edit which sets `secret` and keeps the old one for `overlap`.
+    fn old_secret_after(
+        &self,
+        secret: Option<&str>,
+        overlap: Option<Duration>,
+        now: Time,
+    ) -> Result<Option<OldSecret>, String> {
+        let in_use = self.old_secret.clone().filter(|old| old.until > now);
+        let is_replaced = secret.is_some_and(|secret| secret != self.secret);
+        let Some(overlap) = overlap else {
+            return Ok(in_use.filter(|_| !is_replaced));
+        };
+        if overlap.is_zero() {
+            return Ok(None);
+        }
+
+        let until = now.after(overlap);
+        match in_use {
+            // Dropping the oldest of three secrets would cut off a receiver that has not changed over yet. A return to
+            // the old secret only swaps the two.
+            Some(old) if is_replaced && secret != Some(&old.secret) => Err(format!(
+                "the former secret still signs until {}: once the receiver has the present one, end that with \
+                 `hearsay webhook set {} --keep-old-secret 0s`",
+                old.until, self.name
+            )),
+            _ if is_replaced => Ok(Some(OldSecret { secret: self.secret.clone(), until })),
+            Some(old) => Ok(Some(OldSecret { until, ..old })),
+            None => Err("there is no old secret to keep: also give a new secret".to_owned()),
+        }
+    }
+
+    pub(crate) fn disable(self, now: Time, reason: String) -> Self {
+        Self {
+            disabled: Some(Disablement { at: now, reason }),
+            ..self
+        }
+    }
+
+    pub(crate) fn resume(self, now: Time) -> Self {
+        Self { disabled: None, resumed_at: Some(now), ..self }
+    }
+
+    /// Returns the time until which a replaced secret still signs, if one does.
+    pub(crate) fn old_secret_until(&self, now: Time) -> Option<Time> {
+        self.old_secret
+            .as_ref()
+            .map(|old| old.until)
+            .filter(|&until| until > now)
+    }
+
+    /// Returns the ID of the message about an event. It includes the time, because event numbers are reused after a
+    /// backup has been restored.
+    pub(crate) fn message_id(&self, event: u64, at: Time) -> String {
+        format!("msg_{}_{event}_{}", self.id, at.0)
     }
 
     /// Returns the scheme and the server of the URL, which are safe to show.
@@ -105,4 +233,12 @@ impl fmt::Display for Webhook {
         let events: Vec<&str> = self.events.iter().map(|kind| kind.name()).collect();
         write!(f, "{}: {} to {}", self.name, events.join(", "), self.origin())
     }
+}
+
+fn random_secret() -> Result<String, String> {
+    let draw = || secret::generate().map_err(|error| error.to_string());
+    Ok(format!(
+        "{SECRET_PREFIX}{}",
+        STANDARD.encode([draw()?, draw()?].concat())
+    ))
 }

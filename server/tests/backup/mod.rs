@@ -11,6 +11,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use server::{Backup, Config, Error, Server};
+use test_support::until_seen_async;
 use tokio::task::spawn_blocking;
 
 use crate::batches::{enrol_host, next_item, upload_artifact};
@@ -172,6 +173,76 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
 
         server.end().await;
     }
+}
+
+/// Returns the events whose kind begins with `server.`.
+async fn server_events(client: &ApiClient) -> Vec<Value> {
+    let events = client.get("/api/events?kinds=all").await;
+    let is_of_server = |event: &&Value| event["what"].as_str().unwrap().starts_with("server.");
+    events
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(is_of_server)
+        .cloned()
+        .collect()
+}
+
+#[tokio::test]
+async fn the_history_and_the_metrics_show_each_backup_once_and_a_restore() {
+    let data = tempfile::tempdir().unwrap();
+    let backups = tempfile::tempdir().unwrap();
+    let file = backups.path().join("server.tar.gz");
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let metric = |millis: u64| format!("\nhearsay_last_backup_timestamp_seconds {}\n", millis / 1000);
+
+    let missing_folder = backups.path().join("none/server.tar.gz");
+    assert_refused(
+        back_up(data.path(), database::url(data.path()), &missing_folder).await,
+        "cannot write",
+    );
+    assert!(client.metrics().await.contains(&metric(0)));
+
+    let first = back_up(data.path(), database::url(data.path()), &file).await.unwrap();
+    until_seen_async(
+        "the event",
+        async || server_events(&client).await,
+        |events| events.len() == 1,
+    )
+    .await;
+    assert!(client.metrics().await.contains(&metric(first.created_at.0)));
+    server.end().await;
+
+    // The server learns of this backup when it starts.
+    let second = back_up(data.path(), database::url(data.path()), &file).await.unwrap();
+    let server = start_server(data.path()).await;
+    let client = ApiClient { http: server.http(), ..client };
+    let events = until_seen_async(
+        "the event",
+        async || server_events(&client).await,
+        |events| events.len() > 1,
+    )
+    .await;
+    assert_eq!(events[1]["what"], "server.backed_up");
+    assert_eq!(
+        events[1]["detail"],
+        format!("the backup of {}, without jobs", second.created_at)
+    );
+    server.end().await;
+
+    let target = tempfile::tempdir().unwrap();
+    restore(&file, target.path(), database::url(target.path()))
+        .await
+        .unwrap();
+    let server = start_server(target.path()).await;
+    let client = ApiClient { http: server.http(), ..client };
+
+    let restored = server_events(&client).await;
+    assert_eq!((restored.len(), &restored[1]["what"]), (2, &json!("server.restored")));
+    assert!(restored[1]["at"].as_u64() >= events[1]["at"].as_u64());
+    assert!(client.metrics().await.contains(&metric(second.created_at.0)));
+    server.end().await;
 }
 
 #[tokio::test]

@@ -3,6 +3,9 @@
 //!
 //! `client.send` takes the method, the path, extra headers and the body, and returns the status and the response.
 
+mod delivery;
+mod watchdog;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -53,7 +56,12 @@ impl MockReceiver {
                 .map(|(name, value)| (name.to_string(), value.to_str().unwrap().into()));
             let body = String::from_utf8(axum::body::to_bytes(body, 1 << 20).await.unwrap().to_vec()).unwrap();
             let _ = sender.send((head.uri.to_string(), headers.collect(), body));
-            (status, [("location", "/elsewhere")])
+            let retry_after = if status == StatusCode::SERVICE_UNAVAILABLE {
+                "3600"
+            } else {
+                "0"
+            };
+            (status, [("location", "/elsewhere"), ("retry-after", retry_after)])
         });
 
         tokio::spawn(server_base::listener::serve(listener, None, router));
@@ -73,16 +81,27 @@ impl MockReceiver {
     }
 }
 
-/// Verifies a request's signature with the webhook's `secret`, and returns the request's JSON body.
+impl ApiClient {
+    pub(crate) async fn metrics(&self) -> String {
+        let (status, text) = self.send_for_text("GET", "/metrics", &[], &Value::Null).await;
+        assert_eq!(status, 200, "{text}");
+        text
+    }
+}
+
+/// Checks that one of a request's signatures is that of `secret`, and returns the request's JSON body.
 fn verify_signature(secret: &Value, (_, headers, body): &ReceivedRequest) -> Value {
     let key = STANDARD
         .decode(secret.as_str().unwrap().strip_prefix("whsec_").unwrap())
         .unwrap();
     let signed = format!("{}.{}.{body}", headers["webhook-id"], headers["webhook-timestamp"]);
-    let signature = STANDARD
-        .decode(headers["webhook-signature"].strip_prefix("v1,").unwrap())
-        .unwrap();
-    hmac::verify(&hmac::Key::new(hmac::HMAC_SHA256, &key), signed.as_bytes(), &signature).unwrap();
+    let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), signed.as_bytes());
+
+    let expected = format!("v1,{}", STANDARD.encode(signature));
+    assert!(
+        headers["webhook-signature"].split(' ').any(|sent| sent == expected),
+        "{headers:?}"
+    );
     serde_json::from_str(body).unwrap()
 }
 
@@ -204,6 +223,9 @@ async fn only_an_admin_of_all_clusters_has_webhooks_and_wrong_settings_are_named
         (json!({ "url": url, "events": ["job.ended"] }), "job.failed"),
         (json!({ "url": url, "ca": "x" }), "needs TLS"),
         (json!({ "url": "https://127.0.0.1:1/", "ca": "x" }), "no certificate"),
+        (json!({ "url": url, "backoff": "slow" }), "standard"),
+        (json!({ "url": url, "keep_old_secret": "1h" }), "no secret to replace"),
+        (json!({ "url": url, "schedules": ["a\u{0}"] }), "the schedule"),
         (json!({}), "needs `name` and `url`"),
     ] {
         settings["name"] = "a".into();
@@ -227,6 +249,10 @@ async fn only_an_admin_of_all_clusters_has_webhooks_and_wrong_settings_are_named
         ("PATCH", "/a"),
         ("DELETE", "/a"),
         ("POST", "/a/test"),
+        ("POST", "/a/resume"),
+        ("GET", "/a/set-aside"),
+        ("DELETE", "/a/set-aside/1"),
+        ("POST", "/a/set-aside/1/send"),
     ] {
         assert_eq!(
             ops.send(method, &format!("/api/webhooks{path}"), &[], &new).await.0,

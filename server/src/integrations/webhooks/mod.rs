@@ -19,19 +19,17 @@ use super::outbox::Outbox;
 use crate::api::App;
 use crate::clock::wall_time;
 use crate::driver::{self, DriverMessage};
+use crate::secret;
 use crate::store::Store;
-use crate::store::webhooks::WEBHOOK_SOURCE;
-use crate::webhooks::{DeliveryFailure, Webhook, WebhookReceiver};
+use crate::store::webhooks::{SET_ASIDE_MAX, WEBHOOK_SOURCE, WebhookChangeRequest};
+use crate::webhooks::{AfterFailure, DeliveryAttempts, SetAsideMessage, Webhook, WebhookNotice, WebhookReceiver};
 
 /// The name under which a webhook's health records deliveries. Health is tracked per part of the work, and a webhook
 /// has only this part.
 const HEALTH_PART: &str = "deliver";
 
-/// The first pause after a failure. It doubles with each further failure, up to `RETRY_DELAY_MAX`.
-const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
-/// The longest pause that a receiver may request with `Retry-After`.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
+/// The pause after a problem within the server, such as a failure of its database.
+const INTERNAL_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The delay before new events are read, so that a burst of them is read at once.
 const COALESCE_DELAY: Duration = Duration::from_millis(250);
@@ -47,7 +45,7 @@ pub(crate) async fn run(app: Arc<App>) {
 
     loop {
         let Ok(stored) = app.read(Store::webhooks).await else {
-            sleep(RETRY_DELAY_MIN).await;
+            sleep(INTERNAL_RETRY_DELAY).await;
             continue;
         };
 
@@ -82,10 +80,22 @@ async fn serve(app: Arc<App>, name: String, webhook: Option<Webhook>) {
         return;
     };
 
-    let mut sender = WebhookSender { app, webhook, retry_delay: None };
+    if let Some(disabled) = &webhook.disabled {
+        let detail = format!(
+            "it is disabled, and its events wait for `hearsay webhook resume {name}`: {}",
+            disabled.reason
+        );
+        warn!("the webhook {name} fails: {detail}");
+        app.webhook_health
+            .update(&name, |health| health.on_failure(disabled.at, HEALTH_PART, &detail));
+        return;
+    }
+
+    let mut sender = WebhookSender { app, webhook, is_failing: false };
     loop {
         let Err(Problem { detail, .. }) = sender.deliver_events().await;
-        sender.back_off(DeliveryFailure { detail, retry_after: None }).await;
+        sender.report_failure(&detail);
+        sleep(INTERNAL_RETRY_DELAY).await;
     }
 }
 
@@ -93,8 +103,7 @@ async fn serve(app: Arc<App>, name: String, webhook: Option<Webhook>) {
 struct WebhookSender {
     app: Arc<App>,
     webhook: Webhook,
-    /// The latest pause between attempts, or `None` while delivery works.
-    retry_delay: Option<Duration>,
+    is_failing: bool,
 }
 
 impl WebhookSender {
@@ -114,7 +123,8 @@ impl WebhookSender {
 
         loop {
             for event in outbox.read_events().await?.into_iter().map(|row| row.event) {
-                if self.deliver(&receiver, &event).await? {
+                if let Some(notice) = self.notice_of(&event).await? {
+                    self.deliver(&receiver, notice).await?;
                     saved = self.save_position(&outbox, event.id).await?;
                 }
             }
@@ -131,32 +141,85 @@ impl WebhookSender {
         }
     }
 
-    /// Sends an event repeatedly until the receiver accepts it. Returns false if the event is not one for this webhook.
-    async fn deliver(&mut self, receiver: &WebhookReceiver, event: &Event) -> Result<bool, Problem> {
+    /// Returns the notice about an event, or `None` if the event is not one for this webhook.
+    async fn notice_of(&self, event: &Event) -> Result<Option<WebhookNotice>, Problem> {
         let Some(kind) = notice::kind_of(event).filter(|kind| self.webhook.events.contains(kind)) else {
-            return Ok(false);
+            return Ok(None);
         };
-        let owned_event = event.clone();
-        let Some(notice) = self
-            .app
-            .read(move |store| notice::build(store, kind, &owned_event))
-            .await?
-        else {
-            return Ok(false);
-        };
+        let event = event.clone();
+        let notice = self.app.read(move |store| notice::build(store, kind, &event)).await?;
 
-        // The ID includes the time, because event numbers are reused after a backup has been restored.
-        let id = format!("msg_{}_{}_{}", self.webhook.id, event.id, event.at.0);
+        let wanted = &self.webhook.schedules;
+        if wanted.is_empty() || !kind.can_have_schedule() {
+            return Ok(notice);
+        }
+        Ok(notice.filter(|notice| {
+            notice.data["schedule"]
+                .as_str()
+                .is_some_and(|name| wanted.contains(name))
+        }))
+    }
+
+    /// Sends a notice repeatedly, until the receiver accepts it or it is set aside.
+    async fn deliver(&mut self, receiver: &WebhookReceiver, notice: WebhookNotice) -> Result<(), Problem> {
+        let id = self.webhook.message_id(notice.event, notice.at);
         let body = notice.body(self.webhook.text_only);
+        let mut attempts = DeliveryAttempts::new(self.webhook.backoff);
+
         while let Err(failure) = receiver.send(&id, &body).await {
-            self.back_off(failure).await;
+            let is_full = self.webhook.set_aside && self.set_aside_count().await? >= SET_ASIDE_MAX;
+            let may_set_aside = self.webhook.set_aside && !is_full;
+            let [random, ..] = secret::generate().unwrap_or_default();
+
+            match attempts.on_failure(&failure, may_set_aside, random) {
+                AfterFailure::Retry(pause) => {
+                    let mut detail = failure.detail;
+                    if is_full {
+                        detail = format!("{detail}. No more than {SET_ASIDE_MAX} messages can be set aside");
+                    }
+                    self.report_failure(&detail);
+                    sleep(pause).await;
+                }
+                AfterFailure::SetAside => return self.set_aside(notice, failure.detail).await,
+                AfterFailure::Disable(reason) => {
+                    let webhook = Box::new(self.webhook.clone());
+                    self.request(WebhookChangeRequest::Disable(webhook, reason)).await?;
+                    // The webhook has changed, so `run` replaces this task.
+                    return std::future::pending().await;
+                }
+            }
         }
 
         self.clear_failure();
         self.app
             .webhook_health
             .update(&self.webhook.name, |health| health.on_success(HEALTH_PART));
-        Ok(true)
+        Ok(())
+    }
+
+    async fn set_aside_count(&self) -> Result<u64, Problem> {
+        let name = self.webhook.name.clone();
+        self.app.read(move |store| store.set_aside_count(Some(&name))).await
+    }
+
+    async fn set_aside(&mut self, notice: WebhookNotice, refusal: String) -> Result<(), Problem> {
+        let name = &self.webhook.name;
+        warn!(
+            "the webhook {name} sets its message about event {} aside: {refusal}",
+            notice.event
+        );
+
+        let message = Box::new(SetAsideMessage { notice, refused_at: wall_time(), refusal });
+        let webhook = Box::new(self.webhook.clone());
+        self.request(WebhookChangeRequest::SetAside(webhook, message)).await?;
+        self.clear_failure();
+        Ok(())
+    }
+
+    /// Asks the driver, the thread that writes the database, for a change in the name of the server.
+    async fn request(&self, request: WebhookChangeRequest) -> Result<(), Problem> {
+        let message = |reply| DriverMessage::Webhook("server".to_owned(), request, reply);
+        self.app.ask_driver(message).await.map(drop)
     }
 
     /// Saves the position after `event`, and returns `event`.
@@ -170,27 +233,19 @@ impl WebhookSender {
             .map(|_| event)
     }
 
-    /// Reports a failure, and waits until the next attempt is due.
-    async fn back_off(&mut self, DeliveryFailure { detail, retry_after }: DeliveryFailure) {
+    fn report_failure(&mut self, detail: &str) {
         let name = &self.webhook.name;
-        if self.retry_delay.is_none() {
+        if !std::mem::replace(&mut self.is_failing, true) {
             warn!("the webhook {name} fails, and keeps trying: {detail}");
         }
         self.app
             .webhook_health
-            .update(name, |health| health.on_failure(wall_time(), HEALTH_PART, &detail));
-
-        let backoff = self
-            .retry_delay
-            .map_or(RETRY_DELAY_MIN, |last| RETRY_DELAY_MAX.min(last * 2));
-        self.retry_delay = Some(backoff);
-        let requested = retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
-        sleep(backoff.max(requested)).await;
+            .update(name, |health| health.on_failure(wall_time(), HEALTH_PART, detail));
     }
 
     /// Clears the recorded failure, if there is one, and logs the recovery.
     fn clear_failure(&mut self) {
-        if self.retry_delay.take().is_some() {
+        if std::mem::take(&mut self.is_failing) {
             info!("the webhook {} works again", self.webhook.name);
             self.app
                 .webhook_health

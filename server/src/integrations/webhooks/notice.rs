@@ -10,8 +10,11 @@ use control::fleet::Event;
 use control::model::action::ActionView;
 use control::model::event_detail::{ComponentSubject, MemberSubject};
 use control::model::job::{JobId, State};
+use control::model::step::Step;
+use control::model::update;
 use serde_json::{Value, json};
 
+use crate::files::last_backup::SERVER_BACKED_UP;
 use crate::schedules::ScheduleNote;
 use crate::store::{BatchEnding, HOST_LOST, JobEnding, Result, Store};
 use crate::webhooks::{WebhookEventKind, WebhookNotice};
@@ -24,15 +27,27 @@ const TEXT_HOSTS_MAX: usize = 5;
 /// The length to which clients truncate a job name that they generate from a command.
 const GENERATED_NAME_MAX: usize = 60;
 
-/// Returns the kind of an event, or `None` if webhooks do not report such events.
+/// Returns the kind of notice that an event may cause, or `None` if webhooks do not report such events.
 pub(super) fn kind_of(event: &Event) -> Option<WebhookEventKind> {
+    let successful = update::State::Successful.name();
+
     match event.what.split_once('.')? {
-        ("job", "ended") if JobEnding::decode(&event.detail).state == Some(State::Failed) => {
-            Some(WebhookEventKind::JobFailed)
+        ("job", "ended") => match JobEnding::decode(&event.detail).state? {
+            State::Failed => Some(WebhookEventKind::JobFailed),
+            state => (state == State::Successful).then_some(WebhookEventKind::JobSucceeded),
+        },
+        ("batch", "ended") => match BatchEnding::decode(&event.detail)?.state {
+            State::Failed => Some(WebhookEventKind::BatchFailed),
+            state => (state == State::Successful).then_some(WebhookEventKind::BatchSucceeded),
+        },
+        // An update whose rollback was refused ends as successful again, but its detail then has a reason.
+        ("update" | "patch", "ended") => (event.detail == successful).then_some(WebhookEventKind::UpdateSucceeded),
+        // The detail is `KIND SERVICE STATE`, and after a failure a reason follows.
+        ("service", "ended") => {
+            (event.detail.split(' ').nth(2)? == successful).then_some(WebhookEventKind::UpdateSucceeded)
         }
-        ("batch", "ended") if BatchEnding::decode(&event.detail)?.state == State::Failed => {
-            Some(WebhookEventKind::BatchFailed)
-        }
+        ("host", "connected") => Some(WebhookEventKind::HostReturned),
+        _ if event.what == SERVER_BACKED_UP => Some(WebhookEventKind::BackupSucceeded),
         (_, "rolling_back") => Some(WebhookEventKind::Rollback),
         // "Inconsistent" means that the state on a host is uncertain, as after an installation that did not finish.
         ("component" | "service", "unhealthy" | "inconsistent") => Some(WebhookEventKind::Unhealthy),
@@ -41,24 +56,45 @@ pub(super) fn kind_of(event: &Event) -> Option<WebhookEventKind> {
     }
 }
 
-/// Builds the notice for an event. Returns `None` for the job of a batch's item, because the batch may retry the
-/// item, and has a notice of its own.
+/// Builds the notice for an event. Returns `None` for a job that is part of larger work with a notice of its own, and
+/// for the connection of a host that was not lost.
 pub(super) fn build(store: &Store, kind: WebhookEventKind, event: &Event) -> Result<Option<WebhookNotice>> {
     let job = event.job.unwrap_or(0);
     let host = event.host.as_deref().unwrap_or_default();
     let (noun, verb) = event.what.split_once('.').unwrap_or_default();
 
     let (text, mut data) = match kind {
-        WebhookEventKind::JobFailed if store.batch_of_job(job)?.is_some() => return Ok(None),
-        WebhookEventKind::JobFailed => describe_failed_job(store, job)?,
-        WebhookEventKind::BatchFailed => {
-            let batch = BatchEnding::decode(&event.detail).map_or(0, |ending| ending.batch);
-            (
-                format!("Batch {batch} failed: `hearsay batch show {batch}` has its items"),
-                json!({ "batch": batch }),
-            )
+        WebhookEventKind::JobFailed | WebhookEventKind::JobSucceeded if store.batch_of_job(job)?.is_some() => {
+            return Ok(None);
         }
-        WebhookEventKind::Rollback => describe_rollback(store, noun, job, &event.who)?,
+        WebhookEventKind::JobFailed => describe_job(store, job, State::Failed)?,
+        WebhookEventKind::JobSucceeded if is_part_of_change(store, job)? => return Ok(None),
+        WebhookEventKind::JobSucceeded => describe_job(store, job, State::Successful)?,
+        WebhookEventKind::BatchFailed | WebhookEventKind::BatchSucceeded => {
+            let batch = BatchEnding::decode(&event.detail).map_or(0, |ending| ending.batch);
+            let text = if kind == WebhookEventKind::BatchFailed {
+                format!("Batch {batch} failed: `hearsay batch show {batch}` has its items")
+            } else {
+                format!("Batch {batch} succeeded")
+            };
+            (text, json!({ "batch": batch }))
+        }
+        WebhookEventKind::Rollback => {
+            let (subject, mut data) = describe_change(store, noun, job)?;
+            let requested_by = Some(&event.who).filter(|&who| who != "server");
+            let cause = requested_by
+                .map(|who| format!(" at the request of {who}"))
+                .unwrap_or_default();
+            data["requested_by"] = json!(requested_by);
+            (format!("{subject} is being rolled back{cause}"), data)
+        }
+        WebhookEventKind::UpdateSucceeded => {
+            let (subject, data) = describe_change(store, noun, job)?;
+            (format!("{subject} succeeded"), data)
+        }
+        WebhookEventKind::BackupSucceeded => (format!("The server has written {}", event.detail), json!({})),
+        WebhookEventKind::HostReturned if !store.was_lost_before(host, event.id)? => return Ok(None),
+        WebhookEventKind::HostReturned => (format!("The host {host} has returned"), json!({ "host": host })),
         WebhookEventKind::Unhealthy if noun == "service" => {
             let MemberSubject { service, role } = MemberSubject::decode(&event.detail);
             let text = format!("The {role} of the service {service} is {verb} on {host}");
@@ -87,13 +123,29 @@ pub(super) fn build(store: &Store, kind: WebhookEventKind, event: &Event) -> Res
     };
 
     data["event"] = event.id.into();
-    Ok(Some(WebhookNotice { kind: kind.name(), at: event.at, text, data }))
+    Ok(Some(WebhookNotice {
+        event: event.id,
+        kind: kind.name().to_owned(),
+        at: event.at,
+        text,
+        data,
+    }))
 }
 
-/// Returns the text and the data of the notice about a failed job.
-fn describe_failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
+/// Returns whether a job does a part of an update, a patch or a service's change, such as a restore or a reboot.
+fn is_part_of_change(store: &Store, job: JobId) -> Result<bool> {
+    let first_step = store.first_action(job)?.and_then(|action| action.view().into_step());
+    // These are the only steps that users submit as jobs of their own.
+    let is_requested = matches!(first_step, None | Some(Step::Put(_) | Step::Get(_) | Step::Scan(_)));
+
+    Ok(!is_requested || store.name_of_update(job)?.is_some() || store.operation(job)?.is_some())
+}
+
+/// Returns the text and the data of the notice about a job that has ended in `state`.
+fn describe_job(store: &Store, id: JobId, state: State) -> Result<(String, Value)> {
+    let verb = if state == State::Failed { "failed" } else { "succeeded" };
     let Some(job) = store.job_row(id)? else {
-        return Ok((format!("Job {id} failed"), json!({ "job": id })));
+        return Ok((format!("Job {id} {verb}"), json!({ "job": id })));
     };
 
     // A name that was generated from the command may contain secrets, and is withheld. The job of a schedule never has
@@ -106,7 +158,7 @@ fn describe_failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
         });
     let name = Some(job.name).filter(|name| is_chosen_name && !name.is_empty());
 
-    let hosts = store.hosts_in_state(id, State::Failed)?;
+    let hosts = store.hosts_in_state(id, state)?;
     let title = name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
     let on_hosts = match hosts.split_at_checked(TEXT_HOSTS_MAX) {
         _ if hosts.is_empty() => String::new(),
@@ -117,7 +169,7 @@ fn describe_failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
         .as_ref()
         .map(|name| format!(" in the schedule {name}"))
         .unwrap_or_default();
-    let text = format!("Job {id}{title} of {}{origin} failed{on_hosts}", job.author);
+    let text = format!("Job {id}{title} of {}{origin} {verb}{on_hosts}", job.author);
 
     let data = json!({
         "job": id,
@@ -152,9 +204,9 @@ fn is_generated_name(name: &str, command: &[String]) -> bool {
         .any(is_source_of_name)
 }
 
-/// Returns the text and the data of the notice about a rollback. `noun` is the first part of the event's kind, such as
-/// `service` or `patch`.
-fn describe_rollback(store: &Store, noun: &str, id: JobId, who: &str) -> Result<(String, Value)> {
+/// Returns the words that name an update, a patch or a service's change, and the data about it. `noun` is the first
+/// part of the event's kind, such as `service` or `patch`.
+fn describe_change(store: &Store, noun: &str, id: JobId) -> Result<(String, Value)> {
     let (name, subject) = if noun == "service" {
         let name = store
             .operation(id)?
@@ -172,12 +224,11 @@ fn describe_rollback(store: &Store, noun: &str, id: JobId, who: &str) -> Result<
         (name, subject)
     };
 
-    let requested_by = Some(who).filter(|&who| who != "server");
-    let cause = requested_by
-        .map(|who| format!(" at the request of {who}"))
-        .unwrap_or_default();
-    let data = json!({ "kind": noun, "id": id, "name": name, "requested_by": requested_by });
-    Ok((format!("{subject} is being rolled back{cause}"), data))
+    let schedule = store.schedule_of_job(id)?.map(|schedule| schedule.name);
+    Ok((
+        subject,
+        json!({ "kind": noun, "id": id, "name": name, "schedule": schedule }),
+    ))
 }
 
 #[cfg(test)]
@@ -211,7 +262,12 @@ mod tests {
                 "batch 3: FAILED, secret",
                 Some("Batch 3 failed: `hearsay batch show 3` has its items"),
             ),
-            ("batch.ended", "batch 3: SUCCESSFUL", None),
+            ("batch.ended", "batch 3: SUCCESSFUL", Some("Batch 3 succeeded")),
+            ("batch.ended", "batch 3: CANCELED", None),
+            ("patch.ended", "SUCCESSFUL", Some("Patch 7 succeeded")),
+            ("patch.ended", "SUCCESSFUL: not rolled back: secret", None),
+            ("service.ended", "restart zk FAILED: SUCCESSFUL", None),
+            ("host.connected", "", None),
             (
                 "patch.rolling_back",
                 "secret",

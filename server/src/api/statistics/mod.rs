@@ -1,5 +1,7 @@
 //! The API routes that return statistics for people and metrics for Prometheus.
 
+mod schedules;
+
 use std::sync::PoisonError;
 use std::time::Duration;
 
@@ -104,11 +106,29 @@ pub(super) async fn metrics(
     );
 
     super::sources::add_metrics(&app, &mut text);
-    super::webhooks::add_metrics(&app, &mut text);
+    super::webhooks::add_metrics(&app, &mut text).await?;
+    add_backup_metric(&app, &mut text).await?;
+    schedules::add_metrics(&app, &mut text).await?;
     add_update_metrics(&app, &mut text).await?;
     super::services::add_metrics(&app, &account, &mut text).await?;
 
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text))
+}
+
+/// Appends the gauge with the time of the last backup. It is 0 without a backup, so that an alert on its age fires.
+async fn add_backup_metric(app: &App, text: &mut String) -> Result<(), Problem> {
+    let last_backup = app.read_in(ReadKind::Lookup, Store::last_backup).await?;
+    gauge(
+        text,
+        "last_backup_timestamp_seconds",
+        "When the last complete backup of the server began, or 0.",
+        [("", unix_seconds(last_backup.unwrap_or(Time(0))))],
+    );
+    Ok(())
+}
+
+fn unix_seconds(time: Time) -> usize {
+    (time.0 / 1000) as usize
 }
 
 /// Appends the gauges for updates, patches and the health of components. An update installs a version of a component,
