@@ -17,3 +17,5 @@ pub mod model;
 pub mod schedules;
 pub mod services;
 pub mod session;
+#[doc(hidden)]
+pub mod template;

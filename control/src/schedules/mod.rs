@@ -64,6 +64,18 @@ pub struct Claim {
     pub author: String,
     /// The idempotency key of the request that submits the work.
     pub key: String,
+    /// The request for the run. It is `None` for a due time, and in a claim that release 0.1.3 has saved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<RunRequest>,
+}
+
+/// What the history says about a request for a run.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunRequest {
+    /// The account that has asked for the run.
+    pub account: String,
+    /// The values that it gave to parameters, as far as they may be shown.
+    pub values: String,
 }
 
 /// A run that was not skipped.
@@ -84,6 +96,36 @@ pub struct Situation<'a> {
     pub owner: &'a str,
     /// The job of the last run, if that job has not ended.
     pub open: Option<JobId>,
+    /// Set if the schedule starts a run that it has missed.
+    pub catch_up: Option<CatchUp>,
+}
+
+/// The limits within which a schedule starts a run that it has missed.
+#[derive(Debug, Clone, Copy)]
+pub struct CatchUp {
+    /// The maximum delay after the due time.
+    pub delay: Duration,
+    /// The time at which the database was last restored. An earlier due time may have had a run that the backup lacks.
+    pub restored_at: Option<Time>,
+}
+
+impl CatchUp {
+    /// Returns the time after which a due time must lie to be caught up on.
+    fn horizon(self, now: Time) -> Time {
+        time_before(now, self.delay).max(self.restored_at.unwrap_or_default())
+    }
+}
+
+impl Situation<'_> {
+    fn claim_for(self, due: Time) -> Claim {
+        let due_unix_seconds = due.0 / 1000;
+        Claim {
+            due: Some(due),
+            author: self.owner.to_owned(),
+            key: format!("schedule-{}-{due_unix_seconds}", self.id),
+            request: None,
+        }
+    }
 }
 
 /// The outcome of the attempt to submit a claimed run.
@@ -108,7 +150,7 @@ impl Progress {
     /// starts a run, if there is one.
     ///
     /// `now.steady` counts from the start of the server. Nothing that was due before then starts, since the database
-    /// may come from a backup that lacks the run.
+    /// may come from a backup that lacks the run. The exception is the latest due time that [`CatchUp`] admits.
     pub fn poll(&mut self, now: Now, calendar: &impl Calendar, situation: Situation<'_>) -> Vec<Skip> {
         if self.claim.is_some() || !self.is_due(now.wall, calendar) {
             return Vec::new();
@@ -120,10 +162,11 @@ impl Progress {
             self.cursor = time_before(now.wall, POLL_INTERVAL);
         }
 
-        let earliest = self.cursor.max(time_before(now.wall, DELAY_MAX.min(now.steady)));
-        let due = due_times_after(calendar, earliest)
-            .take_while(|&time| time <= now.wall)
-            .last();
+        let in_time = time_before(now.wall, DELAY_MAX.min(now.steady));
+        let horizon = situation
+            .catch_up
+            .map_or(in_time, |catch_up| catch_up.horizon(now.wall).min(in_time));
+        let due = latest_due_time(calendar, self.cursor.max(horizon), now.wall);
         let mut skips = Vec::from_iter(self.skip_for_missed(now.wall, due, calendar));
         self.cursor = now.wall;
 
@@ -138,14 +181,7 @@ impl Progress {
             };
             match cause {
                 Some(cause) => skips.push(Skip { at: now.wall, due, cause }),
-                None => {
-                    let due_unix_seconds = due.0 / 1000;
-                    self.claim = Some(Claim {
-                        due: Some(due),
-                        author: situation.owner.to_owned(),
-                        key: format!("schedule-{}-{}", situation.id, due_unix_seconds),
-                    });
-                }
+                None => self.claim = Some(situation.claim_for(due)),
             }
         }
 
@@ -160,12 +196,33 @@ impl Progress {
     ///
     /// # Errors
     /// The job of the last run has not ended. The error is the number of that job.
-    pub fn request(&mut self, situation: Situation<'_>, key: String) -> Result<(), JobId> {
+    pub fn request(&mut self, situation: Situation<'_>, key: String, request: RunRequest) -> Result<(), JobId> {
         if let Some(job) = situation.open {
             return Err(job);
         }
-        self.claim = Some(Claim { due: None, author: situation.owner.to_owned(), key });
+        self.claim = Some(Claim {
+            due: None,
+            author: situation.owner.to_owned(),
+            key,
+            request: Some(request),
+        });
         Ok(())
+    }
+
+    /// Claims the last due time again if its work was refused, no run has started since, and [`CatchUp`] admits it. Call
+    /// this when the cause of the refusal may be gone, for example because the schedule has a new owner.
+    pub fn claim_refused(&mut self, now: Time, situation: Situation<'_>) {
+        let (Some(Skip { at, due, cause: Cause::Refused(_) }), Some(catch_up)) = (&self.last_skip, situation.catch_up)
+        else {
+            return;
+        };
+
+        let has_run_since = self.last_run.is_some_and(|run| run.at >= *at);
+        if self.claim.is_none() && situation.open.is_none() && !has_run_since && *due > catch_up.horizon(now) {
+            self.claim = Some(situation.claim_for(*due));
+            // Forgetting the skip makes sure that the time is claimed only once, even if the clock goes back.
+            self.last_skip = None;
+        }
     }
 
     /// Ends the claim with its outcome. Returns a skip if a due time did not start. A requested run yields no skip,
@@ -244,6 +301,22 @@ impl Progress {
             due,
             cause: Cause::Missed { count, last: (!has_more).then_some(last) },
         })
+    }
+}
+
+/// Returns the latest due time that is later than `after`, and not later than `now`.
+///
+/// A calendar only leads forwards, and may have millions of due times in between. So the search begins shortly before
+/// `now`, and looks back twice as far each time.
+fn latest_due_time(calendar: &impl Calendar, after: Time, now: Time) -> Option<Time> {
+    let mut reach = DELAY_MAX;
+    loop {
+        let start = time_before(now, reach).max(after);
+        let latest = due_times_after(calendar, start).take_while(|&time| time <= now).last();
+        if latest.is_some() || start == after {
+            return latest;
+        }
+        reach *= 2;
     }
 }
 

@@ -10,7 +10,12 @@ use super::*;
 const HOUR: u64 = 3600;
 const YEAR: u64 = 8760 * HOUR;
 /// The situation of a schedule that has no open job from an earlier run.
-const IDLE: Situation<'_> = Situation { id: "a1", owner: "olga", open: None };
+const IDLE: Situation<'_> = Situation {
+    id: "a1",
+    owner: "olga",
+    open: None,
+    catch_up: None,
+};
 
 /// A calendar that is due at every full hour.
 struct Hourly;
@@ -115,7 +120,13 @@ fn overlaps_refusals_and_interruptions_are_skips_unless_somebody_asked() {
     let now = |hour| Now { wall: at(hour * HOUR), steady: Duration::MAX };
     let overlap = "skipped the run of 1970-01-01 01:00:00 UTC: job 7 of an earlier run has not ended";
     assert_eq!(progress.poll(now(1), &Hourly, busy)[0].to_string(), overlap);
-    assert_eq!((progress.request(busy, "k".into()), progress.claim()), (Err(7), None));
+    assert_eq!(
+        (
+            progress.request(busy, "k".into(), RunRequest::default()),
+            progress.claim()
+        ),
+        (Err(7), None)
+    );
 
     progress.poll(now(2), &Hourly, IDLE);
     assert_eq!(progress.poll(now(3), &Hourly, IDLE), [], "the claim comes first");
@@ -130,10 +141,59 @@ fn overlaps_refusals_and_interruptions_are_skips_unless_somebody_asked() {
         (at(3 * HOUR), &Cause::Refused("no host".into()))
     );
 
-    progress.request(IDLE, "k".into()).unwrap();
+    progress.request(IDLE, "k".into(), RunRequest::default()).unwrap();
     assert_eq!(progress.settle(at(0), Outcome::Refused("other".into())), None);
     assert_eq!(
         (progress.last_skip(), progress.last_run(), progress.claim()),
         (Some(&refused), None, None)
     );
+}
+
+/// Returns the situation of a schedule that catches up within `delay` seconds.
+fn catching_up(delay: u64, restored_at: Option<u64>) -> Situation<'static> {
+    let catch_up = CatchUp {
+        delay: Duration::from_secs(delay),
+        restored_at: restored_at.map(at),
+    };
+    Situation { catch_up: Some(catch_up), ..IDLE }
+}
+
+#[test]
+fn only_the_latest_missed_time_is_caught_up_on_and_never_one_before_a_restore() {
+    for (delay, restored_at, expected_due, expected_missed) in [
+        (YEAR, None, Some(3 * HOUR), missed(2, 2 * HOUR)),
+        (601, Some(3 * HOUR - 1), Some(3 * HOUR), missed(2, 2 * HOUR)),
+        (600, None, None, missed(3, 3 * HOUR)),
+        (YEAR, Some(3 * HOUR), None, missed(3, 3 * HOUR)),
+    ] {
+        let mut progress = Progress::default();
+        let just_started = Now { wall: at(3 * HOUR + 600), steady: Duration::ZERO };
+        let skips = progress.poll(just_started, &Hourly, catching_up(delay, restored_at));
+
+        assert_eq!(progress.claim().and_then(|claim| claim.due), expected_due.map(at));
+        assert_eq!(
+            Vec::from_iter(skips.into_iter().map(|skip| skip.cause)),
+            expected_missed
+        );
+    }
+}
+
+#[test]
+fn a_refused_time_is_claimed_again_once_and_within_the_delay() {
+    let situation = catching_up(600, None);
+    let mut refused = Progress::default();
+    refused.poll(Now { wall: at(HOUR), steady: Duration::MAX }, &Hourly, situation);
+    refused.settle(at(HOUR), Outcome::Refused("no owner".into()));
+
+    for (second, situation) in [(HOUR + 600, situation), (HOUR + 1, IDLE)] {
+        let mut progress = refused.clone();
+        progress.claim_refused(at(second), situation);
+        assert_eq!(progress, refused);
+    }
+
+    refused.claim_refused(at(HOUR + 599), situation);
+    assert_eq!(refused.claim().unwrap().due, Some(at(HOUR)));
+    refused.settle(at(HOUR - 5), Outcome::Accepted(Some(1)));
+    refused.claim_refused(at(HOUR + 1), situation);
+    assert_eq!(refused.claim(), None);
 }

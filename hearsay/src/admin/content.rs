@@ -111,6 +111,11 @@ impl LocalFiles {
         Ok(())
     }
 
+    /// Returns whether any file cannot be embedded in the job.
+    pub(super) fn needs_upload(&self) -> bool {
+        !self.uploads.is_empty()
+    }
+
     /// Returns the first file that cannot be embedded in the job and needs an upload, if there is one.
     #[cfg(feature = "kafka")]
     pub(super) fn first_upload(&self) -> Option<&Path> {

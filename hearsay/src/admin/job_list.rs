@@ -14,6 +14,12 @@ pub(crate) struct JobListArguments {
     /// Host that has a task of the job. The list then has that host's own result.
     #[arg(long)]
     host: Option<String>,
+    /// Words that the name of the job contains, in any letter case.
+    #[arg(long, value_name = "WORDS")]
+    search: Option<String>,
+    /// Schedule that has started the job.
+    #[arg(long, value_name = "NAME")]
+    schedule: Option<String>,
     /// Most jobs. 0: all.
     #[arg(long, default_value_t = pages::DEFAULT_LIMIT, value_name = "NUMBER")]
     limit: usize,
@@ -30,16 +36,19 @@ fn parse_state(text: &str) -> Result<&'static str, &'static str> {
 
 impl JobListArguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let state = self.state.map(|state| format!("state={state}&")).unwrap_or_default();
-        let host = self
-            .host
-            .as_ref()
-            .map(|host| format!("host={}&", encode(host)))
-            .unwrap_or_default();
+        let filters = [
+            ("state", self.state),
+            ("host", self.host.as_deref()),
+            ("search", self.search.as_deref()),
+            ("schedule", self.schedule.as_deref()),
+        ];
+        let parameter = |(name, value): (&str, Option<&str>)| Some(format!("{name}={}&", encode(value?)));
+        let query = String::from_iter(filters.into_iter().filter_map(parameter));
+
         // This query parameter asks for the next page: the jobs below a given number.
         let cursor_name = "after";
         let (jobs, has_more) =
-            pages::fetch_newest(client, &format!("/api/jobs?{state}{host}"), cursor_name, self.limit).await?;
+            pages::fetch_newest(client, &format!("/api/jobs?{query}"), cursor_name, self.limit).await?;
 
         if json {
             jobs.iter().try_for_each(output::print)?;

@@ -40,6 +40,8 @@ pub(super) fn print(job: &Job) -> Result<(), Error> {
     let facts = [
         Some(format!("submitted {}", job.created_at)),
         job.duration_text().map(|took| format!("took {took}")),
+        (job.schedule.as_ref().zip(job.started_by.as_ref()))
+            .map(|(schedule, account)| format!("a run of the schedule {schedule}, started by {account}")),
         job.retry_of.map(|id| format!("retry of job {id}")),
         job.keep_going.then(|| "keeps going after failures".to_owned()),
     ];

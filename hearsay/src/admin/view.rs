@@ -8,6 +8,7 @@ use control::model::job::{JobId, State};
 use control::model::secret::SecretReferences;
 use control::model::step::Step;
 use control::model::time::Time;
+use control::template::is_plain_word;
 use serde::Deserialize;
 
 use crate::client::Client;
@@ -21,6 +22,10 @@ pub(super) struct Job {
     pub(super) reason: Option<String>,
     pub(super) author: String,
     pub(super) retry_of: Option<JobId>,
+    /// The schedule that has started the job.
+    pub(super) schedule: Option<String>,
+    /// The account that has asked the schedule for this run, or `server` for a due time.
+    pub(super) started_by: Option<String>,
     pub(super) created_at: Time,
     pub(super) started_at: Option<Time>,
     pub(super) ended_at: Option<Time>,
@@ -172,13 +177,6 @@ impl Stage {
             ActionView::Reboot => "reboot".to_owned(),
         }
     }
-}
-
-/// Returns whether `text` has no character that is special to a shell, so that it stays one word with or without
-/// quotes.
-pub(super) fn is_plain_word(text: &str) -> bool {
-    text.chars()
-        .all(|character| character.is_alphanumeric() || "_-.,:=@%+/".contains(character))
 }
 
 /// Formats a duration as `1.5s`, `2m05s` or `1h30m`.

@@ -4,6 +4,8 @@
 //! A job may belong to an *update*, which installs a version of some software, or to a *patch*, which upgrades
 //! installed packages. Such a job either installs, or *restores* the earlier state in a rollback.
 
+use std::collections::BTreeMap;
+
 use control::engine::SavedJob;
 use control::model::action::{Action, Exec};
 use control::model::job::{Job, JobId, Stage, Task};
@@ -85,6 +87,9 @@ pub(super) struct OptionsView {
     owner: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     env_names: Vec<String>,
+    /// The name of the secret that each of these variables gets.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    secrets: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     stdin_bytes: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -155,6 +160,7 @@ impl OptionsView {
             cwd: cwd.clone(),
             owner: owner.clone(),
             env_names: options.variables().map(|(name, _)| name.clone()).collect(),
+            secrets: options.secrets.clone(),
             stdin_bytes: stdin.as_ref().map(Vec::len),
             script_bytes: script.as_ref().map(String::len),
             script: script.clone().filter(|_| visibility == Visibility::Operator),

@@ -12,7 +12,6 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Extension, Json};
-use control::model::account::Role;
 use control::model::component::Facts;
 use control::model::forecast;
 use control::model::job::{NewJob, NewStage};
@@ -110,11 +109,8 @@ async fn show(
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Result<Json<Value>, Problem> {
-    let id = app
-        .check_update(&account, (RouteFamily::Patches, &id), Role::Viewer)
-        .await?;
-    // If the patch was rolled back on request, the view also names the copies of it that later syncs have installed.
-    app.update_with_copies(account, id).await.map(patch_json).map(Json)
+    let view = app.show_update(account, (RouteFamily::Patches, &id)).await?;
+    Ok(Json(patch_json(view)))
 }
 
 /// `POST /api/patches`

@@ -28,6 +28,7 @@ use super::sync::SyncedCopy;
 use super::{App, AppState, check_error_to_problem, internal_error, list_limit, refusal_to_problem};
 use crate::driver::{DriverMessage, no_such_update};
 use crate::secret;
+use crate::store::Store;
 use crate::store::readers::ReadKind;
 use crate::store::updates::UpdateFilter;
 
@@ -153,6 +154,33 @@ impl App {
             .iter()
             .try_for_each(|cluster| account.require_role(role, cluster))?;
         Ok(id)
+    }
+
+    /// Returns the view of an update or patch, for a viewer or for a runner of the schedule that has started it.
+    pub(super) async fn show_update(
+        self: &Arc<Self>,
+        account: Account,
+        (family, text): (RouteFamily, &str),
+    ) -> Result<UpdateView, Problem> {
+        let refusal = match self.check_update(&account, (family, text), Role::Viewer).await {
+            // If the update was rolled back on request, the view also names the copies that later syncs have installed.
+            Ok(id) => return self.update_with_copies(account, id).await,
+            Err(problem) => problem,
+        };
+
+        let Ok(id) = text.parse() else { return Err(refusal) };
+        let is_runner = move |store: &Store| {
+            let is_patch = store.name_of_update(id)?.map(|name| name == patch::NAME);
+            Ok(is_patch == Some(family == RouteFamily::Patches) && store.is_runner_of_job(&account.name, id)?)
+        };
+        if !self.read(is_runner).await? {
+            return Err(refusal);
+        }
+
+        // A runner sees no commands.
+        let mut view = self.update_view(id).await?;
+        view.saved.update.release.check = None;
+        Ok(view)
     }
 
     pub(super) async fn update_views(
@@ -297,10 +325,7 @@ pub(super) async fn show(
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Result<Json<UpdateView>, Problem> {
-    let id = app
-        .check_update(&account, (RouteFamily::Updates, &id), Role::Viewer)
-        .await?;
-    app.update_with_copies(account, id).await.map(Json)
+    app.show_update(account, (RouteFamily::Updates, &id)).await.map(Json)
 }
 
 /// `POST /api/updates`

@@ -4,15 +4,19 @@
 //! [`control::schedules`] decides when schedules run, and `api::schedules` has their HTTP routes and starts their runs.
 
 mod calendar;
+mod saved;
 #[cfg(test)]
 mod simulation;
 mod work;
 
 pub(crate) use calendar::CronCalendar;
+pub(crate) use saved::{SavedWork, WorkFields, template_problem};
 pub(crate) use work::{ScheduledWork, SyncOptions, WorkKind};
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use control::model::duration;
 use control::model::job::JobId;
 use control::model::time::Time;
 use control::schedules::{Progress, Skip};
@@ -28,13 +32,16 @@ pub(crate) const SCHEDULE_STARTED: &str = "schedule.started";
 /// The kind of the event that reports the retry of a run. It links the retry's job to the schedule.
 pub(crate) const SCHEDULE_RETRIED: &str = "schedule.retried";
 
-/// A schedule, without the `ScheduledWork` that it runs. Its JSON is a stored format.
+/// A schedule, without the `SavedWork` that it runs. Its JSON is a stored format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Schedule {
     pub(crate) name: String,
     /// A random ID. It is kept when the schedule is replaced, but differs if the schedule is removed and added again.
     pub(crate) id: String,
     pub(crate) kind: WorkKind,
+    /// True if the work is a job with parameters. It is repeated here, so that a list need not decrypt the work.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) takes_parameters: bool,
     pub(crate) owner: String,
     /// The creation time of the owner's account. A later account with the same name is not the owner.
     pub(crate) owner_since: Time,
@@ -42,6 +49,9 @@ pub(crate) struct Schedule {
     pub(crate) clusters: BTreeSet<String>,
     /// The times at which the schedule runs. With `None`, it runs only on request.
     pub(crate) timing: Option<Timing>,
+    /// The maximum delay with which a missed due time still starts its run. With `None`, a missed run is lost.
+    #[serde(default, with = "duration::option", skip_serializing_if = "Option::is_none")]
+    pub(crate) catch_up: Option<Duration>,
     pub(crate) paused: bool,
     pub(crate) saved_at: Time,
     /// The record of which due times have been handled, and of the latest runs.
@@ -91,6 +101,11 @@ impl ScheduleNote {
     /// Returns the name of the schedule in a text from [`Self::event_detail`].
     pub(crate) fn schedule_name(event_detail: &str) -> &str {
         event_detail.split_once(':').map_or(event_detail, |(name, _)| name)
+    }
+
+    /// Returns a text from [`Self::event_detail`] without the name of the schedule.
+    pub(crate) fn without_name(event_detail: &str) -> &str {
+        event_detail.split_once(": ").map_or(event_detail, |(_, detail)| detail)
     }
 
     pub(crate) fn new(who: &str, what: &'static str, detail: impl Into<String>) -> Self {

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use control::model::time::{Now, Time};
-use control::schedules::{COUNTED_MAX, Calendar as _, Cause, Outcome, Progress, Situation, Skip};
+use control::schedules::{COUNTED_MAX, Calendar as _, CatchUp, Cause, Outcome, Progress, Situation, Skip};
 use proptest::prelude::RngExt as _;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 
@@ -65,6 +65,8 @@ struct Database {
     progress: String,
     /// The idempotency key of each job, and the time on the steady clock at which the job ends.
     jobs: Vec<(String, u64)>,
+    /// The time at which this database was restored from a backup.
+    restored_at: Option<Time>,
 }
 
 /// A simulated server with one schedule, and the record of what has happened. All times are in milliseconds.
@@ -75,6 +77,8 @@ struct Simulation {
     expected: BTreeSet<u64>,
     /// True if faults are injected.
     is_faulty: bool,
+    /// The maximum delay with which a missed run starts.
+    catch_up: Option<u64>,
     /// The wall clock, which may jump.
     wall: u64,
     /// The steady clock: the time that has really passed.
@@ -102,12 +106,13 @@ impl Simulation {
             calendar: CronCalendar::new(cron, "Europe/Berlin").unwrap(),
             expected,
             is_faulty,
+            catch_up: None,
             wall: YEAR_START,
             steady: 0,
             booted_at: 0,
             database: Database {
                 progress: serde_json::to_string(&progress).unwrap(),
-                jobs: Vec::new(),
+                ..Database::default()
             },
             started: BTreeSet::new(),
             reported: BTreeSet::new(),
@@ -167,10 +172,19 @@ impl Simulation {
             wall: Time(self.wall),
             steady: Duration::from_millis(self.steady - self.booted_at),
         };
+        let catch_up = self.catch_up.map(|delay| CatchUp {
+            delay: Duration::from_millis(delay),
+            restored_at: self.database.restored_at,
+        });
         let skips = progress.poll(
             now,
             &self.calendar,
-            Situation { id: "a", owner: "olga", open: running_job },
+            Situation {
+                id: "a",
+                owner: "olga",
+                open: running_job,
+                catch_up,
+            },
         );
         self.save(&progress, skips)?;
 
@@ -178,7 +192,11 @@ impl Simulation {
             return Some(());
         };
         let due = claim.due.unwrap().0;
-        assert!(self.taken.insert(due) && (due..due + MINUTE).contains(&self.wall) && running_job.is_none());
+        let in_time = due..due + self.catch_up.unwrap_or(MINUTE);
+        assert!(self.taken.insert(due) && in_time.contains(&self.wall) && running_job.is_none());
+        if self.wall >= due + MINUTE {
+            *self.counts.entry("caught up").or_default() += 1;
+        }
 
         if self.draw_fault("crash before the request", 40) {
             return None;
@@ -288,6 +306,7 @@ impl Simulation {
         let backup = (self.database.clone(), self.taken.clone());
         self.run_to_next_due();
         (self.database, self.taken) = backup;
+        self.database.restored_at = Some(Time(self.wall));
         self.restart();
         self.poll();
     }
@@ -356,4 +375,20 @@ fn a_year_of_faults_starts_no_time_twice_and_reports_each_that_does_not_start() 
         seen.len() == 14 && seen.values().all(|&count| count >= least_count),
         "{seen:?}"
     );
+}
+
+#[test]
+fn catching_up_starts_no_time_twice_and_none_later_than_its_delay() {
+    for seed in 0..test_support::size(3, 12) {
+        for case in cases() {
+            let mut simulation = Simulation::new(seed, case, true);
+            simulation.catch_up = Some(20 * HOUR);
+            simulation.run_year(seed % 3 == 0);
+            assert!(
+                simulation.counts.get("caught up") > Some(&0),
+                "seed {seed}: {:?}",
+                simulation.counts
+            );
+        }
+    }
 }

@@ -4,3 +4,9 @@ CREATE TABLE schedule_runner (
   account TEXT NOT NULL REFERENCES account (name) ON DELETE CASCADE,
   schedule_id TEXT NOT NULL, PRIMARY KEY (name, account));
 CREATE INDEX schedule_runner_account ON schedule_runner (account, schedule_id);
+-- A repeated request finds its run, even if the schedule has had another owner since.
+CREATE INDEX job_schedule_key ON job (request_key) WHERE request_key LIKE 'schedule-%';
+-- The list of schedules looks for the retries after each last run.
+CREATE INDEX job_is_retry ON job (id) WHERE retry_of IS NOT NULL;
+-- A schedule that catches up asks for the last restore.
+CREATE INDEX event_restore ON event (at) WHERE what = 'server.restored';

@@ -43,7 +43,6 @@ impl SecretChange {
 
 /// Returns why a job could not get the secrets to which it refers, or `None` if it could. `stage_clusters` has the
 /// clusters of each stage's hosts.
-#[allow(dead_code)]
 pub(crate) fn obstacle(
     options: &JobOptions,
     stage_clusters: &[BTreeSet<String>],

@@ -2,13 +2,19 @@
 //! and may also have parameters and refer to local files.
 
 mod parameters;
+pub(super) mod saved;
+pub(super) mod write;
+
+pub(super) use parameters::parse_values;
 
 use std::ops::Range;
 use std::path::Path;
 
 use control::model::action::Action;
 use control::model::spec::JobSpec;
+use control::template::Values;
 use serde::Deserialize as _;
+use serde_json::Value;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, Deserializer};
 
@@ -16,6 +22,7 @@ use super::artifact::folder::FolderOptions;
 use super::content::LocalFiles;
 use super::{input, target};
 use crate::error::Error;
+use parameters::Purpose;
 
 /// An error in a job file: the range of bytes where it is, if that is known, and a message.
 struct JobFileError(Option<Range<usize>>, String);
@@ -59,10 +66,23 @@ impl JobFileError {
 /// Reads a job file, and returns the job and the local files that it copies to hosts. `values` sets its parameters,
 /// each as `NAME=VALUE`.
 pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, LocalFiles), Error> {
+    let file = read_for(Purpose::Submit, path, &parse_values(values)?)?;
+    Ok((file.spec, file.local_files))
+}
+
+/// A job file that has been read.
+struct JobFile {
+    /// The file as JSON, with its placeholders and its names of local files.
+    written: Value,
+    spec: JobSpec,
+    local_files: LocalFiles,
+}
+
+fn read_for(purpose: Purpose, path: &Path, values: &Values) -> Result<JobFile, Error> {
     let text = input::read_text(path, input::FILE_BYTES_MAX)?;
     let folder = path.parent().unwrap_or(Path::new(""));
-    let (mut spec, folder_options) =
-        parse(&text, folder, values).map_err(|error| error.into_usage_error(path, &text))?;
+    let (written, mut spec, folder_options) =
+        parse(&text, folder, values, purpose).map_err(|error| error.into_usage_error(path, &text))?;
 
     let mut local_files = LocalFiles::default();
     let folder_options = folder_options
@@ -89,16 +109,26 @@ pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, LocalFile
         })?;
     }
 
-    Ok((spec, local_files))
+    Ok(JobFile { written, spec, local_files })
 }
 
-/// Parses a job file, and returns the job and each stage's options for copying a local folder. Paths in the file are
-/// relative to `folder`.
-fn parse(text: &str, folder: &Path, values: &[String]) -> Result<(JobSpec, Vec<FolderOptions>), JobFileError> {
+/// Parses a job file. Returns the file as JSON, the job, and each stage's options for copying a local folder. Paths in
+/// the file are relative to `folder`.
+fn parse(
+    text: &str,
+    folder: &Path,
+    values: &Values,
+    purpose: Purpose,
+) -> Result<(Value, JobSpec, Vec<FolderOptions>), JobFileError> {
     let mut folder_options = Vec::new();
     let mut document = DeTable::parse(text)?;
+    let written = Value::deserialize(Deserializer::from(document.clone()))?;
+
     let job = document.get_mut();
-    parameters::substitute(job, values)?;
+    if purpose != Purpose::Submit {
+        saved::local_values(&written, values).map_err(|error| parameters::locate(job, error))?;
+    }
+    parameters::substitute(job, &written, values, purpose)?;
 
     // The short form of a job, a single command without stages, has `on` at the top level.
     expand_host_lists(job, folder)?;
@@ -115,7 +145,8 @@ fn parse(text: &str, folder: &Path, values: &[String]) -> Result<(JobSpec, Vec<F
         }
     }
 
-    Ok((JobSpec::deserialize(Deserializer::from(document))?, folder_options))
+    let spec = JobSpec::deserialize(Deserializer::from(document))?;
+    Ok((written, spec, folder_options))
 }
 
 /// Removes the keys for copying a folder from a stage's `file` table, and returns them. They are added to the job again
@@ -176,7 +207,7 @@ fn inline_script_file(exec: &mut DeTable<'_>, folder: &Path) -> Result<(), JobFi
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
 

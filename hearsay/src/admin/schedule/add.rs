@@ -3,13 +3,15 @@
 //! component (a named piece of software) on the hosts that lack it.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Arg, ArgGroup};
+use control::model::duration;
 use serde_json::{Value, json};
 
 use super::{SCHEDULES_PATH, show};
-use crate::admin::exposure::PrivateFile;
-use crate::admin::job_file;
+use crate::admin::job_file::parse_values;
+use crate::admin::job_file::saved::SavedJobFile;
 use crate::admin::patch::apply;
 use crate::client::{Client, encode, parse};
 use crate::error::Error;
@@ -27,13 +29,16 @@ pub(crate) struct ScheduleAddArguments {
     /// Time zone of --cron, such as Europe/Berlin or UTC.
     #[arg(long, requires = "cron")]
     zone: Option<String>,
+    /// Start a run that was missed, for example during a restart of the server, at most this late, such as 2h.
+    #[arg(long, value_name = "DELAY", requires = "cron", value_parser = duration::parse)]
+    catch_up: Option<Duration>,
     /// Replace the schedule of this name, if there is one, and become its owner.
     #[arg(long)]
     replace: bool,
     /// Save the job of this file. It and the files that it names are read now.
     #[arg(long, value_name = "FILE")]
     job: Option<PathBuf>,
-    /// Value of a parameter that the job file declares. May be repeated.
+    /// Saved value of a parameter that the job file declares. May be repeated.
     #[arg(long, value_name = "NAME=VALUE", conflicts_with_all = ["patch", "sync"])]
     param: Vec<String>,
     /// Save an `update sync` of this component, with the flags under Rollout.
@@ -53,7 +58,7 @@ pub(crate) struct ScheduleAddArguments {
 /// to. The command's own flags are returned unchanged.
 fn adapt_patch_flag(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
-        "name" | "cron" | "zone" | "replace" | "job" | "param" | "sync" | "skip_newer" | "patch" => flag,
+        "name" | "cron" | "zone" | "catch_up" | "replace" | "job" | "param" | "sync" | "skip_newer" | "patch" => flag,
         "dry_run" => flag
             .help("Check the schedule and print its next runs, but do not save it")
             .help_heading(None),
@@ -70,6 +75,7 @@ impl ScheduleAddArguments {
             name,
             cron,
             zone,
+            catch_up,
             replace,
             job,
             param,
@@ -79,6 +85,9 @@ impl ScheduleAddArguments {
             apply,
         } = self;
         let mut body = json!({ "name": name, "cron": cron, "zone": zone });
+        if let Some(delay) = catch_up {
+            body["catch_up"] = duration::format(delay).into();
+        }
         let dry_run = apply.rollout.dry_run;
         let path = |dry_run| format!("{SCHEDULES_PATH}?replace={replace}&dry_run={dry_run}");
 
@@ -96,17 +105,16 @@ impl ScheduleAddArguments {
         }
 
         if let Some(file) = job {
-            let (mut spec, mut local_files) = job_file::read(&file, &param)?;
-            if !dry_run {
+            let mut file = SavedJobFile::read(&file, parse_values(&param)?)?;
+            if !dry_run && file.needs_upload() {
                 // A dry run comes first, so that a mistake in the name or the time is found before the upload.
-                body["job"] = json!(spec);
-                client.send("POST", &path(true), &body.to_string()).await?;
-                local_files.upload(client, &mut spec).await?;
+                save_job(client, &path(true), body.clone(), &file).await?;
+                file.upload(client).await?;
             }
 
-            // The user is warned of local files that not everybody may read, because the job could expose them.
-            local_files.private.iter().for_each(PrivateFile::warn_in_advance);
-            body["job"] = json!(spec);
+            file.warn_of_private_files();
+            let response = save_job(client, &path(dry_run), body, &file).await?;
+            return show::print_saved(&response, dry_run, json);
         } else if let Some(component) = sync {
             body["sync"] = json!({ "component": component });
             apply.rollout.add_to_body(&mut body["sync"])?;
@@ -120,4 +128,36 @@ impl ScheduleAddArguments {
         let response = client.send("POST", &path(dry_run), &body.to_string()).await?;
         show::print_saved(&response, dry_run, json)
     }
+}
+
+/// Sends the request that saves a job, and returns the response. `body` has the schedule's name and times.
+async fn save_job(client: &Client, path: &str, body: Value, file: &SavedJobFile) -> Result<String, Error> {
+    let (job, values) = file.job_and_values()?;
+    let mut request = body.clone();
+    request["job"] = job;
+    if !values.is_empty() {
+        request["values"] = json!(values);
+    }
+
+    let failure = match client.send_bytes("POST", path, request.to_string().into()).await {
+        Ok(response) => return Ok(response),
+        Err(failure) => failure,
+    };
+
+    // A server of release 0.1.3 refuses parameters as invalid, but takes the job with their values inserted.
+    let may_be_old_server = failure.status == Some(400) && request["job"].get("parameters").is_some();
+    match file.fixed_job().filter(|_| may_be_old_server) {
+        Some(job) if !knows_parameters(client).await? => {
+            let mut request = body;
+            request["job"] = job;
+            client.send("POST", path, &request.to_string()).await
+        }
+        _ => Err(failure.error),
+    }
+}
+
+/// Returns whether the server keeps the parameters of a saved job. The route that exports a job came with them.
+async fn knows_parameters(client: &Client) -> Result<bool, Error> {
+    let document: Value = client.get_json("/api/openapi.json").await?;
+    Ok(document["paths"].get("/api/schedules/{name}/export").is_some())
 }

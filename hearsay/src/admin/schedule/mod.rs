@@ -3,12 +3,15 @@
 //! of a component (a named piece of software) on the hosts that lack it.
 
 mod add;
+mod edit;
 mod show;
 
 use control::model::job::JobId;
 use serde::Deserialize;
+use serde_json::json;
 
 use super::follow::{self, Interrupts, OutputStyle};
+use super::job_file::parse_values;
 use super::submit;
 use super::update::{self, UpdateFamily};
 use super::view::Job;
@@ -22,7 +25,9 @@ Examples:
   hearsay schedule add security --patch --security --on all --cron '0 4 * * sun' --zone UTC
   hearsay schedule add new-hosts --sync web --on role=front --cron @hourly --zone UTC
   hearsay schedule add flush --job flush.toml
-  hearsay schedule run flush";
+  hearsay schedule run flush --param cache=pages
+  hearsay schedule allow flush helpdesk
+  hearsay schedule edit backup --cron '0 3 * * *' --catch-up 2h";
 
 /// The API route of the schedules.
 const SCHEDULES_PATH: &str = "/api/schedules";
@@ -31,6 +36,14 @@ const SCHEDULES_PATH: &str = "/api/schedules";
 pub(crate) enum ScheduleCommand {
     /// Save a job, a patch or an `update sync`. It runs with your rights, on the hosts that fit at each run.
     Add(Box<add::ScheduleAddArguments>),
+    /// Change the times, the owner, the hosts, a parameter or the job, and keep the rest.
+    Edit(Box<edit::ScheduleEditArguments>),
+    /// Print the job file of a schedule, without secret values.
+    Export(edit::ScheduleExportArguments),
+    /// Let an account run a schedule and read the output of its runs. The account needs no role.
+    Allow(RunnerArguments),
+    /// Take away the right that `allow` has given.
+    Deny(RunnerArguments),
     /// List the schedules with their next and last runs.
     Ls,
     /// Print a schedule with its work, its next runs and its last events.
@@ -58,9 +71,28 @@ pub(crate) enum ScheduleCommand {
 }
 
 #[derive(Debug, clap::Args)]
+pub(crate) struct RunnerArguments {
+    /// Name of the schedule.
+    name: String,
+    /// Name of the account.
+    account: String,
+}
+
+impl RunnerArguments {
+    async fn send(self, client: &Client, method: &str) -> Result<(), Error> {
+        control::model::text::check_name("the account", &self.account).map_err(Error::Usage)?;
+        let path = format!("{}/runners/{}", schedule_path(&self.name)?, self.account);
+        client.send(method, &path, "").await.map(drop)
+    }
+}
+
+#[derive(Debug, clap::Args)]
 pub(crate) struct ScheduleRunArguments {
     /// Name of the schedule.
     name: String,
+    /// Value of a parameter for this run. `schedule show` lists the parameters. May be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    param: Vec<String>,
     /// Key of the request. The same key means the same run, so a repeated command starts nothing twice.
     #[arg(long, value_parser = submit::key)]
     key: Option<String>,
@@ -86,6 +118,10 @@ impl ScheduleCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
             Self::Add(arguments) => arguments.run(client, json).await,
+            Self::Edit(arguments) => arguments.run(client, json).await,
+            Self::Export(arguments) => arguments.run(client, json).await,
+            Self::Allow(arguments) => arguments.send(client, "PUT").await,
+            Self::Deny(arguments) => arguments.send(client, "DELETE").await,
             Self::Ls => show::print_list(&client.get(SCHEDULES_PATH).await?, json),
             Self::Show { name } => show::print_details(&client.get(&schedule_path(&name)?).await?, json),
             Self::Run(arguments) => arguments.run(client, json).await,
@@ -108,13 +144,30 @@ fn schedule_path(name: &str) -> Result<String, Error> {
     Ok(format!("{SCHEDULES_PATH}/{}", encode(name)))
 }
 
+/// Fails if the server is of release 0.1.3, which would ignore the values of parameters and run the job without them.
+async fn refuse_old_server(client: &Client, schedule_path: &str) -> Result<(), Error> {
+    let schedule: serde_json::Value = client.get_json(schedule_path).await?;
+    match schedule.get("parameters") {
+        Some(_) => Ok(()),
+        None => Err(Error::Failed(format!("{client} is too old for --param: upgrade it"))),
+    }
+}
+
 impl ScheduleRunArguments {
     async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Self { name, key, detach, style } = self;
+        let Self { name, param, key, detach, style } = self;
+        let path = schedule_path(&name)?;
+        let body = if param.is_empty() {
+            String::new()
+        } else {
+            refuse_old_server(client, &path).await?;
+            json!({ "values": parse_values(&param)? }).to_string()
+        };
+
         let has_key = key.is_some();
         let interrupts = (!detach).then(Interrupts::catch).transpose()?;
 
-        let text = submit::post_idempotent(client, &(schedule_path(&name)? + "/run"), "", key).await?;
+        let text = submit::post_idempotent(client, &(path + "/run"), &body, key).await?;
         let StartedRun { kind, job, replayed } = parse(&text)?;
 
         let (noun, family) = match kind.as_str() {

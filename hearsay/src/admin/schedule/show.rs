@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::admin::job_show::print_stage;
+use crate::admin::view::shell_quote;
 use crate::client::parse;
 use crate::error::Error;
 use crate::output::{self, escape};
@@ -25,6 +26,8 @@ struct Schedule {
     owner: String,
     cron: Option<String>,
     zone: Option<String>,
+    /// The maximum delay with which a missed run starts.
+    catch_up: Option<String>,
     paused: bool,
     /// The upcoming due times.
     next: Vec<DueTime>,
@@ -36,8 +39,52 @@ struct Schedule {
     patch: Option<Map<String, Value>>,
     #[serde(default)]
     events: Vec<Event>,
-    /// The reason why a run would be refused now.
+    #[serde(default)]
+    parameters: Vec<Parameter>,
+    /// The accounts that may run the schedule without a role.
+    #[serde(default)]
+    runners: Vec<String>,
+    /// The reason why no run could start now.
+    obstacle: Option<String>,
+    /// The reason why a run would be refused now. Only the response to a change has it, and it knows more reasons.
     warning: Option<String>,
+}
+
+/// A parameter of a saved job.
+#[derive(Deserialize)]
+struct Parameter {
+    name: String,
+    description: Option<String>,
+    /// The value of a run that gives none, if it may be shown.
+    default: Option<String>,
+    choices: Option<Vec<String>>,
+    pattern: Option<String>,
+    required: bool,
+    /// True if a run cannot give a value, or only that of an operator.
+    fixed: bool,
+}
+
+impl Parameter {
+    /// Describes the parameter in one line, such as `service=nginx, one of nginx redis`.
+    fn label(&self) -> String {
+        let mut parts = vec![match &self.default {
+            Some(value) => format!("{}={}", self.name, shell_quote(value)),
+            None if self.required => format!("{}, required", self.name),
+            None => format!("{}=***", self.name),
+        }];
+
+        let quoted = |choices: &Vec<String>| Vec::from_iter(choices.iter().map(|choice| shell_quote(choice))).join(" ");
+        parts.extend(
+            self.choices
+                .as_ref()
+                .map(|choices| format!("one of {}", quoted(choices))),
+        );
+        parts.extend(self.pattern.as_ref().map(|pattern| format!("like {pattern}")));
+        parts.extend(self.fixed.then(|| "fixed".to_owned()));
+
+        let description = self.description.as_ref().map(|text| format!(": {text}"));
+        parts.join(", ") + &description.unwrap_or_default()
+    }
 }
 
 /// A time at which a schedule is due.
@@ -104,9 +151,11 @@ impl Schedule {
     fn print_summary(&self, due_times_max: usize) -> Result<(), Error> {
         let Self { name, kind, owner, .. } = self;
         let paused = if self.paused { ", paused" } else { "" };
+        let catch_up = self.catch_up.as_ref().map(|delay| format!(", up to {delay} late"));
         output::print(escape(&format!(
-            "schedule {name}: {kind} as {owner}, {}{paused}",
-            self.timing_label()
+            "schedule {name}: {kind} as {owner}, {}{}{paused}",
+            self.timing_label(),
+            catch_up.unwrap_or_default()
         )))?;
 
         for (index, due) in self.next.iter().take(due_times_max).enumerate() {
@@ -157,10 +206,10 @@ pub(super) fn print_state(text: &str, json: bool) -> Result<(), Error> {
     }
 }
 
-/// Prints the response to `schedule add`.
+/// Prints the response to `schedule add` or `schedule edit`.
 pub(super) fn print_saved(text: &str, dry_run: bool, json: bool) -> Result<(), Error> {
     let schedule: Schedule = parse(text)?;
-    if let Some(warning) = &schedule.warning {
+    if let Some(warning) = schedule.warning.as_ref().or(schedule.obstacle.as_ref()) {
         output::warn(format_args!("warning: a run would be refused now: {}", escape(warning)));
     }
 
@@ -185,6 +234,15 @@ pub(super) fn print_details(text: &str, json: bool) -> Result<(), Error> {
     let schedule: Schedule = parse(text)?;
     schedule.print_summary(DUE_TIMES_SHOWN)?;
     print_field("last", &schedule.last_run_label())?;
+    if let Some(obstacle) = &schedule.obstacle {
+        print_field("broken", obstacle)?;
+    }
+    if !schedule.runners.is_empty() {
+        print_field("runners", &schedule.runners.join(" "))?;
+    }
+    for parameter in &schedule.parameters {
+        print_field("parameter", &parameter.label())?;
+    }
 
     for (key, value) in schedule.patch.iter().flatten() {
         let plain_text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);

@@ -1,25 +1,37 @@
 //! The API routes for schedules. A schedule is a saved job, patch or sync, which the control server runs on request or
-//! at the times of a cron expression. The module `save` adds and replaces schedules, `view` builds the responses,
-//! `runs` starts the runs, and `work` submits the job, patch or sync of a run.
+//! at the times of a cron expression.
+//!
+//! - `save` adds and replaces schedules, `edit` changes and exports them, and `runners` lets others run them.
+//! - `lists` and `view` build the responses, and `rights` says what an account may do.
+//! - `runs` starts the runs, `values` checks their parameters, and `work` submits their job, patch or sync.
+//! - `targets` works out the hosts of a schedule, and `affected` warns when another request changes them.
 //!
 //! A patch upgrades installed packages, and a sync installs the latest version of some software on the hosts that lag.
 
 mod affected;
+mod edit;
+mod lists;
+mod retry;
 mod rights;
+mod runners;
 mod runs;
 mod save;
 mod targets;
+mod values;
 mod view;
 mod work;
 
 use std::sync::Arc;
 
+use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use axum::routing::{get, post};
+use axum::routing::{get, post, put};
 use axum::{Extension, Json};
 use control::model::account::Role;
+use control::template::Values;
 use gossip_node::http::{Problem, Segment};
+use serde::Deserialize;
 
 use super::access::Account;
 use super::jobs::idempotency_key;
@@ -27,22 +39,18 @@ use super::{App, AppState, Routes, internal_error};
 use crate::clock::wall_time;
 use crate::schedules::ScheduleNote;
 use crate::secret;
-use crate::store::Store;
-use crate::store::readers::ReadKind;
 use crate::store::schedules::ScheduleChange;
 pub(super) use affected::warn_of_affected;
-use rights::require_schedule_role;
+use rights::{ScheduleRights, require_schedule_role};
 use runs::StartedRun;
 pub(crate) use runs::{Scheduler, run_due};
-use view::{ScheduleDetails, ScheduleView};
-
-/// The number of upcoming due times in the summary of a schedule.
-const SUMMARY_DUE_TIMES: usize = 1;
+use view::{SUMMARY_DUE_TIMES, ScheduleDetails, ScheduleView};
 
 pub(super) fn routes() -> Routes {
     vec![
-        ("/api/schedules", get(list).post(save::add)),
-        ("/api/schedules/{name}", get(show).delete(remove)),
+        ("/api/schedules", get(lists::schedules).post(save::add)),
+        ("/api/schedules/{name}", get(show).patch(edit::edit).delete(remove)),
+        ("/api/schedules/{name}/export", get(edit::export)),
         (
             "/api/schedules/{name}/pause",
             post(async |app, account, name| set_paused(app, account, name, true).await),
@@ -52,6 +60,12 @@ pub(super) fn routes() -> Routes {
             post(async |app, account, name| set_paused(app, account, name, false).await),
         ),
         ("/api/schedules/{name}/run", post(run_on_request)),
+        (
+            "/api/schedules/{name}/runners/{account}",
+            put(async |app, account, path| runners::set(app, account, path, true).await)
+                .delete(async |app, account, path| runners::set(app, account, path, false).await),
+        ),
+        ("/api/schedules/{name}/runs", get(lists::runs)),
     ]
 }
 
@@ -72,30 +86,13 @@ impl App {
     }
 }
 
-/// `GET /api/schedules`
-async fn list(
-    State(app): AppState,
-    Extension(account): Extension<Account>,
-) -> Result<Json<Vec<ScheduleView>>, Problem> {
-    let read = move |store: &Store| {
-        let visible = store
-            .schedules()?
-            .into_iter()
-            .filter(|schedule| require_schedule_role(&account, Role::Viewer, schedule).is_ok());
-        visible
-            .map(|schedule| ScheduleView::read(store, schedule, SUMMARY_DUE_TIMES))
-            .collect()
-    };
-    app.read_in(ReadKind::List, read).await.map(Json)
-}
-
 /// `GET /api/schedules/{name}`
 async fn show(
     State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
 ) -> Result<Json<ScheduleDetails>, Problem> {
-    let schedule = app.check_schedule(&account, &name, Role::Viewer).await?;
+    let (schedule, _) = app.find_schedule(&account, &name).await?;
     let work = app.read_schedule_work(&schedule).await?;
     ScheduleDetails::read(&app, &account, schedule, work).await.map(Json)
 }
@@ -146,10 +143,32 @@ async fn set_paused(
                 .await?;
         }
 
-        app.read(move |store| ScheduleView::read(store, schedule, SUMMARY_DUE_TIMES))
+        let rights = ScheduleRights::new(&account, &schedule, false);
+        app.read(move |store| ScheduleView::read(store, schedule, rights, SUMMARY_DUE_TIMES))
             .await
     });
     change.await.map(Json)
+}
+
+/// The body of a request for a run.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct RunOptions {
+    /// The values of the job's parameters.
+    values: Values,
+}
+
+/// Parses the body of a request for a run, which may be empty or `null`.
+fn parse_run_options(body: &[u8]) -> Result<RunOptions, Problem> {
+    if body.trim_ascii().is_empty() {
+        return Ok(RunOptions::default());
+    }
+
+    // The parser's own message may quote a value, which may be secret.
+    let detail = r#"the body of a run is empty, or has texts for parameters, as in {"values":{"service":"nginx"}}"#;
+    let options: Option<RunOptions> =
+        serde_json::from_slice(body).map_err(|_| Problem::new(400, "not valid", detail).at("values"))?;
+    Ok(options.unwrap_or_default())
 }
 
 /// `POST /api/schedules/{name}/run`
@@ -158,7 +177,10 @@ async fn run_on_request(
     Extension(account): Extension<Account>,
     Segment(name): Segment,
     headers: HeaderMap,
+    body: Bytes,
 ) -> Result<(StatusCode, Json<StartedRun>), Problem> {
+    let RunOptions { values } = parse_run_options(&body)?;
+
     // A run always needs an idempotency key, so a request without one gets a random key.
     let key = match idempotency_key(&headers)? {
         Some(key) => secret::hash_request(&(&account.name, key)),
@@ -166,9 +188,13 @@ async fn run_on_request(
     };
 
     let change = Arc::clone(&app).change_schedules(async move {
-        let schedule = app.check_schedule(&account, &name, Role::Operator).await?;
+        let (schedule, rights) = app.find_schedule(&account, &name).await?;
+        if !rights.run {
+            require_schedule_role(&account, Role::Operator, &schedule)?;
+        }
+
         let key = format!("schedule-{}-run-{key}", schedule.id);
-        app.run_now(schedule, &account, key).await
+        app.run_now(schedule, &account, &values, key).await
     });
     change.await.map(|started| (StatusCode::ACCEPTED, Json(started)))
 }

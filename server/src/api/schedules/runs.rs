@@ -7,23 +7,27 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use control::engine::Answer;
 use control::model::account::Role;
 use control::model::job::JobId;
 use control::model::text;
 use control::model::time::{Now, Time};
-use control::schedules::{Claim, Outcome, POLL_INTERVAL, Situation};
+use control::schedules::{CatchUp, Claim, Outcome, POLL_INTERVAL, RunRequest, Situation};
+use control::template::Values;
 use gossip_node::http::Problem;
 use serde::Serialize;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::timeout;
 use tracing::warn;
 
+use super::require_schedule_role;
+use super::targets::{Inventory, owner_removed, read_owner};
+use super::values;
 use crate::api::App;
 use crate::api::access::Account;
 use crate::clock::wall_time;
 use crate::driver::DriverMessage;
-use crate::schedules::{SCHEDULE_RETRIED, SCHEDULE_STARTED, Schedule, ScheduleNote, ScheduledWork, WorkKind};
+use crate::schedules::{SCHEDULE_STARTED, SavedWork, Schedule, ScheduleNote, ScheduledWork, WorkKind};
+use crate::secret;
 use crate::store::Store;
 use crate::store::readers::ReadKind;
 use crate::store::schedules::ScheduleChange;
@@ -33,6 +37,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The maximum length of the reason for a skipped run, in bytes. A refusal may name a hundred hosts.
 const REASON_BYTES_MAX: usize = 1000;
+
+/// The delay after its due time from which the history says that a run has started late.
+const LATE_DELAY: Duration = Duration::from_secs(2);
 
 /// The state that the HTTP routes share with the task that starts due runs.
 pub(crate) struct Scheduler {
@@ -127,7 +134,7 @@ impl App {
     }
 
     /// Reads the job, patch or sync that a schedule runs.
-    pub(crate) async fn read_schedule_work(self: &Arc<Self>, schedule: &Schedule) -> Result<ScheduledWork, Problem> {
+    pub(crate) async fn read_schedule_work(self: &Arc<Self>, schedule: &Schedule) -> Result<SavedWork, Problem> {
         let name = schedule.name.clone();
         let removed = || Problem::new(404, "not found", format!("the schedule {} was removed", schedule.name));
         self.read(move |store| store.schedule_work(&name))
@@ -148,60 +155,103 @@ impl App {
             .map(drop)
     }
 
-    /// Starts a run at the request of `caller`. If the idempotency key `key` already has a job, that job is returned
-    /// instead.
-    pub(crate) async fn run_now(
+    /// Starts a run at the request of `caller`, with `requested` as the values of its parameters. If the idempotency key
+    /// `key` already has a job, that job is returned instead.
+    pub(super) async fn run_now(
         self: &Arc<Self>,
         mut schedule: Schedule,
         caller: &Account,
+        requested: &Values,
         key: String,
     ) -> Result<StartedRun, Problem> {
         self.recover_claim(&mut schedule).await?;
 
         let kind = schedule.kind;
-        if let Some(job) = self.job_of_key(&schedule.owner, &key).await? {
+        let saved = self.read_schedule_work(&schedule).await?;
+        if let Some(job) = self.earlier_run(&schedule, &saved, requested, &key).await? {
             return Ok(StartedRun { kind, job: Some(job), replayed: true });
         }
 
-        let (owner, work) = self.select_hosts(&mut schedule).await?;
-        // The run has the owner's rights, so check that the caller does not gain any rights through it.
-        schedule
-            .clusters
-            .iter()
-            .try_for_each(|cluster| caller.require_role(Role::Operator, cluster))?;
+        if require_schedule_role(caller, Role::Operator, &schedule).is_err() {
+            values::refuse_fixed(&saved, requested)?;
+        }
+        let (owner, work) = self.prepare_run(&mut schedule, &saved, requested).await?;
+        if !self.is_runner(caller, &schedule).await? {
+            // The run has the owner's rights, so check that the caller does not gain any rights through it.
+            require_schedule_role(caller, Role::Operator, &schedule)?;
+        }
 
+        let request = RunRequest {
+            account: caller.name.clone(),
+            values: values::describe(&saved, requested),
+        };
+        let (open, catch_up) = self.read_situation(&schedule).await?;
         let situation = Situation {
             id: &schedule.id,
             owner: &schedule.owner,
-            open: self.open_run(&schedule).await?,
+            open,
+            catch_up,
         };
         // This claims the run. It fails with the job of an earlier run that is still open.
-        schedule.progress.request(situation, key.clone()).map_err(|job| {
-            Problem::new(
-                409,
-                "conflict",
-                format!("job {job} of an earlier run has not ended: wait, or cancel it"),
-            )
-        })?;
+        schedule
+            .progress
+            .request(situation, key.clone(), request)
+            .map_err(|job| {
+                Problem::new(
+                    409,
+                    "conflict",
+                    format!("job {job} of an earlier run has not ended: wait, or cancel it"),
+                )
+            })?;
         self.save_schedule(&schedule, ScheduleChange::Progress, Vec::new())
             .await?;
 
         let submitted = work.submit(self, owner, Some(&key)).await;
-        self.settle_claim(&mut schedule, &caller.name, claim_outcome(&submitted)?)
-            .await?;
+        self.settle_claim(&mut schedule, claim_outcome(&submitted)?).await?;
         submitted.map(|job| StartedRun { kind, job, replayed: false })
     }
 
-    async fn run_if_due(self: &Arc<Self>, schedule: &mut Schedule) -> Result<(), Problem> {
+    /// Returns the job of the run that already has the idempotency key `key`. Fails if that run had other values.
+    async fn earlier_run(
+        self: &Arc<Self>,
+        schedule: &Schedule,
+        saved: &SavedWork,
+        requested: &Values,
+        key: &str,
+    ) -> Result<Option<JobId>, Problem> {
+        let owned_schedule = schedule.clone();
+        let key = key.to_owned();
+        let found = self
+            .read(move |store| store.run_with_key(&owned_schedule, &key))
+            .await?;
+        let Some(id) = found else { return Ok(None) };
+
+        // After an edit, the same values may give another job, so the two cannot be compared.
+        let job = self.read(move |store| store.job_row(id)).await?;
+        let comparable = job.filter(|job| job.created_at >= schedule.saved_at);
+        if let Some(job) = comparable.filter(|_| saved.template().is_some() || !requested.is_empty())
+            && let ScheduledWork::Job(spec) = saved.render(requested)?
+            && job.request_hash != Some(secret::hash_request(&spec))
+        {
+            let detail = format!("this key has started job {id} with other values: use a new key");
+            return Err(Problem::new(409, "conflict", detail).at("Idempotency-Key"));
+        }
+        Ok(Some(id))
+    }
+
+    /// Handles the schedule's due times up to now, and starts the run of the latest one.
+    pub(super) async fn run_if_due(self: &Arc<Self>, schedule: &mut Schedule) -> Result<(), Problem> {
         self.recover_claim(schedule).await?;
         let Some(calendar) = schedule.calendar()? else {
             return Ok(());
         };
 
+        let (open, catch_up) = self.read_situation(schedule).await?;
         let situation = Situation {
             id: &schedule.id,
             owner: &schedule.owner,
-            open: self.open_run(schedule).await?,
+            open,
+            catch_up,
         };
         let now = Now {
             wall: wall_time(),
@@ -209,40 +259,82 @@ impl App {
         };
         // This claims the due time that starts a run, if there is one, and returns the due times that are skipped.
         let skips = schedule.progress.poll(now, &calendar, situation);
-        self.save_schedule(
-            schedule,
-            ScheduleChange::Progress,
-            skips.into_iter().map(ScheduleNote::from).collect(),
-        )
-        .await?;
+        self.start_claimed(schedule, skips.into_iter().map(ScheduleNote::from).collect())
+            .await
+    }
 
+    /// Starts the run of the last due time if that was refused, and the schedule may still catch up on it.
+    pub(super) async fn run_if_refused(self: &Arc<Self>, schedule: &mut Schedule) -> Result<(), Problem> {
+        if schedule.paused || schedule.catch_up.is_none() {
+            return Ok(());
+        }
+
+        let (open, catch_up) = self.read_situation(schedule).await?;
+        let situation = Situation {
+            id: &schedule.id,
+            owner: &schedule.owner,
+            open,
+            catch_up,
+        };
+        schedule.progress.claim_refused(wall_time(), situation);
+        self.start_claimed(schedule, Vec::new()).await
+    }
+
+    /// Saves the schedule's progress with `notes`, and then submits the work if a due time has been claimed.
+    async fn start_claimed(self: &Arc<Self>, schedule: &mut Schedule, notes: Vec<ScheduleNote>) -> Result<(), Problem> {
+        self.save_schedule(schedule, ScheduleChange::Progress, notes).await?;
         let Some(Claim { key, .. }) = schedule.progress.claim().cloned() else {
             return Ok(());
         };
-        let outcome = match self.select_hosts(schedule).await {
+
+        let prepared = match self.read_schedule_work(schedule).await {
+            Ok(saved) => self.prepare_run(schedule, &saved, &Values::new()).await,
+            Err(problem) => Err(problem),
+        };
+        let outcome = match prepared {
             Ok((owner, work)) => claim_outcome(&work.submit(self, owner, Some(&key)).await)?,
             Err(problem) => refused_outcome(&problem),
         };
-        self.settle_claim(schedule, "server", outcome).await
+        self.settle_claim(schedule, outcome).await
     }
 
-    /// Returns the owner's account with its current rights, and the schedule's work. Sets `schedule.clusters` to the
-    /// clusters of the hosts that the work selects.
-    async fn select_hosts(self: &Arc<Self>, schedule: &mut Schedule) -> Result<(Account, ScheduledWork), Problem> {
-        if self.account_created_at(&schedule.owner).await? != Some(schedule.owner_since) {
-            let detail = format!(
-                "its owner {} was removed: take it over with `hearsay schedule add --replace`",
-                schedule.owner
-            );
-            return Err(Problem::new(409, "conflict", detail));
-        }
+    /// Returns the job of the schedule's unfinished run, and the limits within which it catches up on a missed run.
+    async fn read_situation(
+        self: &Arc<Self>,
+        schedule: &Schedule,
+    ) -> Result<(Option<JobId>, Option<CatchUp>), Problem> {
+        let catch_up = match schedule.catch_up {
+            Some(delay) => Some(CatchUp {
+                delay,
+                restored_at: self.read(Store::restored_at).await?,
+            }),
+            None => None,
+        };
+        Ok((self.open_run(schedule).await?, catch_up))
+    }
 
-        let owner = self.account_named(schedule.owner.clone()).await?;
-        let work = self.read_schedule_work(schedule).await?;
-        // Check this first, because an owner without any role would get the misleading error that there is no host.
-        owner.require_role_somewhere(Role::Operator)?;
+    /// Returns the owner's account with its current rights, and the request of a run with these values. Sets
+    /// `schedule.clusters` to the clusters of the hosts that the work can select.
+    async fn prepare_run(
+        self: &Arc<Self>,
+        schedule: &mut Schedule,
+        saved: &SavedWork,
+        requested: &Values,
+    ) -> Result<(Account, ScheduledWork), Problem> {
+        let owned_schedule = schedule.clone();
+        let read = move |store: &Store| Ok((read_owner(store, &owned_schedule)?, Inventory::read(store)?));
+        let (owner, inventory) = self.read_in(ReadKind::List, read).await?;
+        let mut owner = owner.ok_or_else(|| owner_removed(schedule))?;
+        owner.schedule_artifacts = saved.artifacts();
 
-        schedule.clusters = work.clusters(self, &owner).await?;
+        let work = saved.render(requested)?;
+        let selected = inventory.select(&owner, &work)?;
+        values::refuse_wider_hosts(&inventory, &owner, saved, requested, &selected)?;
+
+        // A value that narrows the hosts of one run must not change who may see and edit the schedule.
+        let mut hosts = inventory.possible_hosts(&owner, saved);
+        hosts.extend(selected.into_iter().flatten());
+        schedule.clusters = inventory.clusters_of(&hosts);
         Ok((owner, work))
     }
 
@@ -263,20 +355,15 @@ impl App {
             .job_of_key(author, key)
             .await?
             .map_or(Outcome::Lost, |job| Outcome::Accepted(Some(job)));
-        self.settle_claim(schedule, "server", outcome).await
+        self.settle_claim(schedule, outcome).await
     }
 
     /// Ends the schedule's claim with `outcome`, and saves that with an event about the start or the skip.
-    async fn settle_claim(&self, schedule: &mut Schedule, who: &str, outcome: Outcome) -> Result<(), Problem> {
-        let job = if let Outcome::Accepted(job) = outcome {
-            job
-        } else {
-            None
+    async fn settle_claim(&self, schedule: &mut Schedule, outcome: Outcome) -> Result<(), Problem> {
+        let started = match (&outcome, schedule.progress.claim()) {
+            (&Outcome::Accepted(Some(job)), Some(claim)) => Some(started_note(job, claim, schedule)),
+            _ => None,
         };
-        let started = job.map(|id| ScheduleNote {
-            job,
-            ..ScheduleNote::new(who, SCHEDULE_STARTED, format!("started job {id}"))
-        });
         let skipped = schedule.progress.settle(wall_time(), outcome).map(ScheduleNote::from);
         self.save_schedule(
             schedule,
@@ -295,51 +382,25 @@ impl App {
     }
 
     /// Returns the job of the schedule's unfinished run, if there is one.
-    async fn open_run(self: &Arc<Self>, schedule: &Schedule) -> Result<Option<JobId>, Problem> {
+    pub(super) async fn open_run(self: &Arc<Self>, schedule: &Schedule) -> Result<Option<JobId>, Problem> {
         let schedule = schedule.clone();
         self.read(move |store| store.open_run(&schedule)).await
     }
+}
 
-    /// Retries a job. The retry of a schedule's job counts as a run, so it is refused while another run has not ended.
-    pub(crate) async fn retry_job(self: &Arc<Self>, account: Account, job: JobId) -> Result<Answer, Problem> {
-        let app = Arc::clone(self);
-        let retry = async move {
-            let schedule = app.read(move |store| store.schedule_of_job(job)).await?;
-            if let Some(schedule) = &schedule {
-                app.refuse_overlapping_retry(schedule, job).await?;
-            }
+/// Returns the event about the start of a claimed run, which says who has asked for it, and with which values.
+fn started_note(job: JobId, claim: &Claim, schedule: &Schedule) -> ScheduleNote {
+    let is_late = |due: &Time| schedule.catch_up.is_some() && wall_time().since(*due) > LATE_DELAY;
+    let detail = match (&claim.request, claim.due.filter(is_late)) {
+        (Some(RunRequest { values, .. }), _) if !values.is_empty() => format!("started job {job} with {values}"),
+        (_, Some(due)) => format!("started job {job} late, for the due time {due}"),
+        _ => format!("started job {job}"),
+    };
 
-            let who = account.name;
-            let answer = app
-                .ask_driver(|reply| DriverMessage::Retry(who.clone(), job, reply))
-                .await?;
-
-            if let (Some(schedule), &Answer::Job(retry)) = (schedule, &answer)
-                && app.read(move |store| store.origin_of_job(retry)).await?.is_none()
-            {
-                let note = ScheduleNote {
-                    job: Some(retry),
-                    ..ScheduleNote::new(&who, SCHEDULE_RETRIED, format!("retried job {job} as job {retry}"))
-                };
-                app.save_schedule(&schedule, ScheduleChange::Progress, vec![note])
-                    .await?;
-            }
-            Ok(answer)
-        };
-        Arc::clone(self).change_schedules(retry).await
-    }
-
-    async fn refuse_overlapping_retry(self: &Arc<Self>, schedule: &Schedule, job: JobId) -> Result<(), Problem> {
-        // If the open run is this job itself or its retry, leave the refusal to the engine (the state machine that
-        // decides about jobs), which has a more precise message.
-        let latest = self.read(move |store| store.latest_attempt(job)).await?;
-        match self.open_run(schedule).await? {
-            Some(open) if open != latest => {
-                let detail = format!("job {open} of the same schedule has not ended: wait, or cancel it");
-                Err(Problem::new(409, "conflict", detail))
-            }
-            _ => Ok(()),
-        }
+    let who = claim.request.as_ref().map_or("server", |request| &request.account);
+    ScheduleNote {
+        job: Some(job),
+        ..ScheduleNote::new(who, SCHEDULE_STARTED, detail)
     }
 }
 

@@ -2,28 +2,35 @@
 //! server runs on request or at the times of a cron expression. A patch upgrades installed packages, and a sync
 //! installs the latest version of some software on the hosts that lag.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use control::model::account::Role;
-use control::model::patch::NewPatch;
-use control::model::spec::JobSpec;
-use control::model::text;
+use control::model::{duration, text};
 use control::schedules::{Calendar as _, Progress};
+use control::template::{JobTemplate, Values};
 use gossip_node::http::{Body, Parameters, Problem};
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::require_schedule_role;
+use super::targets::Inventory;
 use super::view::ScheduleDetails;
 use crate::api::access::Account;
 use crate::api::{App, AppState, internal_error};
 use crate::clock::wall_time;
-use crate::schedules::{CronCalendar, Schedule, ScheduleNote, ScheduledWork, SyncOptions, Timing};
+use crate::schedules::{CronCalendar, SavedWork, Schedule, ScheduleNote, Timing, WorkFields};
 use crate::secret;
 use crate::store::Store;
+use crate::store::readers::ReadKind;
 use crate::store::schedules::ScheduleChange;
+
+/// The longest delay with which a schedule may start a missed run. The history must still have any restore in that time.
+const CATCH_UP_MAX: Duration = Duration::from_hours(31 * 24);
 
 /// The largest number of schedules on a server.
 const SCHEDULES_MAX: u64 = 1000;
@@ -34,9 +41,29 @@ pub(super) struct NewSchedule {
     name: String,
     cron: Option<String>,
     zone: Option<String>,
-    job: Option<JobSpec>,
-    patch: Option<Box<NewPatch>>,
-    sync: Option<SyncOptions>,
+    #[serde(default, with = "duration::option")]
+    catch_up: Option<Duration>,
+    job: Option<Value>,
+    patch: Option<Value>,
+    sync: Option<Value>,
+    #[serde(default)]
+    values: Values,
+}
+
+/// A [`NewSchedule`] that has been parsed and checked, as far as that needs no database.
+struct ValidSchedule {
+    name: String,
+    timing: Option<Timing>,
+    catch_up: Option<Duration>,
+    work: SavedWork,
+}
+
+/// The result of checking work against the present hosts and rights.
+pub(super) struct CheckedWork {
+    /// The clusters of all hosts that the work can select.
+    pub(super) clusters: BTreeSet<String>,
+    /// The reason why a run would be refused now, if that may pass.
+    pub(super) warning: Option<String>,
 }
 
 #[derive(Clone, Copy, Default, Deserialize)]
@@ -54,52 +81,70 @@ pub(super) async fn add(
     Body(new): Body<NewSchedule>,
 ) -> Result<(StatusCode, Json<ScheduleDetails>), Problem> {
     account.require_role_somewhere(Role::Operator)?;
-    let (name, timing, work) = new.validate()?;
+    let new = new.validate()?;
     Arc::clone(&app)
-        .change_schedules(async move { app.add_schedule(account, name, timing, work, options).await })
+        .change_schedules(async move { app.add_schedule(account, new, options).await })
         .await
 }
 
-fn invalid(field: &str, detail: impl Into<String>) -> Problem {
+pub(super) fn invalid(field: &str, detail: impl Into<String>) -> Problem {
     Problem::new(400, "not valid", detail.into()).at(field)
 }
 
 impl NewSchedule {
-    /// Validates the request, and returns the schedule's name, its times if it has any, and its work.
-    fn validate(self) -> Result<(String, Option<Timing>, ScheduledWork), Problem> {
-        let Self { name, cron, zone, job, patch, sync } = self;
+    fn validate(self) -> Result<ValidSchedule, Problem> {
+        let Self {
+            name,
+            cron,
+            zone,
+            catch_up,
+            job,
+            patch,
+            sync,
+            values,
+        } = self;
         text::check_name("the schedule", &name).map_err(|detail| invalid("name", detail))?;
 
-        let timing = match (cron, zone) {
-            (None, None) => None,
-            (Some(cron), Some(zone)) => Some(check_timing(&cron, &zone)?),
-            (Some(_), None) => return Err(invalid("zone", "`cron` needs `zone`, such as Europe/Berlin or UTC")),
-            (None, Some(_)) => return Err(invalid("cron", "`zone` belongs to `cron`, which is missing")),
-        };
+        let timing = parse_timing(cron.as_deref(), zone.as_deref())?;
+        let work = WorkFields { job, patch, sync, values }.parse(&name)?;
+        check_catch_up(timing.as_ref(), catch_up)?;
+        check_runs_unattended(timing.as_ref(), &work)?;
+        Ok(ValidSchedule { name, timing, catch_up, work })
+    }
+}
 
-        let work = match (job, patch, sync) {
-            (Some(mut spec), None, None) => {
-                if spec.job.name.is_empty() {
-                    spec.job.name.clone_from(&name);
-                }
-                ScheduledWork::Job(spec)
-            }
-            (None, Some(patch), None) => ScheduledWork::Patch(patch),
-            (None, None, Some(sync)) => ScheduledWork::Sync(sync),
-            _ => {
-                return Err(invalid(
-                    "job",
-                    "a schedule needs exactly one of `job`, `patch` and `sync`",
-                ));
-            }
-        };
+pub(super) fn check_catch_up(timing: Option<&Timing>, catch_up: Option<Duration>) -> Result<(), Problem> {
+    match catch_up {
+        Some(_) if timing.is_none() => Err(invalid("catch_up", "`catch_up` belongs to `cron`, which is missing")),
+        Some(delay) if delay.is_zero() || delay > CATCH_UP_MAX => Err(invalid(
+            "catch_up",
+            "`catch_up` is a delay of up to 31 days, such as 2h",
+        )),
+        _ => Ok(()),
+    }
+}
 
-        Ok((name, timing, work))
+/// Fails if a schedule has times, but a parameter that only somebody who asks for a run could give a value.
+pub(super) fn check_runs_unattended(timing: Option<&Timing>, work: &SavedWork) -> Result<(), Problem> {
+    let template = work.template().filter(|_| timing.is_some());
+    match template.and_then(|(template, saved)| template.missing(saved).next()) {
+        Some(name) => Err(invalid(
+            &format!("values.{name}"),
+            format!("`{name}` is required, and a timed run has nobody to ask: add --param {name}=VALUE"),
+        )),
+        None => Ok(()),
     }
 }
 
 /// Validates a cron expression and its time zone, and returns both in their normal form.
-fn check_timing(cron: &str, zone: &str) -> Result<Timing, Problem> {
+pub(super) fn parse_timing(cron: Option<&str>, zone: Option<&str>) -> Result<Option<Timing>, Problem> {
+    let (cron, zone) = match (cron, zone) {
+        (None, None) => return Ok(None),
+        (Some(cron), Some(zone)) => (cron, zone),
+        (Some(_), None) => return Err(invalid("zone", "`cron` needs `zone`, such as Europe/Berlin or UTC")),
+        (None, Some(_)) => return Err(invalid("cron", "`zone` belongs to `cron`, which is missing")),
+    };
+
     let calendar = CronCalendar::new(cron, zone)?;
     if calendar.after(wall_time()).is_none() {
         return Err(invalid(
@@ -107,10 +152,21 @@ fn check_timing(cron: &str, zone: &str) -> Result<Timing, Problem> {
             format!("the cron expression {cron:?} is never due: check its day and month"),
         ));
     }
-    Ok(Timing {
+    Ok(Some(Timing {
         cron: Vec::from_iter(cron.split_whitespace()).join(" "),
         zone: calendar.zone_name().to_owned(),
-    })
+    }))
+}
+
+/// Describes for the history when and as whom a schedule runs.
+pub(super) fn describe_runs(schedule: &Schedule) -> String {
+    let when = schedule.timing.as_ref().map_or("on request".to_owned(), |timing| {
+        format!("at {} in {}", timing.cron, timing.zone)
+    });
+    let catch_up = schedule
+        .catch_up
+        .map(|delay| format!(", up to {} late", duration::format(delay)));
+    format!("runs {when} as {}{}", schedule.owner, catch_up.unwrap_or_default())
 }
 
 impl App {
@@ -118,9 +174,7 @@ impl App {
     async fn add_schedule(
         self: &Arc<Self>,
         account: Account,
-        name: String,
-        timing: Option<Timing>,
-        work: ScheduledWork,
+        ValidSchedule { name, timing, catch_up, work }: ValidSchedule,
         SaveScheduleQuery { replace, dry_run }: SaveScheduleQuery,
     ) -> Result<(StatusCode, Json<ScheduleDetails>), Problem> {
         let old = self.check_schedule_name(&account, &name, replace).await?;
@@ -128,15 +182,7 @@ impl App {
         // Hold this lock, so that no artifact is deleted between its check and the saving of the schedule that keeps
         // it.
         let _catalogue = self.artifacts.catalogue_lock.lock().await;
-        let clusters = work.clusters(self, &account).await?;
-        // Without an idempotency key, `submit` is a dry run that only validates the work.
-        let warning = match work.clone().submit(self, account.clone(), None).await {
-            Ok(_) => None,
-            // A conflict such as an absent host (409), or a full queue (429), causes only a warning, because it may be
-            // over by the first run.
-            Err(problem) if [409, 429].contains(&problem.status) => Some(problem.detail),
-            Err(problem) => return Err(problem),
-        };
+        let CheckedWork { clusters, warning } = self.check_work(&account, &work).await?;
 
         let removed = || Problem::new(403, "not allowed", "the account was removed");
         // The account's creation time tells the owner from a later account with the same name.
@@ -150,11 +196,13 @@ impl App {
             name,
             id,
             kind: work.kind(),
+            takes_parameters: work.template().is_some(),
             owner: account.name.clone(),
             owner_since,
             clusters,
             paused: timing.is_some() && old.as_ref().is_some_and(|old| old.paused),
             timing,
+            catch_up,
             saved_at: now,
             progress: old.as_ref().map_or_else(Progress::default, |old| old.progress.clone()),
         };
@@ -169,10 +217,7 @@ impl App {
             } else {
                 "schedule.added"
             };
-            let when = schedule.timing.as_ref().map_or("on request".to_owned(), |timing| {
-                format!("at {} in {}", timing.cron, timing.zone)
-            });
-            let note = ScheduleNote::new(&account.name, what, format!("runs {when} as {}", account.name));
+            let note = ScheduleNote::new(&account.name, what, describe_runs(&schedule));
             self.save_schedule(&schedule, ScheduleChange::Work(work.clone()), vec![note])
                 .await?;
         }
@@ -185,6 +230,40 @@ impl App {
             StatusCode::CREATED
         };
         Ok((status, Json(details)))
+    }
+
+    /// Checks that `owner` could run the work now, also with each choice that selects hosts or a setting.
+    pub(super) async fn check_work(
+        self: &Arc<Self>,
+        owner: &Account,
+        work: &SavedWork,
+    ) -> Result<CheckedWork, Problem> {
+        // Each `ReadKind` has its own share of the database's connections.
+        let inventory = self.read_in(ReadKind::List, Inventory::read).await?;
+        let mut hosts = BTreeSet::new();
+        let mut warning = None;
+
+        // Any choice may be unfit for its place, for example in a line of shell.
+        work.samples_of_choices(|_, _| true)
+            .try_for_each(|sample| sample.map(drop))?;
+
+        let varies =
+            |template: &JobTemplate, name: &str| template.chooses_hosts(name) || template.chooses_setting(name);
+        for sample in [work.sample()].into_iter().chain(work.samples_of_choices(varies)) {
+            let sample = sample?;
+            hosts.extend(inventory.select(owner, &sample)?.into_iter().flatten());
+
+            // Without an idempotency key, `submit` is a dry run that only validates the work.
+            match sample.submit(self, owner.clone(), None).await {
+                Ok(_) => {}
+                // A conflict such as an absent host (409), or a full queue (429), causes only a warning, because it may
+                // be over by the first run.
+                Err(problem) if [409, 429].contains(&problem.status) => warning = warning.or(Some(problem.detail)),
+                Err(problem) => return Err(problem),
+            }
+        }
+
+        Ok(CheckedWork { clusters: inventory.clusters_of(&hosts), warning })
     }
 
     /// Checks that the account may save a schedule under this name, and that the server has room for it. Returns the

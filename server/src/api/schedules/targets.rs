@@ -4,17 +4,19 @@ use std::collections::BTreeSet;
 
 use control::model::account::Role;
 use control::model::host::Host;
-use control::model::select::Select;
+use control::template::JobTemplate;
 use gossip_node::http::Problem;
 
 use crate::api::access::Account;
 use crate::api::components::choose_visible_hosts;
-use crate::schedules::Schedule;
+use crate::schedules::{SavedWork, Schedule, ScheduledWork};
+use crate::store::secrets::{self, SecretRow};
 use crate::store::{self, Store};
 
 /// What the server has at one moment, and what the work of a schedule may refer to.
 pub(super) struct Inventory {
     hosts: Vec<Host>,
+    secrets: Vec<SecretRow>,
 }
 
 /// Reads the account of a schedule's owner with its present roles. Returns `None` if the account has been removed, even
@@ -38,33 +40,59 @@ pub(super) fn owner_removed(schedule: &Schedule) -> Problem {
 
 impl Inventory {
     pub(super) fn read(store: &Store) -> store::Result<Self> {
-        Ok(Self { hosts: store.hosts()? })
+        Ok(Self { hosts: store.hosts()?, secrets: store.secrets()? })
     }
 
-    /// Returns the hosts of a run that started now, or the reason why that run would be refused.
+    /// Returns the hosts of the runs that could start now, or the reason why a run would be refused.
     pub(super) fn hosts_of_next_run(
         &self,
         store: &Store,
         schedule: &Schedule,
+        work: &SavedWork,
     ) -> store::Result<Result<BTreeSet<String>, String>> {
         let Some(owner) = read_owner(store, schedule)? else {
             return Ok(Err(owner_removed(schedule).detail));
         };
-        let work = match store.schedule_work(&schedule.name) {
-            Ok(Some(work)) => work,
-            Ok(None) => return Ok(Err("it was removed".to_owned())),
-            Err(error) if error.is_missing_key() => return Ok(Err(error.to_string())),
-            Err(error) => return Err(error),
-        };
 
-        let stages = self.select(&owner, work.choices_of_hosts());
-        Ok(stages
-            .map(|stages| stages.into_iter().flatten().collect())
-            .map_err(|problem| problem.detail))
+        let mut samples = std::iter::once(work.sample()).chain(work.samples_of_choices(JobTemplate::chooses_setting));
+        if let Some(obstacle) = samples.find_map(|sample| self.obstacle_of_secrets(&owner, &sample.ok()?)) {
+            return Ok(Err(obstacle));
+        }
+
+        let hosts = self.possible_hosts(&owner, work);
+        let first_run = work.sample().and_then(|sample| self.select(&owner, &sample));
+        Ok(match first_run {
+            // A schedule without times is still of use while any of its choices is.
+            Err(problem) if hosts.is_empty() || schedule.timing.is_some() => Err(problem.detail),
+            _ => Ok(hosts),
+        })
     }
 
-    /// Returns the hosts that each choice selects in a request of `account`.
-    pub(super) fn select(&self, account: &Account, mut choices: Vec<Select>) -> Result<Vec<BTreeSet<String>>, Problem> {
+    /// Returns why a job could not get the named secrets to which it refers.
+    fn obstacle_of_secrets(&self, account: &Account, work: &ScheduledWork) -> Option<String> {
+        let ScheduledWork::Job(spec) = work else { return None };
+        if spec.options.stages.iter().all(|stage| stage.host.secrets.is_empty()) {
+            return None;
+        }
+
+        let stages = self.select(account, work).ok()?;
+        let clusters = Vec::from_iter(stages.iter().map(|hosts| self.clusters_of(hosts)));
+        secrets::obstacle(&spec.options, &clusters, &self.secrets)
+    }
+
+    /// Returns all hosts that the work can select with its own values and its choices.
+    pub(super) fn possible_hosts(&self, account: &Account, work: &SavedWork) -> BTreeSet<String> {
+        let samples = work
+            .samples_of_choices(JobTemplate::chooses_hosts)
+            .chain([work.sample()]);
+        let selections = samples.filter_map(|sample| self.select(account, &sample.ok()?).ok());
+        selections.flatten().flatten().collect()
+    }
+
+    /// Returns the hosts of each stage, if `account` submitted the work now.
+    pub(super) fn select(&self, account: &Account, work: &ScheduledWork) -> Result<Vec<BTreeSet<String>>, Problem> {
+        let mut choices = work.choices_of_hosts();
+
         // Check this first, because an account without any role would get the misleading error that there is no host.
         account.require_role_somewhere(Role::Operator)?;
         account.restrict_to_operable(&self.hosts, choices.iter_mut().collect())?;

@@ -8,22 +8,27 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use control::fleet::Event;
-use control::model::account::Role;
+use control::model::duration;
 use control::model::job::{JobId, NewStage, Stage, State};
 use control::model::spec::JobSpec;
 use control::model::time::Time;
+use control::template::{JobTemplate, Parameter, Values};
 use gossip_node::http::Problem;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::require_schedule_role;
+use super::rights::ScheduleRights;
+use super::targets::Inventory;
+use super::values::is_fixed_for_runners;
 use crate::api::App;
 use crate::api::access::{Account, Visibility};
 use crate::api::job_view::StageView;
 use crate::clock::wall_time;
-use crate::schedules::{Schedule, ScheduledWork, WorkKind};
+use crate::schedules::{SavedWork, Schedule, ScheduledWork, WorkKind};
 use crate::store::{self, Store};
 
+/// The number of upcoming due times in the summary of a schedule.
+pub(super) const SUMMARY_DUE_TIMES: usize = 1;
 /// The number of upcoming due times that the details of a schedule show.
 const SHOWN_DUE_TIMES: usize = 10;
 /// The maximum number of events that the details of a schedule show.
@@ -35,14 +40,60 @@ pub(super) struct ScheduleView {
     name: String,
     kind: WorkKind,
     owner: String,
+    /// It is empty for an account that may only run the schedule.
     clusters: BTreeSet<String>,
     cron: Option<String>,
     zone: Option<String>,
+    catch_up: Option<String>,
     paused: bool,
     saved_at: Time,
     next: Vec<DueTimeView>,
     last_run: Option<RunView>,
     last_skip: Option<SkipView>,
+    /// True if the saved job declares parameters.
+    takes_parameters: bool,
+    /// The accounts that may run the schedule without a role. One of those does not see the others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    runners: Option<BTreeSet<String>>,
+    may: ScheduleRights,
+}
+
+/// A parameter of a saved job, as the form of a run needs it.
+#[derive(Serialize)]
+struct ParameterView {
+    name: String,
+    description: Option<String>,
+    /// The value of a run that gives none. It is also `None` if that value may not be shown.
+    default: Option<String>,
+    choices: Option<Vec<String>>,
+    pattern: Option<String>,
+    secret: bool,
+    /// True if a run must give a value.
+    required: bool,
+    /// True if a run cannot give a value, or only that of an operator.
+    fixed: bool,
+}
+
+impl ParameterView {
+    fn list(template: &JobTemplate, saved: &Values, rights: ScheduleRights) -> Vec<Self> {
+        let view = |(name, parameter): (&String, &Parameter)| {
+            let own_value = template.own_value(name, saved);
+            let fixed = is_fixed_for_runners(template, saved, name) || !template.accepts_requests(name, saved);
+            // A fixed value is a part of the work, which a runner does not see.
+            let is_shown = !template.is_hidden(name) && (rights.view || !fixed);
+            Self {
+                name: name.clone(),
+                description: parameter.description.clone(),
+                default: own_value.filter(|_| is_shown).cloned(),
+                choices: Some(parameter.choices.clone()).filter(|choices| !choices.is_empty()),
+                pattern: parameter.pattern.clone(),
+                secret: template.is_secret(name),
+                required: own_value.is_none(),
+                fixed,
+            }
+        };
+        template.parameters().iter().map(view).collect()
+    }
 }
 
 /// A time at which a schedule is due.
@@ -95,7 +146,10 @@ pub(super) struct ScheduleDetails {
     /// The saved work, as an object whose only key is the kind of the schedule.
     #[serde(flatten)]
     work: Value,
+    parameters: Vec<ParameterView>,
     events: Vec<Event>,
+    /// The reason why no run could start now, such as a removed owner or a choice that leaves no host.
+    obstacle: Option<String>,
     /// The reason why a run would be refused now. It is set only in the response to saving a schedule.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) warning: Option<String>,
@@ -103,7 +157,7 @@ pub(super) struct ScheduleDetails {
 
 impl ScheduleView {
     /// Builds the summary of a schedule, with at most `count` upcoming due times.
-    pub(super) fn read(store: &Store, schedule: Schedule, count: usize) -> store::Result<Self> {
+    pub(super) fn read(store: &Store, schedule: Schedule, rights: ScheduleRights, count: usize) -> store::Result<Self> {
         // A schedule that is paused or runs only on request has no calendar. Its `progress` records the handled due
         // times and the latest runs.
         let calendar = schedule.calendar().ok().flatten();
@@ -112,12 +166,18 @@ impl ScheduleView {
             .map(|run| RunView::read(store, &schedule, run.at, run.job))
             .transpose()?;
 
+        let runners = rights
+            .view
+            .then(|| store.runners_of_schedule(&schedule.name))
+            .transpose()?;
         let Schedule {
             name,
             kind,
             owner,
             clusters,
             timing,
+            catch_up,
+            takes_parameters,
             paused,
             saved_at,
             progress,
@@ -138,14 +198,18 @@ impl ScheduleView {
             name,
             kind,
             owner,
-            clusters,
+            clusters: if rights.view { clusters } else { BTreeSet::new() },
             cron,
             zone,
+            catch_up: catch_up.map(duration::format),
             paused,
             saved_at,
             next: next.collect(),
             last_run,
             last_skip,
+            takes_parameters,
+            runners,
+            may: rights,
         })
     }
 }
@@ -156,30 +220,48 @@ impl ScheduleDetails {
         app: &Arc<App>,
         account: &Account,
         schedule: Schedule,
-        work: ScheduledWork,
+        work: SavedWork,
     ) -> Result<Self, Problem> {
-        let visibility = if require_schedule_role(account, Role::Operator, &schedule).is_ok() {
-            Visibility::Operator
-        } else {
-            Visibility::Viewer
-        };
-        let work = match work {
-            ScheduledWork::Job(spec) => json!({ "job": saved_job_json(spec, visibility) }),
-            ScheduledWork::Patch(_) | ScheduledWork::Sync(_) => json!(work),
+        let rights = ScheduleRights::new(account, &schedule, app.is_runner(account, &schedule).await?);
+        let parameters = work
+            .template()
+            .map(|(template, saved)| ParameterView::list(template, saved, rights));
+        let work_view = match (rights.edit, rights.view) {
+            (true, _) => work_json(&work, Visibility::Operator)?,
+            (false, true) => work_json(&work, Visibility::Viewer)?,
+            (false, false) => json!({}),
         };
 
         let account_name = account.name.clone();
         app.read(move |store| {
             let events = store.schedule_events(&schedule.id, SHOWN_EVENTS_MAX, &account_name)?;
+            let obstacle = Inventory::read(store)?
+                .hosts_of_next_run(store, &schedule, &work)?
+                .err();
             Ok(Self {
-                view: ScheduleView::read(store, schedule, SHOWN_DUE_TIMES)?,
-                work,
+                view: ScheduleView::read(store, schedule, rights, SHOWN_DUE_TIMES)?,
+                work: work_view,
+                parameters: parameters.unwrap_or_default(),
                 events,
+                obstacle,
                 warning: None,
             })
         })
         .await
     }
+}
+
+/// Returns an object whose only key is the kind of the work.
+fn work_json(work: &SavedWork, visibility: Visibility) -> Result<Value, Problem> {
+    let outline = work.template().map(|(template, saved)| template.render_outline(saved));
+    let outline = outline.and_then(|job| serde_json::from_value(job).ok());
+
+    Ok(
+        match outline.map_or_else(|| work.sample(), |spec| Ok(ScheduledWork::Job(spec)))? {
+            ScheduledWork::Job(spec) => json!({ "job": saved_job_json(spec, visibility) }),
+            other => json!(other),
+        },
+    )
 }
 
 /// Returns the JSON view of a saved job. Because the job has not been submitted, each stage shows its choice of hosts

@@ -1,28 +1,17 @@
 //! Submits the work of a schedule through the same code as an ordinary API request. The *work* is a job, a patch (an
 //! upgrade of installed packages), or a sync (which installs the latest version of some software on hosts that lag).
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use control::engine::Answer;
 use control::model::job::JobId;
 use gossip_node::http::Problem;
 
-use super::targets::Inventory;
 use crate::api::access::Account;
 use crate::api::{App, sync};
 use crate::schedules::{ScheduledWork, SyncOptions};
-use crate::store::readers::ReadKind;
 
 impl ScheduledWork {
-    /// Returns the clusters of the hosts that this work would select if `account` submitted it now.
-    pub(crate) async fn clusters(&self, app: &Arc<App>, account: &Account) -> Result<BTreeSet<String>, Problem> {
-        // Each `ReadKind` has its own share of the database's connections.
-        let inventory = app.read_in(ReadKind::List, Inventory::read).await?;
-        let stages = inventory.select(account, self.choices_of_hosts())?;
-        Ok(inventory.clusters_of(&stages.into_iter().flatten().collect()))
-    }
-
     /// Submits the work as a request of `account`, and returns its job, if one was started. Without an idempotency key,
     /// this is a dry run.
     pub(crate) async fn submit(

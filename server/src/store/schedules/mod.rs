@@ -17,13 +17,16 @@ use super::Store;
 use super::accounts::sees_event;
 use super::database::{Database, Result, SqlRow, StoreError, params};
 use super::rows::{self, EVENT_COLUMNS, read_json, sql_int, to_json, upsert};
-use crate::schedules::{SCHEDULE_RETRIED, SCHEDULE_SKIPPED, SCHEDULE_STARTED, Schedule, ScheduledWork};
+use crate::schedules::{SCHEDULE_RETRIED, SCHEDULE_SKIPPED, SCHEDULE_STARTED, SavedWork, Schedule};
 
 /// The version of the JSON format of a schedule and of its work.
 const FORMAT_VERSION: u32 = 1;
 
 /// The version of work that has an option which readers of version 1 refuse.
 const FORMAT_WITH_MAINTENANCE: u32 = 2;
+
+/// The version of a job with parameters, and of a schedule that catches up or names who has requested its claimed run.
+const FORMAT_WITH_PARAMETERS: u32 = 3;
 
 /// A stored value with the version of its format.
 #[derive(Serialize, Deserialize)]
@@ -37,7 +40,7 @@ pub(crate) enum ScheduleChange {
     /// Saves the schedule, and leaves its work unchanged.
     Progress,
     /// Saves the schedule together with this work.
-    Work(ScheduledWork),
+    Work(SavedWork),
     /// Allows the account with this name to run the schedule.
     AddRunner(String),
     /// Takes that right from the account with this name.
@@ -77,7 +80,10 @@ pub(super) fn write(database: &Database, schedule: &Schedule, change: &ScheduleC
 }
 
 fn write_schedule(database: &Database, schedule: &Schedule) -> Result<()> {
-    let content = to_json(&Versioned { format: FORMAT_VERSION, value: schedule });
+    let content = to_json(&Versioned {
+        format: format_of_schedule(schedule),
+        value: schedule,
+    });
     // The number that is passed to `upsert` says how many of the leading columns form the primary key.
     upsert(
         database,
@@ -88,7 +94,7 @@ fn write_schedule(database: &Database, schedule: &Schedule) -> Result<()> {
     )
 }
 
-fn write_work(database: &Database, name: &str, work: &ScheduledWork) -> Result<()> {
+fn write_work(database: &Database, name: &str, work: &SavedWork) -> Result<()> {
     let encrypted = database.encrypt_json(&Versioned { format: format_of(work), value: work })?;
     upsert(database, "schedule_work", 1, "name, work", params![name, encrypted])?;
 
@@ -113,9 +119,19 @@ pub(super) fn sees_schedule_event(account: &str) -> String {
 }
 
 /// Returns the oldest format that has all options of this work.
-fn format_of(work: &ScheduledWork) -> u32 {
-    if work.has_maintenance_options() {
-        FORMAT_WITH_MAINTENANCE
+fn format_of(work: &SavedWork) -> u32 {
+    match work {
+        SavedWork::Template(_) => FORMAT_WITH_PARAMETERS,
+        SavedWork::Fixed(work) if work.has_maintenance_options() => FORMAT_WITH_MAINTENANCE,
+        SavedWork::Fixed(_) => FORMAT_VERSION,
+    }
+}
+
+/// Returns the oldest format that has all fields which this schedule uses.
+fn format_of_schedule(schedule: &Schedule) -> u32 {
+    let names_requester = schedule.progress.claim().is_some_and(|claim| claim.request.is_some());
+    if schedule.takes_parameters || schedule.catch_up.is_some() || names_requester {
+        FORMAT_WITH_PARAMETERS
     } else {
         FORMAT_VERSION
     }
@@ -123,7 +139,7 @@ fn format_of(work: &ScheduledWork) -> u32 {
 
 /// Checks the format of a stored value, and deserialises it.
 fn decode_versioned<T: DeserializeOwned>(Versioned { format, value }: Versioned<serde_json::Value>) -> Result<T> {
-    if !(FORMAT_VERSION..=FORMAT_WITH_MAINTENANCE).contains(&format) {
+    if !(FORMAT_VERSION..=FORMAT_WITH_PARAMETERS).contains(&format) {
         return Err(StoreError::Other(format!(
             "a schedule has the format {format}: install the version that wrote it"
         )));
@@ -141,6 +157,15 @@ impl Store {
         self.query_all("SELECT content FROM schedule ORDER BY name", &[], read_schedule)
     }
 
+    /// Returns at most `limit` schedules whose names come after `after`, and contain `part` in any letter case.
+    pub(crate) fn schedules_after(&self, after: &str, part: &str, limit: u64) -> Result<Vec<Schedule>> {
+        // `replace` finds the part without the wildcards of `LIKE`, and both databases have it.
+        let sql =
+            "SELECT content FROM schedule WHERE name > ?1 AND (?2 = '' OR replace(lower(name), ?2, '') <> lower(name))
+                   ORDER BY name LIMIT ?3";
+        self.query_all(sql, params![after, part.to_lowercase(), sql_int(limit)], read_schedule)
+    }
+
     pub(crate) fn schedule_count(&self) -> Result<u64> {
         let count = self.query_one("SELECT count(*) FROM schedule", &[], |row| rows::read_u64(row, 0))?;
         Ok(count.unwrap_or(0))
@@ -154,7 +179,7 @@ impl Store {
         )
     }
 
-    pub(crate) fn schedule_work(&self, name: &str) -> Result<Option<ScheduledWork>> {
+    pub(crate) fn schedule_work(&self, name: &str) -> Result<Option<SavedWork>> {
         self.query_one("SELECT work FROM schedule_work WHERE name = ?1", params![name], |row| {
             decode_versioned(self.0.decrypt_json(row, 0)?)
         })
@@ -190,14 +215,29 @@ mod tests {
         assert_eq!(reopen::<Schedule>(&rows[0]).unwrap(), rows[0]);
         rows[1..]
             .iter()
-            .for_each(|work| assert_eq!(reopen::<ScheduledWork>(work).unwrap(), *work));
+            .for_each(|work| assert_eq!(reopen::<SavedWork>(work).unwrap(), *work));
 
-        rows[1]["format"] = 3.into();
+        rows[1]["format"] = 4.into();
         assert!(
-            reopen::<ScheduledWork>(&rows[1])
+            reopen::<SavedWork>(&rows[1])
                 .unwrap_err()
                 .to_string()
-                .contains("has the format 3")
+                .contains("has the format 4")
+        );
+    }
+
+    #[test]
+    fn format_3_opens_whole() {
+        let [stored_schedule, stored_work]: [Value; 2] = serde_json::from_str(include_str!("schedule-3.json")).unwrap();
+        let schedule: Schedule = decode_versioned(serde_json::from_value(stored_schedule.clone()).unwrap()).unwrap();
+        let work: SavedWork = decode_versioned(serde_json::from_value(stored_work.clone()).unwrap()).unwrap();
+
+        let format = format_of_schedule(&schedule);
+        assert_eq!(json!(Versioned { format, value: &schedule }), stored_schedule);
+        assert_eq!(json!(Versioned { format: format_of(&work), value: &work }), stored_work);
+        assert_eq!(
+            json!(work.sample().unwrap())["job"]["stage"][0]["exec"]["command"],
+            json!(["systemctl", "restart", "redis"])
         );
     }
 
@@ -208,7 +248,7 @@ mod tests {
         rows.extend(read(include_str!("schedule-2.json")));
 
         for stored in rows {
-            let work: ScheduledWork = decode_versioned(serde_json::from_value(stored.clone()).unwrap()).unwrap();
+            let work: SavedWork = decode_versioned(serde_json::from_value(stored.clone()).unwrap()).unwrap();
             assert_eq!(json!(Versioned { format: format_of(&work), value: &work }), stored);
         }
     }

@@ -69,6 +69,41 @@ impl Store {
         Ok(jobs)
     }
 
+    /// Returns the job of the run with this idempotency key, whoever has owned the schedule at that time.
+    pub(crate) fn run_with_key(&self, schedule: &Schedule, key: &str) -> Result<Option<JobId>> {
+        // The condition with `LIKE` is that of the index.
+        let sql = "SELECT id, author FROM job WHERE request_key = ?1 AND request_key LIKE 'schedule-%'";
+        let read = |row: &SqlRow| Ok((rows::read_u64(row, 0)?, row.get::<String>(1)?));
+
+        for (job, author) in self.query_all(sql, params![key], read)? {
+            // Any operator can submit a job of their own with such a key.
+            let is_run = self
+                .origin_of_job(job)?
+                .is_some_and(|origin| origin.schedule_id == schedule.id);
+            if is_run || author == schedule.owner {
+                return Ok(Some(job));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the time at which the database was last restored from a backup, if the history still has it.
+    pub(crate) fn restored_at(&self) -> Result<Option<Time>> {
+        let sql = "SELECT max(at) FROM event WHERE what = 'server.restored'";
+        Ok(self
+            .query_one(sql, &[], |row| read_optional_u64(row, 0))?
+            .flatten()
+            .map(Time))
+    }
+
+    pub(crate) fn job_created_at(&self, job: JobId) -> Result<Option<Time>> {
+        self.query_one(
+            "SELECT created_at FROM job WHERE id = ?1",
+            params![sql_int(job)],
+            |row| rows::read_u64(row, 0).map(Time),
+        )
+    }
+
     /// Returns the event about the start of a run or retry, if the account sees it.
     pub(crate) fn start_of_run(&self, job: JobId, account: &str) -> Result<Option<Event>> {
         let sql = format!(

@@ -1,0 +1,174 @@
+//! Reads the declaration of a job's parameter, and checks values against it.
+
+use std::collections::BTreeMap;
+
+use regex::{Regex, RegexBuilder};
+use serde_json::Value;
+
+use super::TemplateError;
+use super::placeholders::is_parameter_name;
+use crate::model::text;
+
+/// The maximum length of a pattern or a description, in bytes.
+const OPTION_BYTES_MAX: usize = 1000;
+
+/// The maximum size of a compiled pattern, in bytes.
+const COMPILED_PATTERN_BYTES_MAX: usize = 4 << 20;
+
+/// The maximum number of parameters of a job.
+const PARAMETERS_MAX: usize = 1000;
+
+const FORM: &str = "`parameters` is a table of NAME = \"default\", NAME = {} for one without a default, or NAME = { \
+                    default, choices, pattern, description, secret }";
+
+/// What the author of a job has declared about a parameter.
+#[derive(Debug, Clone, Default)]
+pub struct Parameter {
+    /// The value that it has unless another is given.
+    pub default: Option<String>,
+    /// The only values that it can have. Empty means no such limit.
+    pub choices: Vec<String>,
+    /// A regular expression that must match the whole of a value.
+    pub pattern: Option<String>,
+    /// An explanation for those who run the job.
+    pub description: Option<String>,
+    /// True if its values are never shown.
+    pub secret: bool,
+    /// True if the declaration is a table with any of these keys, rather than a bare default or `{}`.
+    pub has_options: bool,
+}
+
+impl Parameter {
+    /// Reads the value of a job's key `parameters`.
+    pub(super) fn parse_all(declarations: &Value) -> Result<BTreeMap<String, Self>, TemplateError> {
+        let error = |message| TemplateError::at(&["parameters"], message);
+        let declarations = declarations.as_object().ok_or_else(|| error(FORM.to_owned()))?;
+        if declarations.len() > PARAMETERS_MAX {
+            return Err(error(format!("a job may have at most {PARAMETERS_MAX} parameters")));
+        }
+
+        let parse = |(name, declaration): (&String, &Value)| {
+            let parameter = Self::parse(name, declaration);
+            let parameter = parameter.map_err(|message| TemplateError::at(&["parameters", name], message))?;
+            Ok((name.clone(), parameter))
+        };
+        declarations.iter().map(parse).collect()
+    }
+
+    fn parse(name: &str, declaration: &Value) -> Result<Self, String> {
+        if !is_parameter_name(name) {
+            let name = text::clean(name, text::NAME_MAX);
+            return Err(format!("`{name}` is not a name: use letters, digits, `_` and `-`"));
+        }
+
+        let mut parameter = Self::default();
+        let Value::Object(options) = declaration else {
+            parameter.default = Some(scalar_text(declaration).ok_or(FORM)?);
+            return Ok(parameter);
+        };
+
+        for (key, value) in options {
+            let wrong_type = |expected| format!("`{key}` of `{name}` needs {expected}");
+            let short_text = || {
+                let text = value.as_str().ok_or_else(|| wrong_type("a text in quotes"))?;
+                text::check(&format!("`{key}` of `{name}`"), text, OPTION_BYTES_MAX).map(|()| text.to_owned())
+            };
+
+            match key.as_str() {
+                "default" => parameter.default = Some(scalar_text(value).ok_or_else(|| wrong_type("a text"))?),
+                "choices" => {
+                    let list = value.as_array().filter(|list| !list.is_empty());
+                    let choices = list.and_then(|list| list.iter().map(scalar_text).collect());
+                    parameter.choices = choices.ok_or_else(|| wrong_type("a list such as [\"a\", \"b\"]"))?;
+                }
+                "pattern" => parameter.pattern = Some(short_text()?),
+                "description" => parameter.description = Some(short_text()?),
+                "secret" => parameter.secret = value.as_bool().ok_or_else(|| wrong_type("true or false"))?,
+                _ => {
+                    return Err(format!(
+                        "`{name}` has the unknown key `{}`: {FORM}",
+                        text::clean(key, 64)
+                    ));
+                }
+            }
+            parameter.has_options = true;
+        }
+
+        if !parameter.choices.is_empty() && (parameter.pattern.is_some() || parameter.secret) {
+            return Err(format!(
+                "`{name}` has `choices`, so it needs neither `pattern` nor `secret`: remove one"
+            ));
+        }
+        Ok(parameter)
+    }
+
+    /// Checks what `parse` leaves out because it takes time: that the pattern compiles, and that the default fits.
+    pub(super) fn check_declaration(&self, name: &str) -> Result<(), String> {
+        let pattern = self.compile_pattern(name)?;
+        let Some(default) = &self.default else { return Ok(()) };
+
+        // An empty default makes a parameter optional, whatever its pattern.
+        let fits_pattern = default.is_empty() || pattern.is_none_or(|pattern| pattern.is_match(default));
+        if fits_pattern && (self.choices.is_empty() || self.choices.contains(default)) {
+            Ok(())
+        } else {
+            Err(format!(
+                "the default of `{name}` does not fit its `choices` or `pattern`: change one"
+            ))
+        }
+    }
+
+    /// Returns whether the author has written this value, as the default or as a choice.
+    pub(super) fn is_declared_value(&self, value: &String) -> bool {
+        self.default.as_ref() == Some(value) || self.choices.contains(value)
+    }
+
+    pub(super) fn check_value(&self, name: &str, value: &String) -> Result<(), String> {
+        if self.is_declared_value(value) {
+            return Ok(());
+        }
+        if !self.choices.is_empty() {
+            return Err(format!("`{name}` must be one of: {}", self.choices.join(", ")));
+        }
+
+        match (self.compile_pattern(name)?, &self.pattern) {
+            (Some(compiled), Some(pattern)) if !compiled.is_match(value) => {
+                Err(format!("`{name}` must match the pattern {pattern}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn compile_pattern(&self, name: &str) -> Result<Option<Regex>, String> {
+        let Some(pattern) = &self.pattern else { return Ok(None) };
+        let compile = |pattern: &str| {
+            let compiled = RegexBuilder::new(pattern)
+                .size_limit(COMPILED_PATTERN_BYTES_MAX)
+                .build();
+            compiled.map_err(|error| {
+                // The last line of the library's message has the cause. The lines before it quote the pattern.
+                let message = error.to_string();
+                let cause = message.lines().last().unwrap_or_default().trim_start_matches("error: ");
+                format!("the `pattern` of `{name}` is no regular expression: {cause}")
+            })
+        };
+
+        // The pattern must compile by itself, or else one such as `a)|(b` would escape from the anchors.
+        compile(pattern)?;
+        compile(&format!(r"\A(?:{pattern})\z")).map(Some)
+    }
+}
+
+pub(super) fn required_error(name: &str) -> TemplateError {
+    let message = format!("`{name}` is required and cannot be empty: add --param {name}=VALUE");
+    TemplateError::of_value(name, &["parameters", name], message)
+}
+
+fn scalar_text(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) if !number.is_f64() => Some(number.to_string()),
+        Value::Bool(value) => Some(value.to_string()),
+        _ => None,
+    }
+}

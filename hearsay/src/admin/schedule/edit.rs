@@ -1,0 +1,200 @@
+//! Implements `hearsay schedule edit`, which changes single parts of a schedule, and `hearsay schedule export`, which
+//! prints its job file. Neither needs the files from which the schedule was made.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::ArgGroup;
+use control::model::duration;
+use control::template::{Values, withheld};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{schedule_path, show};
+use crate::admin::job_file::saved::SavedJobFile;
+use crate::admin::job_file::{parse_values, write};
+use crate::admin::target;
+use crate::admin::view::shell_quote;
+use crate::client::{Client, parse};
+use crate::error::Error;
+use crate::output;
+
+/// The flags of which `edit` needs at least one.
+const CHANGES: [&str; 10] = [
+    "cron",
+    "zone",
+    "no_cron",
+    "catch_up",
+    "no_catch_up",
+    "owner",
+    "on",
+    "param",
+    "no_param",
+    "job",
+];
+
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+#[command(group = ArgGroup::new("change").required(true).multiple(true).args(CHANGES))]
+pub(crate) struct ScheduleEditArguments {
+    /// Name of the schedule.
+    name: String,
+    /// Its new times: minute, hour, day, month and weekday, or a word such as @daily.
+    #[arg(long, value_name = "EXPR")]
+    cron: Option<String>,
+    /// Its new time zone, such as Europe/Berlin or UTC.
+    #[arg(long)]
+    zone: Option<String>,
+    /// Run only on request.
+    #[arg(long, conflicts_with_all = ["cron", "zone", "catch_up"])]
+    no_cron: bool,
+    /// Start a run that was missed, for example during a restart of the server, at most this late, such as 2h.
+    #[arg(long, value_name = "DELAY", value_parser = duration::parse)]
+    catch_up: Option<Duration>,
+    /// Do not start a run that was missed.
+    #[arg(long, conflicts_with = "catch_up")]
+    no_catch_up: bool,
+    /// The account whose rights the runs have. Another than your own needs an admin of all clusters.
+    #[arg(long, value_name = "ACCOUNT")]
+    owner: Option<String>,
+    /// Its new hosts, as for `hearsay exec`. You become the owner.
+    #[arg(long, value_name = "HOSTS")]
+    on: Option<String>,
+    /// The stage that gets the hosts of --on, counted from 1. Default: all, if they have the same hosts.
+    #[arg(long, value_name = "NUMBER", requires = "on")]
+    stage: Option<usize>,
+    /// New saved value of a parameter. May be repeated. You become the owner.
+    #[arg(long, value_name = "NAME=VALUE")]
+    param: Vec<String>,
+    /// Remove the saved value of a parameter. May be repeated. You become the owner.
+    #[arg(long, value_name = "NAME")]
+    no_param: Vec<String>,
+    /// Its new job, such as an edited export. Values that the export has withheld are kept. You become the owner.
+    #[arg(long, value_name = "FILE")]
+    job: Option<PathBuf>,
+    /// Check the change and print the next runs, but do not save it.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// The server's export of a schedule.
+#[derive(Deserialize)]
+struct Export {
+    name: String,
+    cron: Option<String>,
+    zone: Option<String>,
+    catch_up: Option<String>,
+    /// It is `None` for a patch or a sync.
+    job: Option<Value>,
+    /// The saved values of parameters. Each is a text, or a marker that it is withheld.
+    values: BTreeMap<String, Value>,
+}
+
+impl ScheduleEditArguments {
+    pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let path = schedule_path(&self.name)?;
+        let mut values = parse_values(&self.param)?;
+        let mut body = self.plain_changes()?;
+
+        if let Some(file) = &self.job {
+            let mut file = self.read_job(client, file, values.clone()).await?;
+            if !self.dry_run {
+                file.upload(client).await?;
+            }
+            file.warn_of_private_files();
+
+            let (job, declared_values) = file.job_and_values()?;
+            values.retain(|name, _| declared_values.contains_key(name));
+            body["job"] = job;
+        }
+
+        let removed = self.no_param.iter().map(|name| (name.clone(), Value::Null));
+        let set = values.into_iter().map(|(name, value)| (name, value.into()));
+        body["values"] = Value::Object(removed.chain(set).collect());
+
+        let path = format!("{path}?dry_run={}", self.dry_run);
+        let response = client.send("PATCH", &path, &body.to_string()).await?;
+        show::print_saved(&response, self.dry_run, json)
+    }
+
+    /// Returns the body of the request with all changes but those of the job and its parameters.
+    fn plain_changes(&self) -> Result<Value, Error> {
+        let mut body = json!({ "zone": self.zone, "owner": self.owner, "stage": self.stage });
+        if self.cron.is_some() || self.no_cron {
+            body["cron"] = json!(self.cron);
+        }
+        if self.catch_up.is_some() || self.no_catch_up {
+            body["catch_up"] = json!(self.catch_up.map(duration::format));
+        }
+        if let Some(on) = &self.on {
+            body["on"] = target::expand_host_files(on, Path::new(""))?.into();
+        }
+        Ok(body)
+    }
+
+    /// Reads the new job file. The schedule's saved values still apply to it, so they are fetched first.
+    async fn read_job(&self, client: &Client, file: &Path, values: Values) -> Result<SavedJobFile, Error> {
+        let export: Export = client.get_json(&(schedule_path(&self.name)? + "/export")).await?;
+        let kept = export
+            .values
+            .into_iter()
+            .filter(|(name, _)| !self.no_param.contains(name));
+        let kept = kept.filter_map(|(name, value)| Some((name, value.as_str()?.to_owned())));
+        SavedJobFile::read_replacement(file, kept.collect(), values)
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ScheduleExportArguments {
+    /// Name of the schedule.
+    name: String,
+    /// Also write the values of `env`, standard input and the content of files. It needs the role admin.
+    #[arg(long)]
+    with_values: bool,
+}
+
+impl ScheduleExportArguments {
+    pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let path = format!("{}/export?with_values={}", schedule_path(&self.name)?, self.with_values);
+        let response = client.get(&path).await?;
+        if json {
+            return output::print_json(&response);
+        }
+
+        let mut export: Export = parse(&response)?;
+        let job = export.job.take().ok_or_else(|| {
+            Error::Failed(format!(
+                "{} is a patch or a sync, which has no job file: --json prints its settings",
+                self.name
+            ))
+        })?;
+
+        let mut comments = vec![export.add_command()];
+        if !withheld::markers(&job).is_empty() {
+            comments.push(format!(
+                "Write each withheld value, or keep it with: hearsay schedule edit {} --job FILE",
+                export.name
+            ));
+        }
+        for comment in comments {
+            output::print(format_args!("# {}", output::escape(&comment)))?;
+        }
+        output::print(write::to_toml(job)?)
+    }
+}
+
+impl Export {
+    /// Returns the command that would add this schedule again, with what its job file does not say.
+    fn add_command(&self) -> String {
+        let mut words = vec![format!("hearsay schedule add {} --job FILE", self.name)];
+        for (flag, value) in [("cron", &self.cron), ("zone", &self.zone), ("catch-up", &self.catch_up)] {
+            words.extend(value.as_deref().map(|value| format!("--{flag} {}", shell_quote(value))));
+        }
+        for (name, value) in &self.values {
+            let value = value.as_str().map_or("WITHHELD".into(), shell_quote);
+            words.push(format!("--param {name}={value}"));
+        }
+        words.join(" ")
+    }
+}

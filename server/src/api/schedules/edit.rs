@@ -1,0 +1,323 @@
+//! The API routes that change single parts of a schedule, and that export its work. Neither needs the files from which
+//! the schedule was made.
+//!
+//! A run has the rights of the schedule's *owner*. So whoever changes what runs, or where, becomes the owner, and cannot
+//! borrow the rights of another account.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use control::model::account::{ALL, Role};
+use control::model::{duration, text};
+use control::template::withheld::{self, Withhold};
+use gossip_node::http::{Body, Parameters, Problem, Segment};
+use serde::{Deserialize, Deserializer};
+use serde_json::{Value, json};
+
+use super::save::{CheckedWork, check_catch_up, check_runs_unattended, describe_runs, invalid, parse_timing};
+use super::view::ScheduleDetails;
+use crate::api::access::Account;
+use crate::api::jobs::DryRunQuery;
+use crate::api::{App, AppState};
+use crate::clock::wall_time;
+use crate::schedules::{SavedWork, Schedule, ScheduleNote, WorkFields, template_problem};
+use crate::store::schedules::ScheduleChange;
+
+/// The new value of a field that can be removed.
+#[derive(Default)]
+enum FieldChange<T> {
+    #[default]
+    Keep,
+    Remove,
+    Set(T),
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for FieldChange<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(Option::deserialize(deserializer)?.map_or(Self::Remove, Self::Set))
+    }
+}
+
+#[derive(Deserialize)]
+struct Delay(#[serde(with = "duration")] Duration);
+
+/// The body of a request that edits a schedule. What it does not name stays as it is.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct ScheduleEdit {
+    cron: FieldChange<String>,
+    zone: Option<String>,
+    catch_up: FieldChange<Delay>,
+    owner: Option<String>,
+    /// The new choice of hosts.
+    on: Option<String>,
+    /// The number, from 1, of the stage that gets `on`.
+    stage: Option<usize>,
+    /// The new saved values of parameters. `null` removes one.
+    values: BTreeMap<String, Option<String>>,
+    job: Option<Value>,
+    patch: Option<Value>,
+    sync: Option<Value>,
+}
+
+impl ScheduleEdit {
+    fn replaces_work(&self) -> bool {
+        self.job.is_some() || self.patch.is_some() || self.sync.is_some()
+    }
+
+    fn changes_work(&self) -> bool {
+        self.replaces_work() || self.on.is_some() || !self.values.is_empty()
+    }
+
+    /// Names the changed parts of the work for the history, such as `, with new hosts`.
+    fn describe_work(&self) -> String {
+        let mut parts = Vec::new();
+        parts.extend(self.replaces_work().then(|| "new work".to_owned()));
+        parts.extend(self.on.as_ref().map(|on| format!("the hosts {}", text::clean(on, 200))));
+        parts.extend(self.values.keys().map(|name| format!("a new value of {name}")));
+
+        if parts.is_empty() {
+            String::new()
+        } else {
+            format!(", with {}", parts.join(" and "))
+        }
+    }
+
+    fn apply_to_times(&self, schedule: &mut Schedule) -> Result<(), Problem> {
+        let old = schedule.timing.as_ref();
+        let cron = match &self.cron {
+            FieldChange::Keep => old.map(|timing| &timing.cron),
+            FieldChange::Remove => None,
+            FieldChange::Set(cron) => Some(cron),
+        };
+        let kept_zone = old.map(|timing| &timing.zone).filter(|_| cron.is_some());
+        let zone = self.zone.as_ref().or(kept_zone);
+        let timing = parse_timing(cron.map(String::as_str), zone.map(String::as_str))?;
+
+        schedule.catch_up = match self.catch_up {
+            FieldChange::Keep => schedule.catch_up.filter(|_| timing.is_some()),
+            FieldChange::Remove => None,
+            FieldChange::Set(Delay(delay)) => Some(delay),
+        };
+        check_catch_up(timing.as_ref(), schedule.catch_up)?;
+
+        if timing != schedule.timing {
+            // The new expression may have had due times before this moment, which nobody has missed.
+            schedule.progress.begin(wall_time());
+            schedule.paused &= timing.is_some();
+            schedule.timing = timing;
+        }
+        Ok(())
+    }
+
+    fn apply_to_work(self, old: &SavedWork, schedule_name: &str) -> Result<SavedWork, Problem> {
+        let mut fields = old.to_fields();
+        if self.replaces_work() {
+            let mut job = self.job;
+            if let Some(job) = &mut job {
+                withheld::restore(job, &fields.job.unwrap_or_default()).map_err(template_problem)?;
+            }
+
+            let mut values = fields.values;
+            values.retain(|name, _| job.as_ref().is_some_and(|job| job["parameters"].get(name).is_some()));
+            fields = WorkFields { job, patch: self.patch, sync: self.sync, values };
+        }
+
+        for (name, value) in self.values {
+            if let Some(value) = value {
+                fields.values.insert(name, value);
+            } else if fields.values.remove(&name).is_none() {
+                let name = text::clean(&name, text::NAME_MAX);
+                return Err(invalid(
+                    "values",
+                    format!("`{name}` has no saved value that could be removed"),
+                ));
+            }
+        }
+        if let Some(on) = self.on {
+            set_hosts(&mut fields, &on, self.stage)?;
+        }
+        fields.parse(schedule_name)
+    }
+}
+
+/// Sets the choice of hosts of one stage, or of all stages if they have the same.
+fn set_hosts(fields: &mut WorkFields, on: &str, stage: Option<usize>) -> Result<(), Problem> {
+    let Some(work) = [&mut fields.job, &mut fields.patch, &mut fields.sync]
+        .into_iter()
+        .flatten()
+        .next()
+    else {
+        return Ok(());
+    };
+    // A patch, a sync and the short form of a job count as one stage.
+    let stages = if let Some(Value::Array(_)) = work.get("stage") {
+        work["stage"].as_array_mut().map(Vec::as_mut_slice).unwrap_or_default()
+    } else {
+        std::slice::from_mut(work)
+    };
+
+    let count = stages.len();
+    let changed = match stage {
+        Some(number) if (1..=count).contains(&number) => &mut stages[number - 1..number],
+        Some(_) => return Err(invalid("stage", format!("the stages have the numbers 1 to {count}"))),
+        None if stages.iter().all(|stage| stage["on"] == stages[0]["on"]) => stages,
+        None => {
+            let detail = "the stages run on different hosts: add --stage (`stage`) with the number of one";
+            return Err(invalid("stage", detail));
+        }
+    };
+    for stage in changed.iter_mut().filter_map(Value::as_object_mut) {
+        stage.insert("on".to_owned(), on.into());
+    }
+    Ok(())
+}
+
+/// `PATCH /api/schedules/{name}`
+pub(super) async fn edit(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+    Segment(name): Segment,
+    Parameters(DryRunQuery { dry_run }): Parameters<DryRunQuery>,
+    Body(edit): Body<ScheduleEdit>,
+) -> Result<Json<ScheduleDetails>, Problem> {
+    if edit.stage.is_some() && edit.on.is_none() {
+        return Err(invalid("on", "`stage` belongs to `on`, which is missing"));
+    }
+    Arc::clone(&app)
+        .change_schedules(async move { app.edit_schedule(&account, &name, edit, dry_run).await })
+        .await
+        .map(Json)
+}
+
+impl App {
+    /// The caller must hold the scheduler's lock.
+    async fn edit_schedule(
+        self: &Arc<Self>,
+        account: &Account,
+        name: &str,
+        edit: ScheduleEdit,
+        dry_run: bool,
+    ) -> Result<ScheduleDetails, Problem> {
+        let mut schedule = self.check_schedule(account, name, Role::Operator).await?;
+        let new_owner = edit
+            .owner
+            .clone()
+            .or_else(|| edit.changes_work().then(|| account.name.clone()));
+        if new_owner.as_ref().is_some_and(|owner| *owner != account.name) {
+            // The other account may have roles anywhere, and a choice such as `all` would then reach those clusters.
+            account.require_role(Role::Admin, ALL)?;
+        }
+
+        let changes_times = !matches!(edit.cron, FieldChange::Keep) || edit.zone.is_some();
+        if changes_times && !dry_run {
+            // A time that has just become due would be lost with the old expression.
+            self.run_if_due(&mut schedule).await?;
+        }
+        edit.apply_to_times(&mut schedule)?;
+
+        let changes_work = edit.changes_work();
+        let work_detail = edit.describe_work();
+        let old_work = self.read_schedule_work(&schedule).await?;
+        let work = if changes_work {
+            edit.apply_to_work(&old_work, name)?
+        } else {
+            old_work.clone()
+        };
+        check_runs_unattended(schedule.timing.as_ref(), &work)?;
+
+        // Hold this lock, so that no artifact is deleted between its check and the saving of the schedule that keeps
+        // it.
+        let catalogue = self.artifacts.catalogue_lock.lock().await;
+        let mut warning = None;
+        if let Some(owner) = &new_owner {
+            warning = self.hand_over(&mut schedule, owner, &old_work, &work).await?;
+        }
+
+        schedule.kind = work.kind();
+        schedule.takes_parameters = work.template().is_some();
+        if !dry_run {
+            schedule.saved_at = wall_time();
+            let note = ScheduleNote::new(
+                &account.name,
+                "schedule.changed",
+                describe_runs(&schedule) + &work_detail,
+            );
+            let change = if changes_work {
+                ScheduleChange::Work(work.clone())
+            } else {
+                ScheduleChange::Progress
+            };
+            self.save_schedule(&schedule, change, vec![note]).await?;
+        }
+        drop(catalogue);
+
+        if !dry_run && new_owner.is_some() {
+            self.run_if_refused(&mut schedule).await?;
+        }
+        let mut details = ScheduleDetails::read(self, account, schedule, work).await?;
+        details.warning = warning;
+        Ok(details)
+    }
+
+    /// Makes the account `name` the owner, after checking that it can run `work`. Returns the reason why a run would be
+    /// refused now, if that may pass.
+    async fn hand_over(
+        self: &Arc<Self>,
+        schedule: &mut Schedule,
+        name: &str,
+        old_work: &SavedWork,
+        work: &SavedWork,
+    ) -> Result<Option<String>, Problem> {
+        text::check_name("the owner", name).map_err(|detail| invalid("owner", detail))?;
+        let unknown = || {
+            invalid(
+                "owner",
+                format!("there is no account {name}: `hearsay account ls` lists them"),
+            )
+        };
+        let owner_since = self.account_created_at(name).await?.ok_or_else(unknown)?;
+
+        let mut owner = self.account_named(name.to_owned()).await?;
+        owner.schedule_artifacts = old_work.artifacts();
+        let CheckedWork { clusters, warning } = self.check_work(&owner, work).await?;
+
+        schedule.owner = owner.name;
+        schedule.owner_since = owner_since;
+        schedule.clusters = clusters;
+        Ok(warning)
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct ExportQuery {
+    /// True if only secrets are withheld, and not every value that may be one.
+    with_values: bool,
+}
+
+/// `GET /api/schedules/{name}/export`
+pub(super) async fn export(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+    Segment(name): Segment,
+    Parameters(ExportQuery { with_values }): Parameters<ExportQuery>,
+) -> Result<Json<Value>, Problem> {
+    let (role, scope) = if with_values {
+        (Role::Admin, Withhold::Secrets)
+    } else {
+        (Role::Operator, Withhold::Hidden)
+    };
+    let schedule = app.check_schedule(&account, &name, role).await?;
+
+    let mut export = app.read_schedule_work(&schedule).await?.export(scope);
+    let (cron, zone) = schedule.timing.map(|timing| (timing.cron, timing.zone)).unzip();
+    export["name"] = json!(schedule.name);
+    export["cron"] = json!(cron);
+    export["zone"] = json!(zone);
+    export["catch_up"] = json!(schedule.catch_up.map(duration::format));
+    Ok(Json(export))
+}

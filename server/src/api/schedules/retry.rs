@@ -1,0 +1,57 @@
+//! Retries a job. If a schedule has started the job, its retry counts as a run of that schedule.
+
+use std::sync::Arc;
+
+use control::engine::Answer;
+use control::model::job::JobId;
+use gossip_node::http::Problem;
+
+use crate::api::App;
+use crate::api::access::Account;
+use crate::driver::DriverMessage;
+use crate::schedules::{SCHEDULE_RETRIED, Schedule, ScheduleNote};
+use crate::store::schedules::ScheduleChange;
+
+impl App {
+    /// Retries a job. The retry of a schedule's job counts as a run, so it is refused while another run has not ended.
+    pub(crate) async fn retry_job(self: &Arc<Self>, account: Account, job: JobId) -> Result<Answer, Problem> {
+        let app = Arc::clone(self);
+        let retry = async move {
+            let schedule = app.read(move |store| store.schedule_of_job(job)).await?;
+            if let Some(schedule) = &schedule {
+                app.refuse_overlapping_retry(schedule, job).await?;
+            }
+
+            let who = account.name;
+            let answer = app
+                .ask_driver(|reply| DriverMessage::Retry(who.clone(), job, reply))
+                .await?;
+
+            if let (Some(schedule), &Answer::Job(retry)) = (schedule, &answer)
+                && app.read(move |store| store.origin_of_job(retry)).await?.is_none()
+            {
+                let note = ScheduleNote {
+                    job: Some(retry),
+                    ..ScheduleNote::new(&who, SCHEDULE_RETRIED, format!("retried job {job} as job {retry}"))
+                };
+                app.save_schedule(&schedule, ScheduleChange::Progress, vec![note])
+                    .await?;
+            }
+            Ok(answer)
+        };
+        Arc::clone(self).change_schedules(retry).await
+    }
+
+    async fn refuse_overlapping_retry(self: &Arc<Self>, schedule: &Schedule, job: JobId) -> Result<(), Problem> {
+        // If the open run is this job itself or its retry, leave the refusal to the engine (the state machine that
+        // decides about jobs), which has a more precise message.
+        let latest = self.read(move |store| store.latest_attempt(job)).await?;
+        match self.open_run(schedule).await? {
+            Some(open) if open != latest => {
+                let detail = format!("job {open} of the same schedule has not ended: wait, or cancel it");
+                Err(Problem::new(409, "conflict", detail))
+            }
+            _ => Ok(()),
+        }
+    }
+}

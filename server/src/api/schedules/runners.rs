@@ -1,0 +1,70 @@
+//! The API routes that allow an account to run a schedule, and that take this right away. Such an account is a *runner*.
+//! It needs no role, and gains nothing but the runs of that schedule and their output.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use control::model::account::Role;
+use control::model::text;
+use gossip_node::http::Problem;
+
+use crate::api::AppState;
+use crate::api::access::Account;
+use crate::schedules::ScheduleNote;
+use crate::store::schedules::ScheduleChange;
+
+/// The names of the schedule and of the runner.
+type RunnerPath = Result<Path<(String, String)>, PathRejection>;
+
+/// `PUT` and `DELETE /api/schedules/{name}/runners/{account}`
+pub(super) async fn set(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+    path: RunnerPath,
+    is_allowed: bool,
+) -> Result<StatusCode, Problem> {
+    let Path((name, runner)) = path.map_err(|error| Problem::new(400, "not valid", error.body_text()))?;
+    let runner = text::clean(&runner, text::NAME_MAX + 1);
+
+    let change = Arc::clone(&app).change_schedules(async move {
+        let schedule = app.check_schedule(&account, &name, Role::Admin).await?;
+        // Like a role, a grant could let somebody who has stolen a program's token keep their access.
+        account.require_login()?;
+
+        if app.account_created_at(&runner).await?.is_none() {
+            let detail = format!("there is no account {runner}: `hearsay account add {runner}` adds it");
+            return Err(Problem::new(404, "not found", detail));
+        }
+        let was_allowed = app
+            .read(move |store| store.runners_of_schedule(&name))
+            .await?
+            .contains(&runner);
+
+        let (what, detail, change) = match (was_allowed, is_allowed) {
+            (true, true) => return Ok(()),
+            (false, false) => {
+                let detail = format!(
+                    "{runner} is no runner of {}. An operator may run it by that role: see `hearsay account ls`",
+                    schedule.name
+                );
+                return Err(Problem::new(404, "not found", detail));
+            }
+            (false, true) => (
+                "schedule.allowed",
+                format!("{runner} may run it"),
+                ScheduleChange::AddRunner(runner),
+            ),
+            (true, false) => (
+                "schedule.denied",
+                format!("{runner} is no longer a runner"),
+                ScheduleChange::RemoveRunner(runner),
+            ),
+        };
+        let note = ScheduleNote::new(&account.name, what, detail);
+        app.save_schedule(&schedule, change, vec![note]).await
+    });
+    change.await.map(|()| StatusCode::NO_CONTENT)
+}
