@@ -82,8 +82,21 @@ impl Engine {
         exclusive: bool,
         stages: Vec<StageHosts>,
     ) -> JobId {
+        self.submit_steps_with(now, author, name, key, exclusive, (stages, JobOptions::default()))
+    }
+
+    /// Like [`submit_steps`](Self::submit_steps), for stages with options.
+    pub(crate) fn submit_steps_with(
+        &mut self,
+        now: Now,
+        author: &str,
+        name: String,
+        key: Option<(String, String)>,
+        exclusive: bool,
+        (stages, options): (Vec<StageHosts>, JobOptions),
+    ) -> JobId {
         let row = new_job(now, author.to_owned(), name, key, exclusive);
-        self.create_job(now, row, stages, JobOptions::default());
+        self.create_job(now, row, stages, options);
         self.advance_jobs(now);
         self.last_job
     }

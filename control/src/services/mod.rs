@@ -35,3 +35,12 @@ pub use report::{Facts, LEVEL, MEMBERS_PER_HOST_MAX, Report, State};
 pub use script::Script;
 pub use service::{Changes, Deployment, Member, Recipe, Service, Version, Wanted, member_key};
 pub use signal::StopSignal;
+
+/// The prefix of the environment variables in which the step that prepares a host gets the service's named secrets. It
+/// keeps a secret for a variable such as `PATH` from affecting the step itself.
+#[doc(hidden)]
+pub const SECRET_VARIABLE_PREFIX: &str = "HEARSAY_SECRET_";
+
+/// The environment variable with which a command names a service whose named secrets the host masks in its output.
+#[doc(hidden)]
+pub const MASKED_SERVICE_VARIABLE: &str = "HEARSAY_MASKED_SERVICE";

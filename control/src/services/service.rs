@@ -140,6 +140,9 @@ pub struct Recipe {
     pub package: Option<Digest>,
     /// The path of the file with secrets on each host.
     pub env_file: Option<String>,
+    /// Further environment variables of the scripts, each with the name of a secret at the server.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, String>,
     /// The settings that users have set. All other settings follow the stack's defaults.
     pub chosen: Settings,
 }
@@ -175,8 +178,8 @@ pub struct Deployment {
 
 /// The old and the new value of each setting that has changed, by name.
 ///
-/// Some keys are not settings: `stack.version`, `stack.package` and `stack.env_file` describe the recipe, and
-/// `member.HOST` has the roles of a host.
+/// Some keys are not settings: `stack.version`, `stack.package` and `stack.env_file` describe the recipe,
+/// `secret.VARIABLE` has the name of a secret, and `member.HOST` has the roles of a host.
 pub type Changes = BTreeMap<String, [Value; 2]>;
 
 /// Returns the name of a member within its service, such as `h1/server`.
@@ -202,7 +205,7 @@ impl Recipe {
     #[must_use]
     pub fn changes(&self, later: &Self) -> Changes {
         let [old, new] = [self, later].map(|recipe| {
-            let Self { stack, package, env_file, .. } = recipe;
+            let Self { stack, package, env_file, secrets, .. } = recipe;
             let stack_keys = [
                 ("version", json!(stack.manifest.version)),
                 ("package", json!(package)),
@@ -211,6 +214,11 @@ impl Recipe {
             stack_keys
                 .into_iter()
                 .map(|(name, value)| (format!("stack.{name}"), value))
+                .chain(
+                    secrets
+                        .iter()
+                        .map(|(variable, name)| (format!("secret.{variable}"), json!(name))),
+                )
                 .chain(recipe.settings())
                 .collect::<Settings>()
         });

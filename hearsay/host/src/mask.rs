@@ -122,6 +122,17 @@ impl SecretMask {
     }
 }
 
+/// Returns a whole text with these secret values masked.
+pub(super) fn mask_text(text: String, values: &[String]) -> String {
+    let Some(mut mask) = SecretMask::new(values) else {
+        return text;
+    };
+
+    let mut masked = mask.push(text.as_bytes());
+    masked.extend(mask.finish());
+    String::from_utf8_lossy(&masked).into_owned()
+}
+
 /// Returns a secret unchanged, and in the forms in which shells quote it in the trace of `set -x`.
 fn spellings(secret: &str) -> [String; 5] {
     [

@@ -12,11 +12,13 @@ use std::path::{Path, PathBuf};
 use control::model::action::ActionView;
 use control::model::options::Work;
 use control::model::step::Step;
+use control::services::MASKED_SERVICE_VARIABLE;
 use control::session::Order;
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::setsid;
 
 use super::machine::{Machine, OrderFolder};
+use super::steps::members;
 use super::task::{Task, TaskStop};
 use super::{exec, file, reboot, script, transfer};
 use crate::Error;
@@ -56,7 +58,8 @@ fn run_action(task: &mut Task<'_>) -> Result<i32, TaskStop> {
 
     let work =
         Work::from_json(&task.order.action).map_err(|error| format!("this version cannot read the action: {error}"))?;
-    task.mask(work.options.secret_env.values());
+    let service_secrets = service_secrets(&work, task.folder);
+    task.mask(work.options.secret_env.values().chain(&service_secrets));
 
     if let Some(data) = ssh_data_folder(task.folder) {
         #[cfg(feature = "ssh")]
@@ -88,6 +91,20 @@ fn run_action(task: &mut Task<'_>) -> Result<i32, TaskStop> {
         ActionView::Step(Step::Get(get), _) => transfer::get(&get, task).map(|()| 0),
         ActionView::Step(step, exec) => exec::run_step(step, exec, &options, task),
     }
+}
+
+/// Returns the values of the named secrets that this host keeps for the service that an order concerns, if any. The
+/// server could not name them, because a member may still run with an earlier value.
+fn service_secrets(work: &Work, folder: &OrderFolder<'_>) -> Vec<String> {
+    let service = match work.action.view() {
+        ActionView::Step(Step::Service(step), _) => Some(step.service),
+        _ => work.options.env.get(MASKED_SERVICE_VARIABLE).cloned(),
+    };
+    let data = folder.path().ancestors().nth(2);
+
+    data.zip(service)
+        .map(|(data, service)| members::named_secret_values(data, &service))
+        .unwrap_or_default()
 }
 
 /// Returns the agent's data folder if the order in `folder` is for a host that is reached by SSH.

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use control::model::options::JobOptions;
-use control::model::secret::{Secret, SecretObstacle, covers};
+use control::model::secret::{Secret, SecretObstacle, SecretReferences, covers};
 use control::model::time::Time;
 use serde::Serialize;
 
@@ -48,21 +48,30 @@ pub(crate) fn obstacle(
     stage_clusters: &[BTreeSet<String>],
     secrets: &[SecretRow],
 ) -> Option<String> {
-    let obstacle_in = |name: &str, cluster: &str| match secrets.iter().find(|row| row.name == name) {
-        None => Some(SecretObstacle::Missing),
-        Some(row) if !covers(&row.clusters, cluster) => Some(SecretObstacle::OtherCluster),
-        Some(row) => (!row.is_readable).then_some(SecretObstacle::Unreadable),
-    };
+    stage_clusters.iter().enumerate().find_map(|(index, clusters)| {
+        let references = &options.stage(index).host.secrets;
+        let detail = clusters
+            .iter()
+            .find_map(|cluster| obstacle_in_cluster(references, cluster, secrets))?;
+        Some(format!("stage {}: {detail}", index + 1))
+    })
+}
 
-    for (index, clusters) in stage_clusters.iter().enumerate() {
-        for name in options.stage(index).host.secrets.values() {
-            let describe = |cluster: &String| Some(obstacle_in(name, cluster)?.describe(name, cluster));
-            if let Some(detail) = clusters.iter().find_map(describe) {
-                return Some(format!("stage {}: {detail}", index + 1));
-            }
-        }
-    }
-    None
+/// Returns why the hosts of a cluster could not get the secrets of these references, or `None` if they could.
+pub(crate) fn obstacle_in_cluster(
+    references: &SecretReferences,
+    cluster: &str,
+    secrets: &[SecretRow],
+) -> Option<String> {
+    references.values().find_map(|name| {
+        let obstacle = match secrets.iter().find(|row| row.name == *name) {
+            None => SecretObstacle::Missing,
+            Some(row) if !covers(&row.clusters, cluster) => SecretObstacle::OtherCluster,
+            Some(row) if !row.is_readable => SecretObstacle::Unreadable,
+            Some(_) => return None,
+        };
+        Some(obstacle.describe(name, cluster))
+    })
 }
 
 pub(super) fn write(database: &Database, change: &SecretChange) -> Result<()> {

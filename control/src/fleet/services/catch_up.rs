@@ -9,6 +9,7 @@
 //! A `Draft` is the service as it should be after an operation, and its `based_on` is the service before.
 //! A `ServiceKey` is the cluster and the name of a service.
 
+use super::secrets::options_with_secrets;
 use super::stages::{Participants, verb_stage};
 use super::{Fleet, ServiceKey, Services, requests};
 use crate::engine::StageHosts;
@@ -62,8 +63,9 @@ impl Fleet {
                 let name = format!("service catch up {}", key.1);
                 let request_key = None;
                 let exclusive = true;
+                let options = options_with_secrets(&stages, &[&service.deployment]);
                 self.engine
-                    .submit_steps(now, "server", name, request_key, exclusive, stages);
+                    .submit_steps_with(now, "server", name, request_key, exclusive, (stages, options));
             }
         }
     }

@@ -21,6 +21,7 @@ mod placement;
 mod plan;
 mod requests;
 mod rollback;
+mod secrets;
 mod stages;
 mod voters;
 

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::plan::{chosen_members, demoted_member, informed_members};
+use super::secrets::options_with_secrets;
 use super::{Begin, Fleet, OpenOperation, ServiceChange, ServiceKey, service_key};
 use crate::engine::{Answer, Problem, Refusal, list_hosts, refuse};
 use crate::model::job::JobId;
@@ -97,6 +98,15 @@ impl Fleet {
         self.engine
             .check_task_limit(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
 
+        // Members that have to catch up are first prepared with the service's present deployment.
+        let present = draft.based_on.as_ref().map(|service| &service.deployment);
+        let options = options_with_secrets(&stages, &Vec::from_iter([&row.target].into_iter().chain(present)));
+        for ((_, hosts), stage_options) in stages.iter().zip(&options.stages) {
+            self.engine
+                .check_secrets(hosts, &stage_options.host)
+                .map_err(|detail| conflict(&detail))?;
+        }
+
         // All checks have passed, so a waiting rollback that this operation replaces can now be abandoned. Its
         // operation ends as `Inconsistent`, because the state of some members stays uncertain.
         if let Some(id) = superseded {
@@ -105,9 +115,14 @@ impl Fleet {
 
         let name = format!("service {} {}", draft.kind.name(), draft.name);
         let exclusive = true;
-        row.id = self
-            .engine
-            .submit_steps(now, &draft.author, name.clone(), request_key, exclusive, stages);
+        row.id = self.engine.submit_steps_with(
+            now,
+            &draft.author,
+            name.clone(),
+            request_key,
+            exclusive,
+            (stages, options),
+        );
         self.record_event(now, &draft.author, "service.started", Some(row.id), None, name);
         self.save_service(draft, &row);
 
@@ -238,10 +253,16 @@ impl Fleet {
         Ok((open.map(|open| open.row.id), self.check_member_hosts(draft)?))
     }
 
-    /// Refuses the operation if an agent would get a stack with a feature that it does not know.
+    /// Refuses the operation if an agent would get a stack with a feature that it does not know, or named secrets.
+    /// Both came with the same release.
     fn check_stack_format(&self, draft: &Draft, row: &Operation) -> Result<(), Refusal> {
         let Manifest { name, version, roles, .. } = &draft.version.recipe.stack.manifest;
-        let feature = roles.iter().find_map(Role::format_3_feature);
+        let of_stack = roles.iter().find_map(Role::format_3_feature);
+        let has_secrets = !draft.version.recipe.secrets.is_empty();
+        let feature = of_stack
+            .map(|feature| format!("{name} {version} uses {feature}"))
+            .or_else(|| has_secrets.then(|| format!("{} uses named secrets", draft.name)));
+
         // These two operations send no files to the hosts.
         let Some(feature) = feature.filter(|_| !matches!(draft.kind, Kind::Stop | Kind::Remove)) else {
             return Ok(());
@@ -256,7 +277,7 @@ impl Fleet {
 
         match list_hosts(old_hosts.into_iter()) {
             Some(hosts) => Err(conflict(&format!(
-                "{name} {version} uses {feature}, and the agent on {hosts} is too old for that: upgrade it"
+                "{feature}, and the agent on {hosts} is too old for that: upgrade it"
             ))),
             None => Ok(()),
         }

@@ -19,13 +19,16 @@ use super::{Changes, Deployment, Kind, Manner, Member, Recipe, Report, Service, 
 use crate::engine::{Problem, Refusal, refuse};
 use crate::model::digest::Digest;
 use crate::model::host::Host;
-use crate::model::text;
 use crate::model::time::Time;
+use crate::model::{secret, text};
 use members::Roster;
 use membership::MembershipEdit;
 
 /// The maximum length of the path of a file with secrets, in bytes.
 const PATH_BYTES_MAX: usize = 4096;
+
+/// The maximum number of named secrets of a service.
+const SECRETS_MAX: usize = 100;
 
 /// A user's request for an operation. Each kind of operation reads only the fields that concern it.
 #[derive(Debug, Clone, Default)]
@@ -43,6 +46,8 @@ pub struct Request {
     pub package: Option<Digest>,
     /// The path of a file with secrets on each host. An empty path removes this setting.
     pub env_file: Option<String>,
+    /// The variables that get a named secret, each with the secret's name. `None` removes a variable.
+    pub secrets: BTreeMap<String, Option<String>>,
     /// The settings to change. The value `null` returns a setting to its default.
     pub settings: Settings,
     /// For `revert`: the content of the earlier version.
@@ -150,6 +155,7 @@ impl Draft {
             stack,
             package: None,
             env_file: None,
+            secrets: BTreeMap::new(),
             chosen: Settings::new(),
         };
         let recipe = edit_recipe(blank_recipe, request)?;
@@ -349,7 +355,7 @@ fn check_state(kind: Kind, service: &Service, names_hosts: bool) -> Result<(), R
     Err(refuse(Problem::Conflict, detail))
 }
 
-/// Applies a request to a recipe, which holds a service's stack, package, file with secrets and settings.
+/// Applies a request to a recipe, which holds a service's stack, package, secrets and settings.
 fn edit_recipe(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
     if let Some(stack) = &request.stack {
         let old = &recipe.stack.manifest.name;
@@ -385,6 +391,8 @@ fn edit_recipe(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal>
         }
     }
 
+    edit_secrets(&mut recipe.secrets, &request.secrets).map_err(invalid_request)?;
+
     for (name, value) in &request.settings {
         let settings_error = |detail| invalid_request(format!("`settings`: {detail}"));
         if !value.is_null() {
@@ -412,6 +420,33 @@ fn edit_recipe(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal>
     }
 
     Ok(recipe)
+}
+
+/// Applies a request's `changes` to the references to named secrets.
+fn edit_secrets(
+    references: &mut BTreeMap<String, String>,
+    changes: &BTreeMap<String, Option<String>>,
+) -> Result<(), String> {
+    for (variable, name) in changes {
+        text::check_identifier("`secrets`: a variable", variable)?;
+        if variable.starts_with("HEARSAY_") {
+            return Err(format!(
+                "`secrets`: {variable} begins like the variables that hosts set: choose another name"
+            ));
+        }
+
+        if let Some(name) = name {
+            secret::check_reference(variable, name)?;
+            references.insert(variable.clone(), name.clone());
+        } else {
+            references.remove(variable);
+        }
+    }
+
+    if references.len() > SECRETS_MAX {
+        return Err(format!("`secrets`: a service may have {SECRETS_MAX}: remove some"));
+    }
+    Ok(())
 }
 
 /// Returns the service's current settings version if it has this recipe, and otherwise a new version with the next

@@ -27,6 +27,10 @@ impl<S: Site> ActiveMember<'_, S> {
     fn prepared_with_current_secrets(&self) -> Result<Release, String> {
         let release = self.prepared_release()?;
         let secrets = self.record.current.as_ref().unwrap_or(&release).secrets.clone();
+        // A release without a copy can still read its env file, but named secrets are only in the copy.
+        if secrets.is_none() && !release.named_secrets.is_empty() {
+            return Ok(release);
+        }
         Ok(Release { secrets, ..release })
     }
 

@@ -15,7 +15,7 @@ use crate::model::digest::Digest;
 use crate::model::step::Ticket;
 use crate::model::{duration, text};
 use crate::services::report::DETAIL_BYTES_MAX;
-use crate::services::{Member, Report, Script, State, StopSignal, Version};
+use crate::services::{Member, Recipe, Report, Script, State, StopSignal, Version};
 
 /// Format version of a [`Record`] and of a [`Bundle`] that all agents can use.
 pub const FORMAT: u32 = 1;
@@ -24,8 +24,8 @@ pub const FORMAT: u32 = 1;
 /// 0.1.2 would run the wrong role, so this higher version makes it refuse the record.
 const PROMOTED_FORMAT: u32 = 2;
 
-/// Format version of a record or a bundle that has a feature of format 3 of `stack.toml`. An agent of release 0.1.3
-/// would ignore the feature, so this higher version makes it refuse the file.
+/// Format version of a record or a bundle that has named secrets, or a feature of format 3 of `stack.toml`. An agent of
+/// release 0.1.3 would ignore them, so this higher version makes it refuse the file.
 #[doc(hidden)]
 pub const NEWEST_FORMAT: u32 = 3;
 
@@ -46,8 +46,8 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Release {
-    /// A hash of the rendered files, the stack, the package, the path of the env file, and `role`. It does not cover
-    /// `settings_version` or the content of the secrets.
+    /// A hash of the rendered files, the stack, the package, the path of the env file, `named_secrets` and `role`. It
+    /// does not cover `settings_version` or the content of the secrets.
     pub fingerprint: Digest,
     /// Number of the settings version.
     pub settings_version: u32,
@@ -59,6 +59,9 @@ pub struct Release {
     pub package: Option<Digest>,
     /// The path of the file with secrets on the host.
     pub env_file: Option<String>,
+    /// Further environment variables of the scripts, each with the name of a secret at the server.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub named_secrets: BTreeMap<String, String>,
     /// The user that runs the role's scripts, except `install.sh`.
     pub user: Option<String>,
     /// The member's role, if its folder is named after another role, as after a promotion.
@@ -213,12 +216,13 @@ impl Rendered {
         // The stack's version and the role's options need not be hashed, because the stack's artifact contains them.
         let inputs = serde_json::json!([recipe.stack.artifact, recipe.package, recipe.env_file, files]);
         let release = Release {
-            fingerprint: hash(inputs.to_string().as_bytes()),
+            fingerprint: hash(&hashed_bytes(&inputs, recipe)),
             settings_version: version.number,
             stack: recipe.stack.artifact.clone(),
             stack_version: manifest.version.clone(),
             package: recipe.package.clone(),
             env_file: recipe.env_file.clone(),
+            named_secrets: recipe.secrets.clone(),
             user: declared_role.and_then(|role| role.user.clone()),
             role: None,
             scripts: declared_role.map(|role| role.scripts.clone()).unwrap_or_default(),
@@ -265,10 +269,20 @@ impl Rendered {
             // `member.offset` is the number that templates add to the member's ports.
             let inputs = serde_json::json!([software, recipe.settings(), uses, member.address, member.offset]);
             release.id = Some(member.id);
-            release.basis = Some(hash(inputs.to_string().as_bytes()));
+            release.basis = Some(hash(&hashed_bytes(&inputs, recipe)));
         }
 
         rendered
+    }
+}
+
+/// Returns the bytes from which a hash of `inputs` and of the recipe's named secrets is computed. Without such secrets,
+/// the hash is the same as in earlier releases, so that an upgrade of the server restarts no member.
+fn hashed_bytes(inputs: &serde_json::Value, recipe: &Recipe) -> Vec<u8> {
+    if recipe.secrets.is_empty() {
+        inputs.to_string().into_bytes()
+    } else {
+        serde_json::json!([inputs, recipe.secrets]).to_string().into_bytes()
     }
 }
 
@@ -280,7 +294,7 @@ impl Release {
     }
 
     fn needs_newest_format(&self) -> bool {
-        self.stop_signal.is_some() || self.user_in_demo || self.shared_scripts
+        self.stop_signal.is_some() || self.user_in_demo || self.shared_scripts || !self.named_secrets.is_empty()
     }
 }
 

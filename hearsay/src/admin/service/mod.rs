@@ -83,7 +83,7 @@ pub(crate) struct ServiceSetArguments {
     #[command(flatten)]
     plain: OperationArguments,
     /// Settings. The others keep their values. Some stacks pass conf.NAME=VALUE to their software as it is.
-    #[arg(value_name = "NAME=VALUE", required_unless_present_any = ["unset", "stack", "package", "env_file"])]
+    #[arg(value_name = "NAME=VALUE", required_unless_present_any = ["unset", "stack", "package", "env_file", "secret"])]
     settings: Vec<String>,
     /// Give a setting its default again.
     #[arg(long, value_name = "NAME")]

@@ -11,7 +11,7 @@ use super::follow;
 use super::show::{Operation, OperationPreview};
 use crate::admin::follow::Interrupts;
 use crate::admin::target::expand_host_files;
-use crate::admin::{artifact, submit};
+use crate::admin::{artifact, secret, submit};
 use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output;
@@ -26,6 +26,10 @@ pub(super) struct ContentFlags {
     /// A file on each host with secrets for the scripts, as lines NAME=value. An empty path removes it.
     #[arg(long, value_name = "PATH")]
     env_file: Option<String>,
+    /// A variable for the scripts, with the value of a secret of `hearsay secret set`. An empty NAME removes it. May be
+    /// repeated.
+    #[arg(long, value_name = "VARIABLE=NAME")]
+    secret: Vec<String>,
 }
 
 // The flags that control how an operation runs, and whether the command waits for it.
@@ -91,8 +95,13 @@ pub(super) fn parse_roles(words: &[String]) -> Result<Map<String, Value>, Error>
 }
 
 impl ContentFlags {
-    /// Uploads the package, if there is one, and adds both flags to the JSON body of a request.
+    /// Uploads the package, if there is one, and adds the flags to the JSON body of a request.
     pub(super) async fn add_to(self, client: &Client, mut body: Value) -> Result<Value, Error> {
+        // The key is left out without the flag, because an older server refuses it.
+        for (variable, name) in secret::parse_references(&self.secret)? {
+            body["secrets"][variable] = json!(Some(name).filter(|name| !name.is_empty()));
+        }
+
         if let Some(package) = &self.package {
             body["package"] = json!(artifact::upload(client, package).await?);
         }

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use control::model::job::JobId;
+use control::model::secret::SecretReferences;
 use control::model::time::Time;
 use control::model::update;
 use control::services::stack::Settings;
@@ -18,6 +19,7 @@ use control::services::{Changes, Debt, State, Wanted};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use crate::admin::secret::describe_references;
 use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
@@ -110,6 +112,8 @@ struct SettingsVersion {
     stack_version: String,
     package: Option<String>,
     env_file: Option<String>,
+    #[serde(default)]
+    secrets: SecretReferences,
     settings: Settings,
     defaults: Settings,
 }
@@ -390,10 +394,15 @@ pub(super) async fn print_settings(client: &Client, path: &str, version: Option<
         stack_version,
         package,
         env_file,
+        secrets,
         settings,
         defaults,
     } = parse(&text)?;
-    let package_and_secrets = [("package", package), ("secrets in", env_file)];
+    let package_and_secrets = [
+        ("package", package),
+        ("secrets in", env_file),
+        ("secrets", describe_references(&secrets)),
+    ];
     let package_and_secrets = package_and_secrets
         .into_iter()
         .filter_map(|(name, value)| Some(format!(", {name} {}", escape(&value?))));

@@ -10,7 +10,7 @@ use super::ServiceCluster;
 use crate::jobs::Demo;
 
 /// Starts one host, and uploads the stack `three` with these roles and files.
-fn cluster_with_stack(roles: &str, files: &[(&str, &str)]) -> ServiceCluster {
+pub(super) fn cluster_with_stack(roles: &str, files: &[(&str, &str)]) -> ServiceCluster {
     let cluster = ServiceCluster(Demo::up("1"));
     let sandbox = &cluster.0.0;
     for folder in ["stack/scripts", "stack/own"] {

@@ -12,6 +12,7 @@ mod membership;
 mod page;
 mod postgres;
 mod redis;
+mod secrets;
 
 use std::fs;
 

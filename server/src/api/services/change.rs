@@ -43,6 +43,8 @@ use crate::files::{disk_problem, run_blocking};
 use crate::secret;
 use crate::stacks::render::{FileDiff, diff_bundles};
 use crate::stacks::{builtin, digest};
+use crate::store::Store;
+use crate::store::secrets::obstacle_in_cluster;
 
 /// The request body of any operation. `OperationBody::parse` checks which fields each kind of operation allows.
 #[derive(Default, Deserialize)]
@@ -57,6 +59,7 @@ struct OperationBody {
     settings: Settings,
     package: Option<Digest>,
     env_file: Option<String>,
+    secrets: BTreeMap<String, Option<String>>,
     version: Option<u32>,
     host: Option<String>,
     old: Option<String>,
@@ -151,9 +154,9 @@ impl OperationBody {
 
         let specific_fields: &[&str] = match kind {
             Kind::Add => &[
-                "name", "cluster", "stack", "on", "roles", "uses", "settings", "package", "env_file",
+                "name", "cluster", "stack", "on", "roles", "uses", "settings", "package", "env_file", "secrets",
             ],
-            Kind::Set => &["stack", "settings", "package", "env_file"],
+            Kind::Set => &["stack", "settings", "package", "env_file", "secrets"],
             Kind::Revert => &["version"],
             Kind::Grow => &["roles"],
             Kind::Shrink => &["on", "roles"],
@@ -269,6 +272,7 @@ impl OperationCall {
         request.at = wall_time();
         request.package = fields.package;
         request.env_file = fields.env_file;
+        request.secrets = fields.secrets;
         request.settings = fields.settings;
         request.uses = fields.uses;
         request.placement.on = fields.on;
@@ -347,6 +351,14 @@ impl OperationCall {
 
     /// Compares the draft with the service's current deployment, without storing anything.
     async fn preview(&self, draft: Draft) -> Result<OperationPreview, Problem> {
+        // A real operation has its secrets checked by the fleet. Those that only stop members need none.
+        if !matches!(draft.kind, Kind::Stop | Kind::Remove) {
+            let secrets = self.app.read(Store::secrets).await?;
+            if let Some(detail) = obstacle_in_cluster(&draft.version.recipe.secrets, &draft.cluster, &secrets) {
+                return Err(Problem::new(409, "conflict", detail).at("secrets"));
+            }
+        }
+
         // `based_on` is the service before the operation, unless it is being added.
         let path = draft
             .based_on

@@ -9,6 +9,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use control::model::account::Role;
 use control::model::select::Select;
+use control::services::MASKED_SERVICE_VARIABLE;
 use gossip_node::http::{Body, Parameters, Problem};
 use serde::Deserialize;
 use serde_json::json;
@@ -77,10 +78,14 @@ pub(super) async fn fetch(
         name
     ]);
     // `wait` is how long a task waits for its host. With `keep_going`, a failure on one host does not stop the others.
-    let stage = json!({
+    let mut stage = json!({
         "on": hosts.join(","), "exec": { "command": command }, "wait": "2s",
         "timeout": if follow { "1d" } else { "1m" },
     });
+    if !service.version().recipe.secrets.is_empty() {
+        stage["exec"]["env"] = json!({ MASKED_SERVICE_VARIABLE: name });
+    }
+
     let job = json!({ "name": format!("service logs {name}"), "keep_going": true, "stage": [stage] });
     let job = serde_json::from_value(job).map_err(internal_error)?;
 

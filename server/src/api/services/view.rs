@@ -11,6 +11,7 @@ use axum::{Extension, Json};
 use control::model::account::Role;
 use control::model::digest::Digest;
 use control::model::job::JobId;
+use control::model::secret::SecretReferences;
 use control::model::time::Time;
 use control::model::update;
 use control::services::stack::Settings;
@@ -110,6 +111,8 @@ pub(super) struct SettingsView {
     stack_version: String,
     package: Option<Digest>,
     env_file: Option<String>,
+    /// The name of the secret that each of these variables gets.
+    secrets: SecretReferences,
     settings: Settings,
     defaults: Settings,
     author: String,
@@ -183,6 +186,7 @@ impl From<&Version> for SettingsView {
             stack_version: recipe.stack.manifest.version.clone(),
             package: recipe.package.clone(),
             env_file: recipe.env_file.clone(),
+            secrets: recipe.secrets.clone(),
             settings: recipe.settings(),
             defaults: recipe.stack.manifest.settings.clone(),
             author: author.clone(),

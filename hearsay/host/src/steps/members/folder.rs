@@ -15,7 +15,7 @@
 //!       record.json
 //!       health        the last verdict
 //!       mark          what a Redis member has reached since its start
-//!       secrets/HASH  the env file of each release
+//!       secrets/HASH  the env file of each release, beside `HASH-named` with its named secrets
 //!       lock          held by a step
 //!       environment   the variables of the unit
 //!       running       without systemd: held by the supervisor of run.sh, beside `exit` and `output.log`

@@ -87,6 +87,15 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), F
     Ok(())
 }
 
+/// Returns the values of the named secrets that the members of a service keep in the agent's data folder.
+pub(crate) fn named_secret_values(data: &Path, service: &str) -> Vec<String> {
+    let members = MemberFolder::all(data).into_iter();
+    members
+        .filter(|member| member.service() == service)
+        .flat_map(|member| secrets::named_values(&member))
+        .collect()
+}
+
 /// Returns the operating system's signal for the `stop_signal` of a role.
 fn system_signal(signal: StopSignal) -> Signal {
     match signal {

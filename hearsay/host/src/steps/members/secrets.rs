@@ -1,14 +1,17 @@
-//! Keeps the secrets of a service's member, which come from an env file on the host.
+//! Keeps the secrets of a service's member, which come from an env file on the host, or are *named* secrets that the
+//! server sends with the step that prepares the host.
 //!
-//! Each release (the files and settings that a member runs with) keeps a copy of the env file. Checks, restarts and
-//! rollbacks thus use the secrets with which the member started, whatever the file contains now. The member's `Record`
+//! Each release (the files and settings that a member runs with) keeps a copy of both. Checks, restarts and rollbacks
+//! thus use the secrets with which the member started, whatever the file or the server has now. The member's `Record`
 //! is its saved state on the host, which includes its releases.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
 use base::atomic::AtomicFile;
+use control::services::SECRET_VARIABLE_PREFIX;
 use control::services::member::{Record, Release};
 use sha2::{Digest as _, Sha256};
 
@@ -24,6 +27,12 @@ const SECRETS_BYTES_MAX: u64 = 1 << 20;
 /// The name of the copy for a member that an agent of release 0.1.2 has started. The record of such a member names no
 /// copy.
 const LEGACY_COPY_NAME: &str = "found";
+
+/// The end of the name of the file that has the named secrets of a copy, as a JSON object of variables and values.
+const NAMED_SUFFIX: &str = "-named";
+
+/// The values of named secrets, by variable.
+type NamedValues = BTreeMap<String, String>;
 
 /// Returns the folder with the member's copies of env files.
 fn copies_folder(folder: &MemberFolder) -> PathBuf {
@@ -47,20 +56,64 @@ fn read_env_file(path: &Path) -> Result<(EnvFile, Vec<u8>), String> {
 }
 
 /// Returns the file with the secrets of a release: its copy if it has one, and otherwise the env file itself. Returns
-/// `None` if the release has no env file.
+/// `None` if the release has no secrets.
 fn source_path(folder: &MemberFolder, release: &Release) -> Option<PathBuf> {
     let copy = copies_folder(folder).join(release.secrets.as_deref().unwrap_or(LEGACY_COPY_NAME));
+    if release.secrets.is_some() && has_secrets(release) {
+        return Some(copy);
+    }
+
     let path = release.env_file.as_ref()?;
-    Some(if release.secrets.is_some() || copy.exists() {
-        copy
-    } else {
-        path.into()
-    })
+    Some(if copy.exists() { copy } else { path.into() })
 }
 
-/// Returns the secrets of a release.
+fn has_secrets(release: &Release) -> bool {
+    release.env_file.is_some() || !release.named_secrets.is_empty()
+}
+
+/// Returns the secrets of a release. The named ones come last, so that they override those of the env file.
 pub(super) fn read(folder: &MemberFolder, release: &Release) -> Result<Vec<(String, String)>, String> {
-    source_path(folder, release).map_or(Ok(Vec::new()), |path| Ok(read_env_file(&path)?.0.variables))
+    let Some(path) = source_path(folder, release) else {
+        return Ok(Vec::new());
+    };
+
+    let (EnvFile { mut variables, .. }, _) = read_env_file(&path)?;
+    if let Some(copy) = &release.secrets {
+        variables.extend(read_named(folder, copy)?);
+    }
+    Ok(variables)
+}
+
+/// Returns the named secrets of the copy with this name, which may have none.
+fn read_named(folder: &MemberFolder, copy: &str) -> Result<NamedValues, String> {
+    let path = copies_folder(folder).join(format!("{copy}{NAMED_SUFFIX}"));
+    match fs::read(&path) {
+        // The parser's own error could quote a value.
+        Ok(bytes) => serde_json::from_slice(&bytes)
+            .map_err(|_| format!("{} is damaged: delete it, and restart the service", path.display())),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(NamedValues::new()),
+        Err(error) => Err(cannot("read", &path)(error)),
+    }
+}
+
+/// Returns the values of the named secrets in all the member's copies, so that they can be masked.
+pub(super) fn named_values(folder: &MemberFolder) -> Vec<String> {
+    let names = list_names(&copies_folder(folder)).unwrap_or_default();
+    let copies = names.iter().filter_map(|name| name.strip_suffix(NAMED_SUFFIX));
+    copies
+        .filter_map(|copy| read_named(folder, copy).ok())
+        .flat_map(NamedValues::into_values)
+        .collect()
+}
+
+/// Returns the values of a release's named secrets, which the server has put into the environment of this step.
+fn receive_named(release: &Release) -> Result<NamedValues, String> {
+    let receive = |(variable, name): (&String, &String)| {
+        let value = std::env::var(format!("{SECRET_VARIABLE_PREFIX}{variable}"));
+        let value = value.map_err(|_| format!("the server has not sent the secret {name}: repeat the operation"))?;
+        Ok((variable.clone(), value))
+    };
+    release.named_secrets.iter().map(receive).collect()
 }
 
 /// Saves a copy under this name, unless one exists already.
@@ -78,16 +131,29 @@ fn save_copy(folder: &MemberFolder, name: &str, bytes: &[u8]) -> Result<(), Stri
         .map_err(cannot("write", &path))
 }
 
-/// Copies an env file. Returns the name of the copy, which is a hash of the variables, and the warnings about the file.
-fn copy_env_file(folder: &MemberFolder, path: &Path) -> Result<(String, Vec<Diagnostic>), String> {
-    let (file, bytes) = read_env_file(path)?;
-    let hash = <[u8; 32]>::from(Sha256::digest(serde_json::json!(file.variables).to_string()));
+/// Copies an env file, if there is one, and named secrets. Returns the name of the copy, which is a hash of the
+/// variables, and the warnings about the file.
+fn copy_secrets(
+    folder: &MemberFolder,
+    env_file: Option<&Path>,
+    named: &NamedValues,
+) -> Result<(String, Vec<Diagnostic>), String> {
+    let (file, bytes) = env_file.map(read_env_file).transpose()?.unwrap_or_default();
+
+    // Without named secrets the name is the same as in earlier releases, because another name restarts the member.
+    let named_json = (!named.is_empty()).then(|| serde_json::json!(named).to_string());
+    let content = serde_json::json!(file.variables).to_string() + named_json.as_deref().unwrap_or_default();
+    let hash = <[u8; 32]>::from(Sha256::digest(content));
     let name = short_digest(&hash.into()).to_owned();
+
+    if let Some(json) = named_json {
+        save_copy(folder, &format!("{name}{NAMED_SUFFIX}"), json.as_bytes())?;
+    }
     save_copy(folder, &name, &bytes).map(|()| (name, file.warnings))
 }
 
-/// Copies the env file of a new release as it is now, and stores the copy's name in the release. Returns the warnings
-/// about the file. If the current release has no copy yet, it gets one too.
+/// Copies the secrets of a new release as they are now, and stores the copy's name in the release. Returns the warnings
+/// about its env file. If the current release has no copy yet, it gets one too.
 pub(super) fn copy_for_release(
     folder: &MemberFolder,
     release: &mut Release,
@@ -96,15 +162,18 @@ pub(super) fn copy_for_release(
     if let Some(current) = record.current.as_mut().filter(|current| current.secrets.is_none()) {
         // Errors are ignored, because the env file with which the current release was started may be gone.
         current.secrets = source_path(folder, current)
-            .and_then(|path| copy_env_file(folder, &path).ok())
+            .and_then(|path| copy_secrets(folder, Some(&path), &NamedValues::new()).ok())
             .map(|(name, _)| name);
     }
 
-    let Some(path) = &release.env_file else {
+    if !has_secrets(release) {
         return Ok(Vec::new());
-    };
-    let (name, warnings) = copy_env_file(folder, Path::new(path))?;
+    }
+    let env_file = release.env_file.as_deref();
+    let (name, warnings) = copy_secrets(folder, env_file.map(Path::new), &receive_named(release)?)?;
     release.secrets = Some(name);
+
+    let path = env_file.unwrap_or_default();
     Ok(warnings
         .iter()
         .map(|Diagnostic { line, text }| format!("{path}:{line}: {text}"))
@@ -123,9 +192,12 @@ pub(super) fn copy_for_legacy_release(folder: &MemberFolder, release: &Release) 
 
 /// Deletes the copies that no release needs.
 pub(super) fn prune(folder: &MemberFolder, record: &Record) -> Result<(), String> {
-    let with_secrets = || record.releases().filter(|release| release.env_file.is_some());
-    let is_needed =
-        |name: &String| with_secrets().any(|release| release.secrets.as_deref().unwrap_or(LEGACY_COPY_NAME) == name);
+    let with_secrets = || record.releases().filter(|release| has_secrets(release));
+    let is_needed = |name: &String| {
+        let copy = name.strip_suffix(NAMED_SUFFIX).unwrap_or(name);
+        with_secrets().any(|release| release.secrets.as_deref().unwrap_or(LEGACY_COPY_NAME) == copy)
+    };
+
     let names = list_names(&copies_folder(folder)).unwrap_or_default();
     names
         .iter()

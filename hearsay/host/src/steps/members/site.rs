@@ -21,6 +21,7 @@ use super::redis::{self, RedisState};
 use super::scripts::Variables;
 use super::{SURVEY_FILE, cause, detached, scripts, secrets, unit};
 use crate::machine::{self, Machine};
+use crate::mask::mask_text;
 use crate::steps::cannot;
 use crate::steps::component::list_names;
 use crate::steps::output::{StepOutput, one_line};
@@ -196,7 +197,12 @@ impl MemberSite {
         self.last_exit_code = code;
         self.has_timed_out = code == Some(TIMEOUT_EXIT_CODE) || (ended.is_err() && started_at.elapsed() >= limit);
 
-        let mut ended = ended?;
+        // The output may become the member's status, which reaches the server without passing a task's mask.
+        let named_values = secrets::named_values(&self.folder);
+        let mut ended = ended.map_err(|error| mask_text(error, &named_values))?;
+        ended.stdout = mask_text(ended.stdout, &named_values);
+        ended.stderr = mask_text(ended.stderr, &named_values);
+
         if code != Some(0) {
             let output = if ended.stderr.trim().is_empty() {
                 &ended.stdout
@@ -333,7 +339,7 @@ impl member::Site for MemberSite {
         let Some(MemberExit { reason, end, output }) = self.find_exit()? else {
             return Ok(());
         };
-        let lines = clean_lines(&output);
+        let lines = clean_lines(&mask_text(output, &secrets::named_values(&self.folder)));
         let Some(cause) = cause::find(&lines) else {
             return Err(reason);
         };

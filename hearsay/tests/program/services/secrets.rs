@@ -1,0 +1,119 @@
+//! Tests services that get named secrets from the server. A *member* is one role of a service on one host.
+
+use std::fs;
+
+use test_support::until;
+
+use super::format_3::cluster_with_stack;
+use crate::secrets::{assert_in_no_file, set_secret};
+
+/// The scripts of a careless stack, each of which prints its secret. The member also saves it in the file `started`,
+/// and cannot run with a value that ends in `bad`.
+const SCRIPTS: [(&str, &str); 4] = [
+    ("own/install.sh", r#"echo "installing with $PASSWORD""#),
+    (
+        "own/init.sh",
+        r#"echo "formatting with $PASSWORD" | tee "$HEARSAY_STORAGE/data""#,
+    ),
+    (
+        "own/run.sh",
+        r#"case $PASSWORD in *bad) echo "ERROR cannot use $PASSWORD"; exit 3; esac
+           echo "serving with $PASSWORD"; printf %s "$PASSWORD$MORE" >"$HEARSAY_STORAGE/started"; exec sleep 1000"#,
+    ),
+    (
+        "own/check.sh",
+        r#"[ "$(cat "$HEARSAY_STORAGE/started")" = "$PASSWORD$MORE" ] && echo "accepts $PASSWORD""#,
+    ),
+];
+
+#[test]
+fn a_member_gets_a_new_value_at_its_next_operation_and_the_server_never_sees_one() {
+    let cluster = cluster_with_stack("[[role]]\nname = 'own'\n", &SCRIPTS);
+    let demo = &cluster.0;
+    let started = || cluster.read("demo/h1/services/q/own/storage/started");
+    let add = [
+        "service",
+        "add",
+        "q",
+        "--stack",
+        "three",
+        "--on",
+        "h1",
+        "--secret",
+        "PASSWORD=db",
+    ];
+
+    for flags in [&[][..], &["--dry-run"]] {
+        let refused = demo.run(&[&add[..], flags].concat());
+        assert!(refused.stderr.contains("there is no secret db"), "{refused:?}");
+    }
+
+    set_secret(demo, &["db"], b"tiger-it's \"one\"");
+    let added = cluster.run_operation(&add[1..], 0, "add q SUCCESSFUL");
+    for line in [
+        "installing with ***\n",
+        "formatting with ***\n",
+        "healthy: accepts ***\n",
+    ] {
+        assert!(added.stdout.contains(line), "{added:?}");
+    }
+    assert_eq!(started(), "tiger-it's \"one\"");
+    assert!(
+        demo.run_ok(&["service", "settings", "q"])
+            .contains("secrets PASSWORD=db")
+    );
+    until("the member's status", || {
+        cluster.member_values("detail")[0] == "accepts ***"
+    });
+
+    // An agent of release 0.1.3 must refuse this record, because it would start the member without its secret.
+    let record = cluster.read("demo/h1/services/q/own/state/record.json");
+    assert!(record.replace(' ', "").contains(r#""format":3"#), "{record}");
+
+    // The member keeps its value, which stays masked, and a rollback returns to it.
+    let changed = set_secret(demo, &["db"], b"tiger-bad");
+    assert!(
+        changed.stderr.contains("only with `hearsay service restart`: q in "),
+        "{changed:?}"
+    );
+    assert!(demo.run_ok(&["service", "logs", "q"]).contains("serving with ***\n"));
+    let failed = cluster.run_operation(&["restart", "q"], 1, "restart q ROLLED_BACK");
+    assert!(failed.stdout.contains("cannot use ***"), "{failed:?}");
+    assert_eq!(started(), "tiger-it's \"one\"");
+
+    // A named secret overrides the same variable of an env file.
+    set_secret(demo, &["db"], b"tiger-two");
+    let env_file = demo.0.write("env", "PASSWORD=rose\nMORE=+file\n");
+    cluster.run_operation(&["set", "q", "--env-file", &env_file], 0, "set q SUCCESSFUL");
+    assert_eq!(started(), "tiger-two+file");
+
+    let removed = demo.run(&["secret", "rm", "db"]);
+    assert!(
+        removed
+            .stderr
+            .contains("cannot be started or changed without it: q in "),
+        "{removed:?}"
+    );
+    assert!(
+        demo.run(&["service", "restart", "q"])
+            .stderr
+            .contains("there is no secret db")
+    );
+
+    cluster.run_operation(&["set", "q", "--secret", "PASSWORD="], 0, "set q SUCCESSFUL");
+    assert_eq!(started(), "rose+file");
+    assert!(
+        demo.run_ok(&["service", "history", "q"])
+            .contains(r#"secret.PASSWORD "db" -> null"#)
+    );
+    assert!(
+        demo.run(&["service", "revert", "q", "1"])
+            .stderr
+            .contains("there is no secret db")
+    );
+    assert_in_no_file("tiger-", &demo.0.path("demo/server"));
+
+    cluster.run_operation(&["rm", "q"], 0, "remove q SUCCESSFUL");
+    fs::remove_dir_all(cluster.path("demo/h1/services/q/own/storage")).unwrap();
+    assert_in_no_file("tiger-", &demo.0.path("demo/h1"));
+}
