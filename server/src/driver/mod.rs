@@ -7,7 +7,7 @@
 //!
 //! Most submodules handle one kind of message. `inbox` handles those from job sources such as Kafka, and `removal` the
 //! removal of jobs. `retention` is the periodic clean-up. `absences` decides when a host is lost, and `watch` records
-//! the events for lost hosts and failed logins.
+//! the events for lost hosts, failed logins and backups.
 
 mod absences;
 pub(crate) mod batches;
@@ -246,6 +246,7 @@ impl Driver {
                 // This message arrives regularly, so it also triggers the driver's periodic work.
                 self.store.check_connection()?;
                 self.record_lost_hosts(&members);
+                self.record_backup()?;
                 for (host, is_alive) in members {
                     self.fleet
                         .handle_input(self.now(), Input::Membership { host, is_alive });

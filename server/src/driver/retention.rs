@@ -21,10 +21,6 @@ impl Driver {
     /// Deletes old batches and jobs with their logs, if a clean-up is due. One call deletes a limited number, and the
     /// clean-up stays due while more remain.
     pub(super) fn clean_up_if_due(&mut self) {
-        if let Err(error) = self.record_backup() {
-            return self.recover(&error);
-        }
-
         if self.cleaned_at.is_some_and(|last| last.elapsed() < CLEANUP_INTERVAL) {
             return;
         }
