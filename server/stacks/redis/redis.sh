@@ -17,7 +17,7 @@ install() {
     case $ADDRESS in
     127.* | ::1 | localhost) ;;
     *) [ -n "${REDIS_PASSWORD:-}" ] ||
-        fail "Redis at $ADDRESS needs a password: name a file with REDIS_PASSWORD on each host as --env-file" ;;
+        fail "Redis at $ADDRESS needs a password: give REDIS_PASSWORD with --secret or --env-file" ;;
     esac
     [ -z "$HEARSAY_PACKAGE" ] || [ -z "$SOFTWARE" ] || fail 'both --package and the setting home choose a version'
     if ! program server >/dev/null || ! program cli >/dev/null; then

@@ -11,7 +11,7 @@ check_password() {
     IFS=', ' read -ra addresses <<<"$LISTEN_ADDRESSES"
     for address in "${addresses[@]}"; do
         [[ $address =~ ^(127\.[0-9.]+|::1|localhost)$ ]] || fail "PostgreSQL at $address needs a password:" \
-            'name a file with POSTGRES_PASSWORD on each host as --env-file'
+            'give POSTGRES_PASSWORD with --secret or --env-file'
     done
 }
 
