@@ -25,12 +25,15 @@ pub(super) const EXAMPLES: &str = "Examples:
 /// UTF-16, and twice again with CRLF.
 const INPUT_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
 
+/// The length at which a terminal of Linux silently cuts off a line, in bytes.
+const TERMINAL_LINE_BYTES_MAX: usize = 4095;
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum SecretCommand {
     /// Add a secret or change its value, which is read from standard input. Tasks that start later get the new value.
     Set {
         name: String,
-        /// Cluster whose hosts may get it, or '*' for all. May be repeated. Default: as before, or all for a new secret.
+        /// Cluster whose hosts may get it, or '*' for all. May be repeated. Default: as before, or all if it is new.
         #[arg(long)]
         cluster: Vec<String>,
         /// Keep the line ends as they are. Otherwise the last ones are removed, and CRLF becomes LF.
@@ -116,7 +119,12 @@ pub(super) fn describe_references(references: &SecretReferences) -> Option<Strin
 /// Reads a value from standard input: one line without echo from a terminal, and otherwise all of it.
 fn read_value(name: &str, keep_line_ends: bool) -> Result<String, Error> {
     let value = if io::stdin().is_terminal() {
-        login::read_twice(&format!("value of {name}: "), "value")?
+        let line = login::read_twice(&format!("value of {name}: "), "value")?;
+        if line.len() >= TERMINAL_LINE_BYTES_MAX {
+            let detail = "the terminal may have cut off this long value: pass it through a pipe, or from a file";
+            return Err(Error::Usage(detail.to_owned()));
+        }
+        line
     } else {
         let source = Path::new("standard input");
         let remedy = format!("a secret may have {VALUE_BYTES_MAX}");

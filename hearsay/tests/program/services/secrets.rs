@@ -27,7 +27,7 @@ const SCRIPTS: [(&str, &str); 4] = [
 ];
 
 #[test]
-fn a_member_gets_a_new_value_at_its_next_operation_and_the_server_never_sees_one() {
+fn a_member_gets_a_new_value_at_its_next_operation_and_no_output_shows_one() {
     let cluster = cluster_with_stack("[[role]]\nname = 'own'\n", &SCRIPTS);
     let demo = &cluster.0;
     let started = || cluster.read("demo/h1/services/q/own/storage/started");
