@@ -58,6 +58,9 @@ fn a_named_secret_reaches_commands_survives_a_restore_and_is_in_no_file() {
     assert_eq!((batch.code, batch.stdout.as_str()), (Some(0), "got ***\n"));
     assert!(demo.run_ok(&["secret", "ls"]).contains("\ndb      all clusters  "));
 
+    assert!(demo.run_ok(&["job", "show", "1"]).contains(" TOKEN=db\n"));
+    assert!(demo.run_ok(&["batch", "show", "1"]).contains("secrets TOKEN=db"));
+
     let data = demo.0.path("demo/server");
     let backup = demo.0.write("backup.tar.gz", "");
     demo.run_ok(&["server", "backup", &backup, "--data", data.to_str().unwrap()]);
@@ -83,6 +86,26 @@ fn a_named_secret_reaches_commands_survives_a_restore_and_is_in_no_file() {
     assert_eq!(restore_backup(&demo, &backup).code, Some(0));
     assert_eq!(demo.run(&["demo", "up", "1"]).code, Some(0));
     assert!(demo.run_ok(&exec).contains("got ***\n"));
+}
+
+#[test]
+fn the_next_run_of_a_schedule_gets_the_new_value() {
+    let demo = Demo::up("1");
+    let job = "[[stage]]\non = 'h1'\nexec = { shell = 'echo $KEY has ${#KEY}', secrets = { KEY = 'db' } }\n";
+    set_secret(&demo, &["db"], b"tiger");
+    demo.run_ok(&["schedule", "add", "nightly", "--job", &demo.0.write("job.toml", job)]);
+    assert!(demo.run_ok(&["schedule", "run", "nightly"]).contains("*** has 5\n"));
+
+    set_secret(&demo, &["db"], b"tiger-lily");
+    assert!(demo.run_ok(&["schedule", "run", "nightly"]).contains("*** has 10\n"));
+
+    let removed = demo.run(&["secret", "rm", "db"]);
+    assert!(removed.stderr.contains("nightly"), "{removed:?}");
+    assert!(
+        demo.run(&["schedule", "run", "nightly"])
+            .stderr
+            .contains("there is no secret db")
+    );
 }
 
 #[test]

@@ -109,7 +109,8 @@ fn a_viewer_changes_nothing_and_a_stranger_sees_nothing() {
     };
 
     for (account, role, cluster_name) in [("vera", "viewer", "demo"), ("otto", "operator", "other")] {
-        cluster.0.run_ok(&[
+        // The command warns that the cluster `other` has no host.
+        let added = cluster.0.run(&[
             "account",
             "add",
             account,
@@ -119,6 +120,8 @@ fn a_viewer_changes_nothing_and_a_stranger_sees_nothing() {
             cluster_name,
             "--no-password",
         ]);
+        assert_eq!(added.code, Some(0), "{added:?}");
+
         cluster
             .0
             .0
