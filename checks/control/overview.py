@@ -32,11 +32,6 @@ def install(demo: Demo, version: str, on: str, bad_host: str = "", code: int = 0
     run(demo.program, "update", f"web={version}", *flags, env=demo.variables, code=code)
 
 
-def confirm(page: Page, button: str) -> None:
-    page.click(button)
-    page.order("/alert/accept", {})
-
-
 def add_hosts(scene: Scene, demo: Demo) -> None:
     """Starts agents that do not gossip with each other, which would keep a small machine busy."""
     token = demo.api("POST", "join-tokens", {"cluster": "demo", "uses": MANY - 1})["token"]
@@ -97,7 +92,7 @@ def batches(page: Page, demo: Demo) -> None:
     page.see("running", "tbody")
     page.look("batches")
     page.click(str(number + 1))
-    confirm(page, "Cancel")
+    page.confirm("Cancel")
     page.see("500 cancelled")
 
 
@@ -111,7 +106,7 @@ def schedules(page: Page, demo: Demo) -> None:
     page.see("paused", "dl")
     equal(demo.api("GET", "schedules/report")["paused"], True, "paused")
     page.click("Resume")
-    confirm(page, "Run now")
+    page.confirm("Run now")
     page.see(MARKUP, ".group")
     page.order("/back", {})
     page.see("successful", "dl")
@@ -119,7 +114,7 @@ def schedules(page: Page, demo: Demo) -> None:
     page.see(MARKUP, "details")
     expect("TOKEN" in page.text() and "s3cret" not in page.text(), "only the variable's name is shown")
     page.look("schedule")
-    confirm(page, "Remove this schedule")
+    page.confirm("Remove this schedule")
     page.see("Schedules", "h1")
     expect(all(row["name"] != "report" for row in demo.api("GET", "schedules")), "the schedule is removed")
 

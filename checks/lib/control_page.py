@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from lib.browser import Browser
+from lib.browser import CONTROLS, Browser
 from lib.harness import Scene, run_checks, serve
 
 HOSTS = 6
@@ -20,14 +20,27 @@ class Page(Browser):
         # The checks send wrong input, and kill the server.
         return bool(error["source"] == "network")
 
+    def click(self, text: str | None, selector: str = CONTROLS) -> None:
+        # In a narrow window, the menu must be unfolded first.
+        control = self.find(selector, text)
+        if self.run("return !!arguments[0].closest('header') && !arguments[0].checkVisibility()", control):
+            super().click("Menu")
+        super().click(text, selector)
+
+    def confirm(self, text: str | None, selector: str = CONTROLS) -> None:
+        """Clicks on a control, and answers its question with yes."""
+        self.click(text, selector)
+        self.order("/alert/accept", {})
+
     def log_in(self, port: int, width: int, name: str, password: str, hosts: int = HOSTS) -> None:
+        """Waits for the first page, which shows `hosts`. With 0, it is that of an account without a role."""
         self.resize(width)
         self.open(f"http://127.0.0.1:{port}/")
         self.run("sessionStorage.clear()")
         self.order("/refresh", {})
         self.write(name=name, password=password)
         self.click("Log in")
-        self.see(f"{hosts} hosts")
+        self.see(f"{hosts} hosts" if hosts else "Saved jobs", "main")
 
 
 def proxy(scene: Scene, port: int, files: Path | None) -> int:
@@ -54,7 +67,8 @@ def proxy(scene: Scene, port: int, files: Path | None) -> int:
         def answer(self, response: http.client.HTTPResponse) -> None:
             file = files / (Path(self.path).name or "index.html") if files and "/api/" not in self.path else None
             content = file.read_bytes() if file and file.is_file() else None
-            headers = dict(response.getheaders())
+            # `getheader` joins the values of a repeated header.
+            headers = {name: response.getheader(name, "") for name in response.headers}
             if content is not None and response.status != 200:
                 headers = {"content-type": "text/css" if self.path.endswith(".css") else "text/javascript"}
             self.send_response_only(response.status if content is None else 200)
@@ -64,7 +78,7 @@ def proxy(scene: Scene, port: int, files: Path | None) -> int:
             for piece in iter(response.read1, b"") if content is None else [content]:
                 self.wfile.write(piece)
 
-        do_GET = do_POST = do_PUT = do_DELETE = relay
+        do_GET = do_POST = do_PUT = do_PATCH = do_DELETE = relay
 
     return serve(scene, Handler)
 

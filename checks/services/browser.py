@@ -39,11 +39,6 @@ def model(scene: Scene) -> int:
     return serve(scene, Handler)
 
 
-def confirm(page: Page, button: str) -> None:
-    page.click(button)
-    page.order("/alert/accept", {})
-
-
 def add(page: Page, archive: Path) -> None:
     page.click("Services")
     page.write(stack=archive)
@@ -91,11 +86,11 @@ def change(page: Page, demo: Demo) -> None:
     page.see("revert")
     page.look("services")
     page.click("hello")
-    confirm(page, "Stop")
+    page.confirm("Stop")
     page.see("3 stopped")
     page.click("Start")
     page.see("3 healthy")
-    confirm(page, "Remove")
+    page.confirm("Remove")
     page.see("There is no service")
 
 
@@ -154,7 +149,7 @@ def ask(page: Page, demo: Demo) -> None:
     page.see(ANSWER)
     page.look("advice")
     equal(demo.api("GET", "jobs?limit=1"), newest, "the newest job after advice")
-    confirm(page, "Run on h2")
+    page.confirm("Run on h2")
     page.wait_for(lambda: demo.api("GET", "jobs?limit=1")[0]["id"] > newest[0]["id"], "the job")
     page.see("successful")
 

@@ -7,7 +7,7 @@ use gossip_node::http::{PageFile, page_routes};
 const JAVASCRIPT: &str = "text/javascript";
 
 /// The URL path, the media type and the content of each file.
-const FILES: [PageFile; 46] = [
+const FILES: [PageFile; 63] = [
     ("/", "text/html", include_str!("page/index.html")),
     ("/server.css", "text/css", include_str!("page/server.css")),
     ("/updates.css", "text/css", include_str!("page/updates.css")),
@@ -62,6 +62,31 @@ const FILES: [PageFile; 46] = [
     ("/batches.js", JAVASCRIPT, include_str!("page/batches.js")),
     ("/schedules.js", JAVASCRIPT, include_str!("page/schedules.js")),
     ("/ask.js", JAVASCRIPT, include_str!("page/ask.js")),
+    ("/menu.css", "text/css", include_str!("page/menu.css")),
+    ("/menu.js", JAVASCRIPT, include_str!("page/menu.js")),
+    ("/places.js", JAVASCRIPT, include_str!("page/places.js")),
+    (
+        "/schedule-access.js",
+        JAVASCRIPT,
+        include_str!("page/schedule-access.js"),
+    ),
+    ("/schedule-chart.js", JAVASCRIPT, include_str!("page/schedule-chart.js")),
+    ("/schedule-draft.js", JAVASCRIPT, include_str!("page/schedule-draft.js")),
+    (
+        "/schedule-fields.js",
+        JAVASCRIPT,
+        include_str!("page/schedule-fields.js"),
+    ),
+    ("/schedule-form.js", JAVASCRIPT, include_str!("page/schedule-form.js")),
+    ("/schedule-parts.js", JAVASCRIPT, include_str!("page/schedule-parts.js")),
+    ("/schedule-run.js", JAVASCRIPT, include_str!("page/schedule-run.js")),
+    ("/schedule-times.js", JAVASCRIPT, include_str!("page/schedule-times.js")),
+    ("/schedule.js", JAVASCRIPT, include_str!("page/schedule.js")),
+    ("/schedules.css", "text/css", include_str!("page/schedules.css")),
+    ("/secrets.js", JAVASCRIPT, include_str!("page/secrets.js")),
+    ("/webhook-form.js", JAVASCRIPT, include_str!("page/webhook-form.js")),
+    ("/webhooks.js", JAVASCRIPT, include_str!("page/webhooks.js")),
+    ("/words.js", JAVASCRIPT, include_str!("page/words.js")),
 ];
 
 pub(crate) fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {

@@ -132,7 +132,8 @@ impl Browser {
     pub(crate) fn fill_field(&mut self, name: &str, text: &str) {
         let script = format!(
             "(() => {{ const field = document.querySelector('[name={name}]'); if (!field) return false
-                field.value = {}; field.dispatchEvent(new Event('input')); return true }})()",
+                field.value = {}; field.dispatchEvent(new Event('input'))
+                field.dispatchEvent(new Event('change')); return true }})()",
             json!(text)
         );
         until(&format!("the field {name}"), || self.evaluate(&script) == true);

@@ -242,3 +242,43 @@ fn the_overview_leads_to_the_failures_of_a_schedule_and_a_batch() {
     page.click("Dismiss past failures");
     page.wait_for_presence("on h2", false);
 }
+
+#[test]
+fn a_saved_job_runs_with_the_values_of_its_form() {
+    if !require(&[need::CHROMIUM]) {
+        return;
+    }
+
+    let demo = PageDemo(Sandbox::new(0));
+    demo.run_demo_command(&["up", "3"]);
+    let job = r#"
+        [parameters]
+        service = { choices = ["nginx", "redis"], default = "nginx", description = "The one that hangs" }
+        ticket = { pattern = "[A-Z]+-[0-9]+" }
+        note = "no note"
+
+        [[stage]]
+        on = "h1"
+        exec.command = ["echo", "restart", "{{service}}", "for", "{{ticket}}", "with", "{{note}}"]
+        "#;
+    let file = demo.0.write("job.toml", job);
+    assert!(demo.succeeds(&["schedule", "add", "restart", "--job", &file]));
+
+    let mut page = demo.open_page();
+    demo.log_in(&mut page);
+    page.click("Schedules");
+    page.click("restart");
+    page.wait_for_text("The one that hangs");
+
+    // The server's refusal names the parameter, and the form keeps the other values.
+    page.fill_field("value-service", "redis");
+    page.fill_field("value-ticket", "soon");
+    page.click("Run now");
+    page.wait_for_text("`ticket` must match the pattern");
+
+    page.fill_field("value-ticket", "OPS-7");
+    page.click("Run now");
+    page.wait_for_text("restart redis for OPS-7 with no note");
+    page.wait_for_text("1 succeeded");
+    page.wait_for_text("started by admin");
+}

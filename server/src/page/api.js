@@ -17,11 +17,23 @@ setInterval(() => { now.value = Date.now() + ahead }, 1000)
 export const isFromProxy = ({ status, message }) =>
   status === 502 || status === 504 || status === 503 && /^(Service .*Unavailable)?$/i.test(message)
 
+// The server's warnings about the last change. They outlast its view, but not the next change, which may mend them.
+export const warnings = reactive(new Set())
+
+// The header has percent-encoded texts, which the browser joins with commas.
+function keepWarnings(response) {
+  const texts = response.headers.get('hearsay-warning')?.split(',') ?? []
+  warnings.clear()
+  for (const text of texts) warnings.add(decodeURIComponent(text.trim()))
+}
+
 export async function ask(method, path, body, more = {}) {
   try {
     const response = await call(method, path, body, undefined, more)
     session.isSilent = false
     ahead = Date.parse(response.headers.get('date')) - Date.now() || 0
+    // Views repeat their readings and dry runs, so a warning about those could not be dismissed.
+    if (method !== 'GET' && !path.includes('dry_run=true')) keepWarnings(response)
     return response
   } catch (cause) {
     const error = isFromProxy(cause) ? new Error(access.silent) : cause
@@ -45,10 +57,26 @@ export async function enter(name, password) {
   access.token = token
 }
 
-export function leave(problem = '') {
+// Forgets the login in this browser.
+function leave(problem = '') {
+  warnings.clear()
   sessionStorage.removeItem(LOGIN)
   Object.assign(session, { name: undefined, token: undefined, problem })
   access.token = undefined
+}
+
+// Ends the login at the server too. The browser forgets it at once, so that a silent server keeps nobody logged in.
+export async function logOut() {
+  const ending = ask('POST', 'api/logout')
+  leave()
+  location.hash = ''
+
+  try {
+    await ending
+  } catch (error) {
+    if (error.status === 401) return
+    session.problem = `This browser has forgotten the login, but its token may still be valid. ${error.message}`
+  }
 }
 
 export const sleep = time => new Promise(resolve => setTimeout(resolve, time))
@@ -128,7 +156,7 @@ export async function followEvents(signal) {
 }
 
 // Loads something for a view: now, after each event that concerns it, and every 10 s. Returns the problem, if there is one.
-export function live(load, concerns = () => true) {
+export function live(load, concerns = _event => true) {
   const problem = ref('')
   let [isBusy, isOld] = [false, false]
   async function refresh(event) {

@@ -1,28 +1,14 @@
-// The page of the server. The address behind # names the view, such as #/jobs/7.
-import { createApp, nextTick, reactive, shallowRef, watch } from './vendor/vue.js'
-import { attempt, enter, followEvents, leave, needsEvents, session } from './api.js'
-import { Account, Accounts } from './accounts.js'
-import { AddHost, Host, Hosts } from './hosts.js'
-import { Ask } from './ask.js'
-import { Batch, Batches } from './batches.js'
-import { Health } from './health.js'
-import { History } from './history.js'
-import { Job } from './job.js'
-import { Jobs } from './jobs.js'
-import { NewPatch } from './new-patch.js'
-import { NewService } from './new-service.js'
-import { NewUpdate } from './new-update.js'
-import { Overview } from './overview.js'
-import { Patches } from './patches.js'
-import { Run } from './run.js'
-import { Schedule, Schedules } from './schedules.js'
-import { Service } from './service.js'
-import { Services } from './services.js'
-import { Update } from './update.js'
-import { Updates } from './updates.js'
+// The page of the server: the login, or the menu beside the view that the address names.
+import { computed, createApp, nextTick, reactive, ref, watch } from './vendor/vue.js'
+import { attempt, enter, followEvents, needsEvents, session, warnings } from './api.js'
+import { MainMenu } from './menu.js'
+import { placeOf } from './places.js'
+import { followIdentity, identity } from './roles.js'
+import { clean } from './terminal.js'
 
 const Login = {
   setup() {
+    document.title = 'Log in – Hearsay'
     const form = reactive({ name: 'admin', password: '' })
     const { failure, isBusy, act } = attempt()
     const submit = () => act(() => enter(form.name, form.password))
@@ -38,51 +24,52 @@ const Login = {
     </form>`,
 }
 
-const menu = {
-  overview: 'Overview', hosts: 'Hosts', run: 'Run', jobs: 'Jobs', batches: 'Batches', schedules: 'Schedules',
-  updates: 'Updates', patches: 'Patches', services: 'Services', ask: 'Ask', history: 'History', accounts: 'Accounts',
+const Silence = {
+  setup: () => ({ session }),
+  template: `
+    <div role="status">
+      <p v-if="session.isSilent" class="silent">
+        The server does not answer. This page waits, and goes on when it is back. Commands on hosts go on meanwhile.</p>
+    </div>`,
 }
 
-function read() {
-  const [path, query] = location.hash.slice(1).split('?')
-  let words = []
-  try {
-    words = path.split('/').filter(Boolean).map(decodeURIComponent)
-  } catch { /* A damaged address is that of the first view. */ }
-  const [view = 'overview', first, second, third] = words
-  const parameters = new URLSearchParams(query)
-  const [component, props] = {
-    hosts: first ? [Host, { name: first }] : [Hosts],
-    add: [AddHost],
-    run: [Run, { query: parameters }],
-    jobs: first ? [Job, { id: first, stage: second, host: third }] : [Jobs],
-    batches: first ? [Batch, { id: first }] : [Batches, { query: parameters }],
-    schedules: first ? [Schedule, { name: first }] : [Schedules],
-    updates: first === 'new' ? [NewUpdate, { query: parameters }]
-      : first ? [Update, { id: first, host: second, family: view }] : [Updates, { query: parameters }],
-    patches: first === 'new' ? [NewPatch, { query: parameters }]
-      : first ? [Update, { id: first, host: second, family: view }] : [Patches, { query: parameters }],
-    services: second ? [Service, { cluster: first, name: second }] : first ? [NewService] : [Services],
-    ask: [Ask, { query: parameters }],
-    health: [Health, { query: parameters }],
-    history: [History, { query: parameters }],
-    accounts: first ? [Account, { name: first }] : [Accounts],
-  }[view] ?? [Overview]
-  const entry = { add: 'hosts', health: 'updates' }[view] ?? view
-  const name = view === 'services' && second || first
-  const title = [name, menu[entry]].filter(Boolean).join(' – ')
-  return { view: entry, key: `${view}/${first}/${name}?${query}`, title, component, props }
-}
+const hash = ref(location.hash)
+addEventListener('hashchange', () => { hash.value = location.hash })
 
-const place = shallowRef(read())
-addEventListener('hashchange', () => { place.value = read() })
-watch(() => [place.value.key, session.token], async () => {
-  document.title = `${session.token ? place.value.title : 'Log in'} – Hearsay`
-  await nextTick()
-  // People who do not see the page begin to read here.
-  document.querySelector('main').focus({ preventScroll: true })
-  scrollTo(0, 0)
-})
+// What somebody who is logged in sees.
+const AppFrame = {
+  components: { MainMenu, Silence },
+  setup() {
+    const { problem } = followIdentity()
+    const place = computed(() => identity.value && placeOf(hash.value))
+
+    watch(() => place.value?.key, async () => {
+      document.title = `${place.value.title} – Hearsay`
+      await nextTick()
+      // People who do not see the page begin to read here.
+      document.querySelector('main').focus({ preventScroll: true })
+      scrollTo(0, 0)
+    })
+    return { place, problem, warnings, clean }
+  },
+  template: `
+    <div class="frame">
+      <main-menu :current="place?.view"></main-menu>
+      <div>
+        <silence></silence>
+        <div class="warnings" role="alert">
+          <p v-for="text in warnings" :key="text" class="notice">
+            <span><b>Warning:</b> {{ clean(text) }}</span>
+            <button class="second" @click="warnings.delete(text)">Dismiss</button>
+          </p>
+        </div>
+        <main tabindex="-1">
+          <component v-if="place" :is="place.component" v-bind="place.props" :key="place.key"></component>
+          <p v-else-if="problem" class="problem" role="alert">{{ problem }}</p>
+        </main>
+      </div>
+    </div>`,
+}
 
 let events = new AbortController()
 watch(() => needsEvents.value && session.token, token => {
@@ -91,4 +78,10 @@ watch(() => needsEvents.value && session.token, token => {
   if (token) followEvents(events.signal).catch(() => {})
 }, { immediate: true })
 
-createApp({ components: { Login }, setup: () => ({ menu, place, session, leave }) }).mount('#app')
+createApp({
+  components: { AppFrame, Login, Silence },
+  setup: () => ({ session }),
+  template: `
+    <app-frame v-if="session.token"></app-frame>
+    <main v-else><silence></silence> <login></login></main>`,
+}).mount('#app')

@@ -99,7 +99,7 @@ export function findings(data, since) {
       return [...sickness(title, link, service.members), ...operation]
     }),
     ...failing('Source', '#/jobs', sources),
-    ...failing('Webhook', undefined, webhooks),
+    ...failing('Webhook', '#/webhooks', webhooks),
     ...updates.flatMap(update => badEnd(updateTitle(update), `#/${familyOf(update)}/${update.id}`, update)),
     ...failedJobs(data, since),
     ...batches.filter(batch => batch.state === 'FAILED').map(({ id, reason, ended_at }) =>

@@ -2,9 +2,10 @@
 import { computed, reactive, ref } from './vendor/vue.js'
 import { DataTable } from './parts.js'
 import { ask, attempt, get, live, now, send } from './api.js'
-import { agentVersion, byName, moment, presence, size, span } from './texts.js'
+import { agentVersion, byName, moment, presence, size, span, splitList } from './texts.js'
 import { HostHealth } from './health.js'
 import { JobTable } from './jobs.js'
+import { clustersWith, hasRole, hasRoleSomewhere } from './roles.js'
 import { RunForm } from './run.js'
 
 const labelList = labels => Object.entries(labels).map(pair => pair.join('=')).join(' ')
@@ -36,19 +37,20 @@ export const Hosts = {
       release: 'Version',
       load: 'Load',
     }
-    return { hosts, problem, rows, summary, columns }
+    return { hosts, problem, rows, summary, columns, hasRoleSomewhere }
   },
   template: `
     <div class="title">
       <h1>Hosts</h1> <span v-if="hosts?.length" class="quiet">{{ summary }}</span>
-      <a class="button" href="#/add">Add a host</a>
+      <a v-if="hasRoleSomewhere('admin')" class="button" href="#/add">Add a host</a>
     </div>
     <p v-if="problem" class="problem" role="alert">{{ problem }}</p>
     <data-table v-if="hosts?.length" :columns="columns" :rows="rows">
       <template #name="{ value }"><a :href="'#/hosts/' + value">{{ value }}</a></template>
       <template #state="{ value }"><span :class="['presence', value.split(',')[0]]">{{ value }}</span></template>
     </data-table>
-    <p v-else-if="hosts" class="empty">There is no host yet. <a href="#/add">Add the first one.</a></p>`,
+    <p v-else-if="hosts" class="empty">There is no host yet.
+      <a v-if="hasRoleSomewhere('admin')" href="#/add">Add the first one.</a></p>`,
 }
 
 export const Host = {
@@ -77,7 +79,7 @@ export const Host = {
     })
     const { failure, act } = attempt()
     const save = () => act(async () => {
-      const pairs = text.value.split(/[\s,]+/).filter(Boolean).map(word => word.split('='))
+      const pairs = splitList(text.value).map(word => word.split('='))
       const wrong = pairs.find(pair => pair.length !== 2)
       if (wrong) throw new Error(`"${wrong.join('=')}" is not a label: write name=value`)
       host.value = await send('PATCH', path, { labels: Object.fromEntries(pairs) })
@@ -88,7 +90,7 @@ export const Host = {
       await ask('DELETE', path)
       location.hash = '#/hosts'
     })
-    return { host, jobs, text, failure, problem, facts, save, remove, presence, labelList }
+    return { host, jobs, text, failure, problem, facts, save, remove, presence, labelList, hasRole }
   },
   template: `
     <div class="title">
@@ -99,7 +101,7 @@ export const Host = {
     <div v-if="host" class="columns">
       <div>
         <host-health :host="name"></host-health>
-        <section>
+        <section v-if="hasRole('operator', host.cluster)">
           <h2>Run a command here</h2>
           <p v-if="!host.connected" class="warning">The host is not connected. The command fails unless the connection returns in time.</p>
           <run-form :host="name"></run-form>
@@ -116,14 +118,15 @@ export const Host = {
           <p v-else class="line">
             <span v-for="(value, key) in host.labels" class="label">{{ key }}={{ value }}</span>
             <span v-if="!labelList(host.labels)" class="quiet">None.</span>
-            <button class="second" @click="text = labelList(host.labels)">Edit</button>
+            <button v-if="hasRole('operator', host.cluster)" class="second"
+              @click="text = labelList(host.labels)">Edit</button>
           </p>
         </section>
         <section>
           <h2>Facts</h2>
           <dl><template v-for="[key, value] in facts"><dt>{{ key }}</dt><dd>{{ value }}</dd></template></dl>
         </section>
-        <button class="second danger" @click="remove">Remove this host</button>
+        <button v-if="hasRole('admin', host.cluster)" class="second danger" @click="remove">Remove this host</button>
         <p v-if="failure" class="problem" role="alert">{{ failure }}</p>
       </div>
     </div>`,
@@ -131,7 +134,8 @@ export const Host = {
 
 export const AddHost = {
   setup() {
-    const form = reactive({ host: '', cluster: 'default', uses: 1, valid: '1h' })
+    const cluster = hasRole('admin', 'default') ? 'default' : clustersWith('admin')[0]
+    const form = reactive({ host: '', cluster, uses: 1, valid: '1h' })
     const [token, hosts, copied] = [ref(), ref([]), ref(false)]
     const { failure, act } = attempt()
     const add = () => act(async () => {

@@ -2,6 +2,7 @@
 import { computed, ref } from './vendor/vue.js'
 import { attempt, send } from './api.js'
 import { progress } from './progress.js'
+import { operator } from './roles.js'
 import { JobStage } from './stage.js'
 import { clean } from './terminal.js'
 import { ago, isOpen, moment, taskWord, took, word } from './texts.js'
@@ -53,12 +54,16 @@ export const Job = {
         room: Math.max(ROOM_LEAST, Math.floor(ROOM / stages.value.length)),
       }
     })
+    const operates = operator()
+    const hosts = computed(() => stages.value.flatMap(stage => stage.hosts))
+    const mayAct = computed(() => operates(hosts.value))
     const { failure, isBusy, act } = attempt()
     const order = what => act(async () => {
       const { id } = await send('POST', `${path}/${what}`)
       if (id !== job.value.id) location.hash = `#/jobs/${id}`
     })
-    return { job, stages, problem, search, shape, failure, isBusy, order, ago, clean, isOpen, moment, took, word }
+    return { job, stages, problem, search, shape, mayAct, failure, isBusy, order,
+      ago, clean, isOpen, moment, took, word }
   },
   template: `
     <div class="title">
@@ -67,9 +72,11 @@ export const Job = {
         <a v-if="job.update" class="button second" :href="'#/updates/' + job.update">Show update {{ job.update }}</a>
         <a v-else-if="job.patch" class="button second"
           :href="'#/patches/' + job.patch">Show patch {{ job.patch }}</a>
-        <button v-else-if="isOpen(job)" class="danger" :disabled="!!job.cancelled_at" @click="order('cancel')">
+        <button v-else-if="mayAct && isOpen(job)" class="danger" :disabled="!!job.cancelled_at"
+          @click="order('cancel')">
           {{ job.cancelled_at ? 'Ending' : 'Cancel' }}</button>
-        <button v-else-if="job.state !== 'SUCCESSFUL'" :disabled="isBusy" @click="order('retry')">Retry</button>
+        <button v-else-if="mayAct && job.state !== 'SUCCESSFUL'" :disabled="isBusy"
+          @click="order('retry')">Retry</button>
       </template>
     </div>
     <p v-if="problem" class="problem" role="alert">{{ problem }}</p>
@@ -80,7 +87,12 @@ export const Job = {
         <span v-if="shape.isDryRun" class="label">dry run</span>
         <span v-if="job.keep_going" class="label" title="A host that fails skips later stages. The others continue.">
           keep going</span>
-        <span class="quiet">job {{ job.id }} by {{ job.author }},
+        <span class="quiet">job {{ job.id }}
+          <template v-if="job.schedule">of <a :href="'#/schedules/' + job.schedule">{{ job.schedule }}</a>,
+            {{ job.started_by === 'server' ? 'started at its time' : 'started by ' + job.started_by }}
+            as {{ job.author }},
+          </template>
+          <template v-else>by {{ job.author }}, </template>
           <span :title="moment(job.created_at) + ' UTC'">{{ ago(job.created_at) }}</span><template
             v-if="job.retry_of">, retry of <a :href="'#/jobs/' + job.retry_of">job {{ job.retry_of }}</a></template>
         </span>

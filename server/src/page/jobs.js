@@ -1,6 +1,7 @@
 // Lists of jobs.
-import { ref } from './vendor/vue.js'
+import { reactive, ref, watch } from './vendor/vue.js'
 import { get, live, now } from './api.js'
+import { hasRoleSomewhere } from './roles.js'
 import { clean } from './terminal.js'
 import { ago, moment, span, took, word } from './texts.js'
 
@@ -24,8 +25,11 @@ export const JobTable = {
               {{ word({ state: job.host_state ?? job.state }) }}</span>
             <small v-if="job.host_state && job.host_state !== job.state" class="overall">job {{ word(job) }}</small>
           </td>
-          <td class="job"><a :href="'#/jobs/' + job.id" tabindex="-1">{{ clean(job.name) || 'no name' }}</a></td>
-          <td class="author">{{ job.author }}</td>
+          <td class="job"><a :href="'#/jobs/' + job.id" tabindex="-1">{{ clean(job.name) || 'no name' }}</a>
+            <small v-if="job.schedule">of
+              <a :href="'#/schedules/' + job.schedule">{{ job.schedule }}</a></small>
+          </td>
+          <td class="author">{{ job.started_by ?? job.author }}</td>
           <td class="when" :title="moment(job.created_at) + ' UTC'">{{ ago(job.created_at) }}</td>
           <td class="took">{{ took(job) }}</td>
         </tr>
@@ -61,28 +65,39 @@ const Sources = {
 
 export const Jobs = {
   components: { JobTable, Sources },
-  setup() {
-    const [jobs, state, limit] = [ref(), ref(''), ref(PAGE)]
+  props: { query: Object },
+  setup({ query }) {
+    const jobs = ref()
+    const limit = ref(PAGE)
+    const filter = reactive({ state: '', search: query.get('search') ?? '', schedule: query.get('schedule') ?? '' })
     const { problem, refresh } = live(async () => {
-      const filter = state.value && `&state=${state.value}`
-      jobs.value = await get(`api/jobs?limit=${limit.value}${filter}`)
+      const wanted = Object.entries(filter).filter(([, value]) => value)
+      jobs.value = await get(`api/jobs?${new URLSearchParams([['limit', limit.value], ...wanted])}`)
     }, event => event.what.startsWith('job.'))
-    function choose(chosen) {
-      state.value = chosen
+    watch(filter, () => {
+      limit.value = PAGE
       refresh()
-    }
+    })
     function more() {
       limit.value += PAGE
       refresh()
     }
     const states = { '': 'All', RUNNING: 'Running', PENDING: 'Pending', SUCCESSFUL: 'Successful', FAILED: 'Failed', CANCELED: 'Cancelled' }
-    return { jobs, state, limit, problem, choose, more, states }
+    return { jobs, filter, limit, problem, more, states, hasRoleSomewhere }
   },
   template: `
-    <div class="title"><h1>Jobs</h1> <a class="button" href="#/run">Run a command</a></div>
+    <div class="title">
+      <h1>Jobs</h1>
+      <span v-if="filter.schedule" class="quiet">
+        of <a :href="'#/schedules/' + filter.schedule">{{ filter.schedule }}</a></span>
+      <a v-if="hasRoleSomewhere('operator')" class="button" href="#/run">Run a command</a>
+    </div>
     <sources></sources>
     <p class="line">
-      <button v-for="(text, value) in states" class="second" :aria-pressed="state === value" @click="choose(value)">{{ text }}</button>
+      <input v-model.trim="filter.search" name="search" type="search" placeholder="Find a job by its name"
+        aria-label="Find a job by its name">
+      <button v-for="(text, value) in states" class="second" :aria-pressed="filter.state === value"
+        @click="filter.state = value">{{ text }}</button>
     </p>
     <p v-if="problem" class="problem" role="alert">{{ problem }}</p>
     <template v-if="jobs">

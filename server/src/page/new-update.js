@@ -4,7 +4,6 @@ import { attempt, get, newKey, send } from './api.js'
 import { Notes } from './packages.js'
 import { Preview } from './preview.js'
 import { KINDS, earlier, request, sections, switches } from './release.js'
-import { operator } from './roles.js'
 import { familyOf, nounOf } from './rollout.js'
 import { size } from './texts.js'
 import { upload } from './upload.js'
@@ -102,14 +101,12 @@ export const NewUpdate = {
       const { id } = await send('POST', `api/${family}`, plan.value.body, { 'Idempotency-Key': plan.value.key })
       location.hash = `#/${family}/${id}`
     })
-    const operates = operator()
-    return { form, files, fields, plan, progress, wrong, failure, isBusy, choose, stop, preview, start, operates,
+    return { form, files, fields, plan, progress, wrong, failure, isBusy, choose, stop, preview, start,
       boxes, stored, KINDS, nounOf, size }
   },
   template: `
     <div class="title"><h1>New {{ nounOf(form) }}</h1></div>
-    <p v-if="operates() === false" class="empty">This needs the role operator.</p>
-    <form v-else class="run release" @submit.prevent="preview">
+    <form class="run release" @submit.prevent="preview">
       <fieldset :disabled="isBusy">
         <p v-if="form.kind !== 'patch'" class="line" role="group" aria-label="Kind">
           <button v-for="({ label }, kind) in KINDS" type="button" class="second" :aria-pressed="form.kind === kind"

@@ -3,9 +3,9 @@ import { computed, ref, shallowReactive } from './vendor/vue.js'
 import { get, live, now, session, sleep } from './api.js'
 import { findings, groups, ownJobs, updateTitle } from './attention.js'
 import { commandOf, itemCounts } from './batches.js'
-import { isAdminOfAll } from './roles.js'
+import { hasRoleSomewhere, isAdminOfAll } from './roles.js'
 import { familyOf, hostCounts } from './rollout.js'
-import { NextRun } from './schedules.js'
+import { NextRun } from './schedule-parts.js'
 import { concernsServices, pathOf } from './service-parts.js'
 import { clean } from './terminal.js'
 import { UNNUMBERED, agentVersion, ago, counted, inOrder, isOpen, moment } from './texts.js'
@@ -52,7 +52,7 @@ const PARTS = {
   schedules: { load: () => get('api/schedules'), concerns: about(/^schedule\./) },
   pending: { load: () => get('api/patches/pending'), concerns: about(/^(patch\.|job\.ended)/) },
   sources: { load: () => get('api/sources'), concerns: () => false },
-  webhooks: { load: async () => await isAdminOfAll() ? get('api/webhooks') : [], concerns: () => false },
+  webhooks: { load: async () => isAdminOfAll() ? get('api/webhooks') : [], concerns: () => false },
 }
 
 // Returns the work that has not ended, each with `state`, `title`, `link` and `detail`.
@@ -171,7 +171,7 @@ export const Overview = {
         paused: schedules.filter(it => it.paused).length,
       }
     })
-    return { view, isLoaded, problems, dismiss, session, DAYS, ago, clean, counted, moment }
+    return { view, isLoaded, problems, dismiss, session, DAYS, ago, clean, counted, hasRoleSomewhere, moment }
   },
   template: `
     <div class="title">
@@ -195,7 +195,8 @@ export const Overview = {
           <small v-if="row.more">{{ row.more }}</small>
         </first-rows>
         <p v-else-if="problems.size || session.isSilent" class="quiet">Unknown.</p>
-        <p v-else-if="!view.hosts">There is no host yet. <a href="#/add">Add the first one.</a></p>
+        <p v-else-if="!view.hosts">There is no host yet.
+          <a v-if="hasRoleSomewhere('admin')" href="#/add">Add the first one.</a></p>
         <p v-else><span class="state SUCCESSFUL">Nothing</span>
           <span v-if="!view.hasDismissed" class="quiet"> now or in the last {{ DAYS }} days.</span></p>
       </section>

@@ -10,7 +10,8 @@ const [LEAST, MOST] = [1e3, 256e3]
 // Milliseconds in which changes are collected before they are drawn.
 const STEP = 100
 
-// Returns `job`, `stages` and `problem`. A stage has `row`, `size` in hosts, and `view`: see `Groups.view`.
+// Returns `job`, `stages` and `problem`. A stage has `row`, `hosts`, their number `size`, and
+// `view`: see `Groups.view`.
 export function progress(path) {
   const [job, stages, problem] = [shallowRef(), shallowRef([]), ref('')]
   const changed = new Set()
@@ -23,7 +24,7 @@ export function progress(path) {
     limit = tasks === 1 ? 0 : Math.max(LEAST, Math.min(MOST, Math.floor(BUDGET / tasks)))
     stages.value = rows.map(({ tasks, ...row }) => {
       const groups = new Groups({ tasks, ...row }, limit)
-      return { row, size: tasks.length, groups, view: shallowRef(groups.view()) }
+      return { row, size: tasks.length, hosts: tasks.map(task => task.host), groups, view: shallowRef(groups.view()) }
     })
     job.value = rest
   }

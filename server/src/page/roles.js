@@ -1,35 +1,42 @@
 // What this account may do. The server decides; the page only leaves out what would be refused.
 import { shallowRef } from './vendor/vue.js'
-import { get, live, session } from './api.js'
+import { get, live } from './api.js'
 
-const operates = role => role === 'operator' || role === 'admin'
+// The roles, each of which includes those before it.
+const ROLES = ['viewer', 'operator', 'admin']
 
-const ownRoles = async () => (await get('api/accounts')).find(({ name }) => name === session.name)?.roles ?? {}
+// The response of `GET /api/whoami`. No view is shown until it is known.
+export const identity = shallowRef()
 
 const concernsAccounts = event => event.what.startsWith('account.')
 
-export const isAdminOfAll = async () => (await ownRoles())['*'] === 'admin'
-
-// Returns a function that tells whether the account operates all these clusters.
-export function clusterOperator() {
-  const roles = shallowRef({})
-  live(async () => { roles.value = await ownRoles() }, concernsAccounts)
-  return clusters => operates(roles.value['*']) || clusters.every(cluster => operates(roles.value[cluster]))
+// Keeps `identity` up to date for as long as the calling component exists.
+export function followIdentity() {
+  identity.value = undefined
+  return live(async () => { identity.value = await get('api/whoami') }, concernsAccounts)
 }
 
+// Returns the clusters in which the account has at least this role. `*` stands for all clusters.
+export function clustersWith(role) {
+  const roles = Object.entries(identity.value?.roles ?? {})
+  return roles.filter(([, own]) => ROLES.indexOf(own) >= ROLES.indexOf(role)).map(([cluster]) => cluster)
+}
+
+export const hasRole = (role, cluster) => clustersWith(role).some(own => own === '*' || own === cluster)
+export const hasRoleSomewhere = role => clustersWith(role).length > 0
+export const isAdminOfAll = () => hasRole('admin', '*')
+
 // Returns a function that tells whether the account operates all these hosts, or without names any cluster.
-// That returns undefined until the roles are known.
 export function operator() {
-  const known = shallowRef()
+  const hosts = shallowRef([])
   live(async () => {
-    const roles = await ownRoles()
-    const clusters = Object.keys(roles).filter(cluster => operates(roles[cluster]))
-    const hosts = clusters.length && !clusters.includes('*') ? await get('api/hosts') : []
-    const own = hosts.filter(host => clusters.includes(host.cluster))
-    known.value = { clusters, hosts: new Set(own.map(host => host.name)) }
-  }, concernsAccounts)
+    if (hasRoleSomewhere('operator') && !hasRole('operator', '*')) hosts.value = await get('api/hosts')
+  }, event => concernsAccounts(event) || event.what.startsWith('host.'))
+
   return (names = []) => {
-    const { clusters, hosts } = known.value ?? {}
-    return clusters && (clusters.includes('*') || clusters.length > 0 && names.every(name => hosts.has(name)))
+    if (hasRole('operator', '*')) return true
+
+    const own = new Set(hosts.value.filter(host => hasRole('operator', host.cluster)).map(host => host.name))
+    return hasRoleSomewhere('operator') && names.every(name => own.has(name))
   }
 }

@@ -13,10 +13,15 @@ const STATES = {
   INCONSISTENT: ['inconsistent', 'DOUBTFUL'],
 }
 
+export function describeState(state) {
+  const [word, tone] = STATES[state] ?? [state, 'PENDING']
+  return { word, tone }
+}
+
 export const UpdateState = {
   props: { state: String },
-  setup: () => ({ STATES }),
-  template: `<span :class="['state', STATES[state]?.[1]]">{{ STATES[state]?.[0] ?? state }}</span>`,
+  setup: () => ({ describeState }),
+  template: `<span :class="['state', describeState(state).tone]">{{ describeState(state).word }}</span>`,
 }
 
 // Patches are updates with their own routes and words.

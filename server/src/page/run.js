@@ -1,7 +1,11 @@
 // A command for some hosts.
 import { computed, reactive, ref, watch } from './vendor/vue.js'
 import { attempt, get, live, newKey, send } from './api.js'
+import { hasRole } from './roles.js'
 import { byName, presence } from './texts.js'
+
+// The server leaves the other hosts out of a job.
+const operable = hosts => hosts.filter(host => hasRole('operator', host.cluster)).sort(byName)
 
 // A form for one host, or with a choice of hosts and a plan.
 export const RunForm = {
@@ -15,10 +19,10 @@ export const RunForm = {
     const { refresh } = live(async () => {
       if (props.host) return
       const text = on.value.trim()
-      all.value = (await get('api/hosts')).sort(byName)
+      all.value = operable(await get('api/hosts'))
       try {
-        chosen.value = text ? (await get(`api/hosts?on=${encodeURIComponent(text)}`)).sort(byName) : []
-        wrong.value = ''
+        chosen.value = text ? operable(await get(`api/hosts?on=${encodeURIComponent(text)}`)) : []
+        wrong.value = text && !chosen.value.length ? 'You may operate none of these hosts.' : ''
       } catch (error) {
         [chosen.value, wrong.value] = [[], error.message]
       }

@@ -1,7 +1,7 @@
 // The list of services, and that of the stacks.
 import { computed, onUnmounted, ref, shallowRef } from './vendor/vue.js'
 import { attempt, get, live, send } from './api.js'
-import { operator } from './roles.js'
+import { isAdminOfAll, operator } from './roles.js'
 import { UpdateState } from './rollout.js'
 import { MemberCounts, concernsServices, pathOf } from './service-parts.js'
 import { clean } from './terminal.js'
@@ -21,7 +21,7 @@ const Stacks = {
       refresh()
     })
     const latest = computed(() => stacks.value.filter(stack => stack.latest))
-    return { latest, problem, failure, isBusy, added, add, operates: operator(), clean }
+    return { latest, problem, failure, isBusy, added, add, isAdminOfAll, clean }
   },
   template: `
     <section>
@@ -37,9 +37,9 @@ const Stacks = {
           </tr>
         </tbody>
       </table>
-      <form v-if="operates()" class="run search" @submit.prevent>
+      <form v-if="isAdminOfAll()" class="run search" @submit.prevent>
         <label>Add a stack <input type="file" name="stack" :disabled="isBusy" @change="add">
-          <small>A tar archive of its folder. This needs an admin of all clusters.</small></label>
+          <small>A tar archive of its folder.</small></label>
       </form>
       <p v-if="added" role="status" class="good">{{ added }}</p>
       <p v-if="problem || failure" class="problem" role="alert">{{ problem || failure }}</p>

@@ -19,6 +19,7 @@ function settings({ action: { exec, file }, options }) {
     user: options.user,
     directory: options.cwd,
     variables: options.env_names?.join(', '),
+    secrets: Object.entries(options.secrets ?? {}).map(([variable, name]) => `${variable} from ${name}`).join(', '),
     'variables from': exec?.env_file,
     input: options.stdin_bytes !== undefined && size(options.stdin_bytes),
     script: options.script === undefined && options.script_bytes !== undefined && size(options.script_bytes),

@@ -1,5 +1,6 @@
 // Texts for people.
 import { now } from './api.js'
+import { joinWords } from './words.js'
 
 const units = [['d', 86400], ['h', 3600], ['min', 60], ['s', 1]]
 
@@ -36,6 +37,9 @@ export const taskWord = state => state === 'PENDING' ? 'waiting' : word({ state 
 
 export const counted = (count, noun) => `${count} ${noun}${count === 1 ? '' : 's'}`
 
+// Returns the names in a field, between which people write commas or spaces.
+export const splitList = text => text.split(/[\s,]+/).filter(Boolean)
+
 export const isOpen = ({ state }) => state === 'PENDING' || state === 'RUNNING'
 
 // A stage's action, as a line.
@@ -45,7 +49,7 @@ export function deed(action) {
   if (reboot) return 'restart the machine'
   const { command } = exec
   if (command.length === 3 && command[0] === 'sh' && command[1] === '-c') return command[2]
-  return command.map(word => /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`).join(' ')
+  return joinWords(command)
 }
 
 // The state of a host in a word, and since when.

@@ -9,7 +9,7 @@ export const access = {
   refused: 'This address has no valid token. A restarted agent may have a new one: open the address that "hearsay page" prints.',
 }
 
-// Asks the API. An error has the text of its answer, and the status if there was one.
+// Asks the API. An error has the text of its answer, and the status and the wrong field if there were any.
 export async function call(method, path, body, accept = 'application/json', { signal, ...more } = {}) {
   const headers = { Accept: accept, Authorization: `Bearer ${access.token}`, ...more }
   const response = await fetch(path, { method, headers, signal, body: body && JSON.stringify(body) }).catch(() => {
@@ -18,7 +18,7 @@ export async function call(method, path, body, accept = 'application/json', { si
   if (response.ok) return response
   const problem = await response.json().catch(() => ({ detail: response.statusText }))
   const text = response.status === 401 && access.refused || [problem.field, problem.detail].filter(Boolean).join(': ')
-  throw Object.assign(new Error(text), { status: response.status })
+  throw Object.assign(new Error(text), { status: response.status, field: problem.field })
 }
 
 // Gives each part of a stream to a function, until the stream ends.

@@ -1,0 +1,298 @@
+// Converts between a schedule's JSON and its *draft*, which is what the form holds. It does no IO.
+//
+// A job may have much that the form does not show. So each stage and parameter keeps its saved JSON, and only the
+// edited fields are written over it. A value that the server does not show is *withheld*: the JSON has a marker in
+// its place, which keeps the saved value when it is sent back, also in a stage that has moved.
+import { joinWords, splitWords } from './words.js'
+
+/**
+ * @typedef {Record<string, any>} Json
+ * @typedef {{ key: number, name: string, source: string, value: string, isWithheld: boolean }} VariableDraft
+ *   `source` is the key of `exec` that holds the variable.
+ * @typedef {ReturnType<typeof stageDraft>} StageDraft
+ * @typedef {ReturnType<typeof parameterDraft>} ParameterDraft
+ * @typedef {ReturnType<typeof scheduleDraft>} ScheduleDraft
+ */
+
+const VARIABLE_SOURCES = ['env', 'secret_env', 'secrets']
+const CODE_KEYS = ['command', 'shell', 'script', 'script_name', 'args']
+
+/** Tells the rows of the form apart while they are added, moved and removed. */
+let lastKey = 0
+
+const isWithheld = value => value?.withheld === true
+const copyOf = json => JSON.parse(JSON.stringify(json))
+
+/** Returns JSON as a text that does not depend on the order of keys. */
+const canonical = json => JSON.stringify(json, (_, value) =>
+  value?.constructor === Object ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => a < b ? -1 : 1)) : value)
+
+const isSame = (one, other) => canonical(one) === canonical(other)
+
+/**
+ * Sets a key, or removes it if the value is empty, so that the server's default applies.
+ * @type {(json: Json, key: string, value: unknown) => void}
+ */
+function setOrRemove(json, key, value) {
+  if (value === '' || value === false || isSame(value, []) || isSame(value, {})) delete json[key]
+  else json[key] = value
+}
+
+/**
+ * Throws an error if two rows have the same name, since one would silently replace the other.
+ * @type {(rows: { name: string }[], noun: string) => void}
+ */
+function requireUniqueNames(rows, noun) {
+  const repeated = rows.find((row, index) => rows.findIndex(other => other.name === row.name) !== index)
+  if (repeated) throw new Error(`there are two ${noun} named ${repeated.name}: rename or remove one`)
+}
+
+/** @returns {VariableDraft} */
+export function variableDraft(source = 'env', name = '', value = '') {
+  return { key: ++lastKey, name, source, value: isWithheld(value) ? '' : value, isWithheld: isWithheld(value) }
+}
+
+/**
+ * Returns how an action `exec` gives its code: the `kind`, the `code` as text, and the `args` of a script.
+ * @param {Json} exec
+ */
+function codeOf({ command = [], shell, script, args }) {
+  if (typeof script === 'string') return { kind: 'script', code: script, args: joinWords(args ?? []) }
+  if (typeof shell === 'string') return { kind: 'shell', code: shell, args: '' }
+
+  const isShellLine = command.length === 3 && command[0] === 'sh' && command[1] === '-c'
+  if (isShellLine) return { kind: 'shell', code: command[2], args: '' }
+  return { kind: 'command', code: joinWords(command), args: '' }
+}
+
+/** @param {Json} saved */
+export function stageDraft(saved = { exec: {} }) {
+  const exec = saved.exec ?? {}
+  return {
+    key: ++lastKey,
+    saved,
+    name: saved.name ?? '',
+    on: [saved.on ?? []].flat().join(','),
+    parallel: String(saved.parallel || ''),
+    tolerate: String(saved.tolerate || ''),
+    timeout: saved.timeout ?? '',
+    ...codeOf(exec),
+    user: exec.user ?? '',
+    cwd: exec.cwd ?? '',
+    variables: VARIABLE_SOURCES.flatMap(source =>
+      Object.entries(exec[source] ?? {}).map(([name, value]) => variableDraft(source, name, value))),
+  }
+}
+
+/**
+ * Returns the keys of a stage that the form keeps without showing them.
+ * @param {StageDraft} stage
+ * @returns {string[]}
+ */
+export function keptKeys({ saved }) {
+  const shown = ['name', 'on', 'parallel', 'tolerate', 'timeout', 'exec', 'file', 'reboot', 'get', 'user', 'cwd']
+  return Object.entries({ ...saved, ...saved.exec })
+    .filter(([key, value]) => value !== null && ![...shown, ...CODE_KEYS, ...VARIABLE_SOURCES].includes(key))
+    .map(([key]) => key.replace('_base64', ''))
+}
+
+/** @type {(exec: Json, stage: StageDraft) => void} */
+function writeCode(exec, { kind, code, args }) {
+  const scriptName = exec.script_name
+  for (const key of CODE_KEYS) delete exec[key]
+
+  exec[kind] = kind === 'command' ? splitWords(code) : code
+  if (kind === 'script') {
+    setOrRemove(exec, 'args', splitWords(args))
+    setOrRemove(exec, 'script_name', scriptName ?? '')
+  }
+}
+
+/** @type {(exec: Json, variables: VariableDraft[]) => void} */
+function writeVariables(exec, variables) {
+  requireUniqueNames(variables, 'variables')
+  for (const source of VARIABLE_SOURCES) {
+    const pairs = variables
+      .filter(variable => variable.source === source)
+      .map(({ name, value, isWithheld }) => [name, isWithheld ? exec[source][name] : value])
+    const values = Object.fromEntries(pairs)
+    if (!isSame(values, exec[source] ?? {})) setOrRemove(exec, source, values)
+  }
+}
+
+/** @param {StageDraft} stage */
+function stageJson(stage) {
+  const json = copyOf(stage.saved)
+  const before = stageDraft(stage.saved)
+  const edited = (...fields) => fields.filter(field => stage[field] !== before[field])
+
+  for (const field of edited('name', 'on', 'timeout')) setOrRemove(json, field, stage[field])
+  for (const field of edited('parallel', 'tolerate')) {
+    setOrRemove(json, field, /^\d+$/.test(stage[field]) ? Number(stage[field]) : stage[field])
+  }
+
+  if (json.exec) {
+    if (edited('kind', 'code', 'args').length) writeCode(json.exec, stage)
+    for (const field of edited('user', 'cwd')) setOrRemove(json.exec, field, stage[field])
+    writeVariables(json.exec, stage.variables)
+  }
+
+  return json
+}
+
+/**
+ * Returns a parameter's declaration as a table. It may have been written as only a default.
+ * @type {(declaration: any) => Json}
+ */
+const asTable = declaration =>
+  declaration instanceof Object && !isWithheld(declaration) ? declaration : { default: declaration }
+
+/**
+ * @param {string} name
+ * @param {any} saved The declaration.
+ * @param {any} savedValue The value that the schedule has saved for the parameter, if any.
+ */
+export function parameterDraft(name = '', saved = {}, savedValue = undefined) {
+  const table = asTable(saved)
+  return {
+    key: ++lastKey,
+    saved,
+    name,
+    description: table.description ?? '',
+    default: isWithheld(table.default) ? '' : String(table.default ?? ''),
+    isRequired: (table.default ?? null) === null,
+    isDefaultWithheld: isWithheld(table.default),
+    choices: (table.choices ?? []).join('\n'),
+    pattern: table.pattern ?? '',
+    secret: table.secret === true,
+    savedName: name,
+    hasValue: savedValue !== undefined,
+    isValueWithheld: isWithheld(savedValue),
+    value: isWithheld(savedValue) ? '' : savedValue ?? '',
+  }
+}
+
+/** @param {ParameterDraft} parameter */
+function parameterJson(parameter) {
+  const before = parameterDraft(parameter.name, parameter.saved)
+  const edited = (...fields) => fields.filter(field => parameter[field] !== before[field])
+  if (!edited('description', 'default', 'isRequired', 'choices', 'pattern', 'secret').length) return parameter.saved
+
+  const json = copyOf(asTable(parameter.saved))
+  for (const field of edited('description', 'pattern', 'secret')) setOrRemove(json, field, parameter[field])
+  if (edited('choices').length) {
+    setOrRemove(json, 'choices', parameter.choices.split('\n').map(choice => choice.trim()).filter(Boolean))
+  }
+
+  // An empty default differs from none: it makes the parameter optional.
+  if (parameter.isRequired) delete json.default
+  else if (edited('default', 'isRequired').length) json.default = parameter.default
+  return json
+}
+
+/** @param {Json} saved The export of a schedule. The default is that of a new one. */
+export function scheduleDraft(saved = { job: {} }) {
+  const job = saved.job ?? {}
+  const values = new Map(Object.entries(saved.values ?? {}))
+  return {
+    saved,
+    name: saved.name ?? '',
+    isTimed: Boolean(saved.cron),
+    cron: saved.cron ?? '',
+    zone: saved.zone ?? Intl.DateTimeFormat().resolvedOptions().timeZone,
+    catchUp: saved.catch_up ?? '',
+    /** The hosts of a patch or a sync. Those of a job are in its stages. */
+    on: [(saved.patch ?? saved.sync)?.on ?? []].flat().join(','),
+    keepGoing: job.keep_going === true,
+    parameters: Object.entries(job.parameters ?? {})
+      .map(([name, declaration]) => parameterDraft(name, declaration, values.get(name))),
+    /** @type {StageDraft[]} */
+    stages: job.stage?.map(stage => stageDraft(stage)) ?? (saved.job ? [stageDraft()] : []),
+  }
+}
+
+/** @param {ScheduleDraft} draft */
+function jobJson({ saved, keepGoing, parameters, stages }) {
+  const job = copyOf(saved.job)
+  if (keepGoing !== (job.keep_going === true)) setOrRemove(job, 'keep_going', keepGoing)
+
+  // Without the table `parameters`, `{{{{` would no longer stand for `{{`. So the table stays, even if it is empty.
+  requireUniqueNames(parameters, 'parameters')
+  if (parameters.length || job.parameters) {
+    job.parameters = Object.fromEntries(parameters.map(parameter => [parameter.name, parameterJson(parameter)]))
+  }
+
+  job.stage = stages.map((stage, index) => {
+    try {
+      return stageJson(stage)
+    } catch (error) {
+      throw new Error(`Stage ${index + 1}: ${error.message}`)
+    }
+  })
+  return job
+}
+
+/**
+ * Returns the saved values of parameters that have changed, with null for those that are removed. The server itself
+ * drops the value of a parameter that is gone.
+ * @param {ScheduleDraft} draft
+ */
+function changedValues({ saved, parameters }) {
+  const before = new Map(Object.entries(saved.values ?? {}))
+  const changes = new Map(parameters.filter(({ name }) => before.has(name)).map(({ name }) => [name, null]))
+
+  for (const { name, savedName, value, hasValue, isValueWithheld } of parameters) {
+    if (!hasValue) continue
+    const isKept = isValueWithheld ? !value : value === before.get(name)
+    if (isKept && isValueWithheld && name !== savedName) {
+      throw new Error(`The saved value of ${savedName} cannot move to ${name}: enter it again.`)
+    }
+
+    if (isKept) changes.delete(name)
+    else changes.set(name, value)
+  }
+  return Object.fromEntries(changes)
+}
+
+/** @param {ScheduleDraft} draft */
+export function timesOf({ isTimed, cron, zone, catchUp }) {
+  return isTimed ? { cron, zone, catch_up: catchUp || null } : { cron: null, catch_up: null }
+}
+
+/**
+ * Returns the body of the request that adds a schedule. Throws an error for a draft that cannot be written.
+ * @param {ScheduleDraft} draft
+ */
+export function newScheduleBody(draft) {
+  const times = Object.entries(timesOf(draft)).filter(([, value]) => value !== null)
+  const body = { name: draft.name, ...Object.fromEntries(times), job: jobJson(draft) }
+  setOrRemove(body, 'values', changedValues(draft))
+  return body
+}
+
+/**
+ * Returns the body of the request that edits a schedule, which has only what differs from the saved one. Throws an
+ * error for a draft that cannot be written.
+ * @param {ScheduleDraft} draft
+ * @returns {Json}
+ */
+export function changesBody(draft) {
+  const { saved } = draft
+  const changedTimes = Object.entries(timesOf(draft)).filter(([key, value]) => value !== (saved[key] ?? null))
+  const body = Object.fromEntries(changedTimes)
+
+  if (saved.job) {
+    const job = jobJson(draft)
+    if (!isSame(job, saved.job)) body.job = job
+    setOrRemove(body, 'values', changedValues(draft))
+  } else if (draft.on !== scheduleDraft(saved).on) {
+    body.on = draft.on
+  }
+  return body
+}
+
+/**
+ * Returns whether the request would make its sender the owner.
+ * @param {Json} body
+ */
+export const changesWork = body => ['job', 'on', 'values'].some(key => key in body)
