@@ -17,7 +17,7 @@ pub(crate) enum AccountCommand {
     /// Add an account, with a password from standard input.
     Add {
         name: String,
-        /// Role: viewer, operator or admin.
+        /// Role: viewer, operator, admin, or none for an account that only runs the schedules that it is allowed.
         #[arg(long, default_value = "viewer")]
         role: String,
         /// Cluster in which it has the role. Default: all.
@@ -62,7 +62,9 @@ impl AccountCommand {
                 } else {
                     Some(login::read_new_password(&name)?)
                 };
-                let body = json!({ "name": name, "password": password, "roles": { cluster: role } });
+
+                let roles = BTreeMap::from_iter((role != "none").then_some((cluster, role)));
+                let body = json!({ "name": name, "password": password, "roles": roles });
                 client.send("POST", "/api/accounts", &body.to_string()).await.map(drop)
             }
 
@@ -91,8 +93,12 @@ impl AccountCommand {
     }
 }
 
-/// Returns a list such as `viewer, operator in web`.
+/// Returns a list such as `viewer, operator in web`, or `none`.
 pub(super) fn describe_roles(Roles(role_by_cluster): &Roles) -> String {
+    if role_by_cluster.is_empty() {
+        return "none".to_owned();
+    }
+
     let roles = role_by_cluster.iter().map(|(cluster, role)| match cluster.as_str() {
         ALL => role.name().to_owned(),
         cluster => format!("{} in {cluster}", role.name()),

@@ -99,6 +99,24 @@ fn the_next_run_of_a_schedule_gets_the_new_value() {
     set_secret(&demo, &["db"], b"tiger-lily");
     assert!(demo.run_ok(&["schedule", "run", "nightly"]).contains("*** has 10\n"));
 
+    // An account without a role may run the schedule, but neither lists the secret nor repeats a run.
+    demo.run_ok(&["account", "add", "desk", "--role", "none", "--no-password"]);
+    demo.run_ok(&["schedule", "allow", "nightly", "desk"]);
+    let login = demo
+        .0
+        .write("desk", &demo.run_ok(&["token", "add", "--account", "desk"]));
+    let as_desk = |arguments: &[&str]| -> CommandOutput {
+        hearsay(arguments).env("HEARSAY_LOGIN", &login).output().unwrap().into()
+    };
+    assert!(as_desk(&["whoami"]).stdout.contains("roles    none\n"));
+    assert!(as_desk(&["schedule", "run", "nightly"]).stdout.contains("*** has 10\n"));
+    assert_eq!(as_desk(&["secret", "ls"]).stdout.lines().count(), 1);
+    assert!(
+        as_desk(&["job", "retry", "3"])
+            .stderr
+            .contains("may only run the schedule of job 3")
+    );
+
     let removed = demo.run(&["secret", "rm", "db"]);
     assert!(removed.stderr.contains("nightly"), "{removed:?}");
     assert!(

@@ -50,7 +50,6 @@ pub(crate) async fn whoami(json: bool) -> Result<(), Error> {
     }
 
     let Identity { name, roles, token } = parse(&text)?;
-    let roles = Some(describe_roles(&roles)).filter(|roles| !roles.is_empty());
     let token_name = token.name.as_deref().map(|name| format!(" ({})", output::escape(name)));
     let token = format!(
         "{}{}, {}, valid until {}",
@@ -62,7 +61,7 @@ pub(crate) async fn whoami(json: bool) -> Result<(), Error> {
 
     let rows = [
         ("account", name),
-        ("roles", roles.unwrap_or_else(|| "none".to_owned())),
+        ("roles", describe_roles(&roles)),
         ("server", url.to_string()),
         ("token", token),
         ("file", file_path()?.display().to_string()),
