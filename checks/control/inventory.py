@@ -207,8 +207,9 @@ def kolla(scene: Scene) -> None:
     expect(f"h1 would have {len(everything['h1'])} labels" in refusal and "--groups" in refusal, refusal)
 
     nova = {group for groups in everything.values() for group in groups if group.startswith("nova-")}
+    nova.remove("nova-novncproxy")
     for choice, chosen in [
-        ("control,network,compute,nova-*,!nova-ssh", {"control", "network", "compute"} | nova - {"nova-ssh"}),
+        ("control,network,compute,nova-*,!nova-novncproxy", {"control", "network", "compute"} | nova),
         ("mariadb,baremetal", {"mariadb", "baremetal"}),
     ]:
         expected = {host: groups & chosen for host, groups in everything.items()}
