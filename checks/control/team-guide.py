@@ -35,10 +35,10 @@ def team(scene: Scene) -> None:
         script = f'hearsay() {{ echo {ANSWER} | "{scene.program}" "$@"; }}\n{commands}'
         return run("env", "-C", scene.folder, "bash", "-ec", script, env={"HEARSAY_LOGIN": str(login)}, code=code)
 
-    expect("nightly build" in shell(*commands_under("Add accounts")), "whoami does not name the token")
-    shell(*commands_under("Move a host to another cluster"))
+    expect("nightly build" in shell(commands_under("Add accounts")[0]), "whoami does not name the token")
+    shell(commands_under("Move a host to another cluster")[0])
     equal(demo.api("GET", "hosts/h3")["cluster"], "db", "the cluster of h3")
-    expect("the token is ***" in shell(*commands_under("Store a secret")), "the secret is not masked")
+    expect("the token is ***" in shell(commands_under("Store a secret")[0]), "the secret is not masked")
 
     save, start, change = commands_under("Let a help desk run a saved job")
     shell(save)

@@ -223,8 +223,17 @@ async fn list_set_aside(
     let name = app.read_webhook(name).await?.name;
 
     let read = move |store: &Store| store.set_aside_messages(&name, after.unwrap_or(0), list_limit(limit));
-    let view = |SetAsideMessage { notice, refused_at, refusal }| json!({ "event": notice.event, "type": notice.kind, "text": notice.text, "at": refused_at, "detail": refusal });
-    Ok(Json(app.read(read).await?.into_iter().map(view).collect()))
+    Ok(Json(app.read(read).await?.iter().map(message_view).collect()))
+}
+
+fn message_view(message: &SetAsideMessage) -> Value {
+    json!({
+        "event": message.notice.event,
+        "type": message.notice.kind,
+        "text": message.notice.text,
+        "at": message.refused_at,
+        "detail": message.refusal,
+    })
 }
 
 /// The name of a webhook and the number of an event, or the reason why a path does not have them.

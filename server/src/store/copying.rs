@@ -230,8 +230,8 @@ impl Store {
         let mut event = Event::default();
         event.id = self.last_event()? + 1;
         event.at = now;
-        event.who = "server".to_owned();
-        event.what = SERVER_RESTORED.to_owned();
+        event.who = "server".into();
+        event.what = SERVER_RESTORED.into();
         event.detail = format!("from {}. Later changes are undone", backup.describe());
 
         // The backup was made before its database could learn of it.

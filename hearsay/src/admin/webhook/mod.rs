@@ -1,5 +1,5 @@
-//! Implements `hearsay webhook`, which manages the URLs to which the server posts events, such as a failed job or a lost
-//! host.
+//! Implements `hearsay webhook`, which manages the URLs to which the server posts events, such as a failed job or a
+//! lost host.
 
 mod refused;
 
