@@ -4,13 +4,14 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 
 use rustix::process::{Pid, kill_process};
 use serde_json::Value;
 use test_support::until;
 
 use crate::jobs::Demo;
-use crate::support::Signal;
+use crate::support::{CommandOutput, Signal, hearsay};
 
 /// Splits a command line into arguments at each space.
 fn words(line: &str) -> Vec<&str> {
@@ -215,4 +216,196 @@ fn the_skips_that_a_long_run_causes_do_not_hide_its_failure() {
     demo.run_ok(&["schedule", "pause", "slow"]);
     std::fs::write(end_marker, "").unwrap();
     wait_for_last_run("job 1 FAILED");
+}
+
+/// Adds an account with a role in all clusters, and returns a function that runs commands as that account.
+fn add_account(demo: &Demo, name: &str, role: &str) -> impl Fn(&[&str]) -> CommandOutput + use<> {
+    let password = demo.0.write("password", "correct horse");
+    let run_with_password = |login: &Path, line: &str| {
+        let mut command = hearsay(&words(line));
+        command
+            .env("HEARSAY_LOGIN", login)
+            .stdin(fs::File::open(&password).unwrap());
+        let ended = command.output().unwrap();
+        assert!(ended.status.success(), "{line}: {ended:?}");
+    };
+
+    let admin_login = demo.0.path("login.toml");
+    run_with_password(&admin_login, &format!("account add {name}"));
+    demo.run_ok(&["account", "role", name, role]);
+
+    let saved: toml::Table = fs::read_to_string(admin_login).unwrap().parse().unwrap();
+    let login = demo.0.path(&format!("{name}.toml"));
+    run_with_password(
+        &login,
+        &format!("login {} --name {name}", saved["server"].as_str().unwrap()),
+    );
+    move |arguments| hearsay(arguments).env("HEARSAY_LOGIN", &login).output().unwrap().into()
+}
+
+#[test]
+fn a_help_desk_runs_a_saved_job_with_values_that_arrive_unchanged() {
+    let demo = Demo::up("1");
+    let desk = add_account(&demo, "desk", "none");
+    let file = demo.0.write(
+        "job.toml",
+        r#"
+        [parameters]
+        service = { choices = ["nginx", "redis", "cron"], description = "what to restart" }
+        note = { default = "none" }
+
+        [[stage]]
+        on = "h1"
+        exec.command = ["printf", '[%s]\n', "{{service}}", "{{note}}"]
+        "#,
+    );
+    demo.run_ok(&["schedule", "add", "restart", "--job", &file]);
+    demo.run_ok(&words("schedule allow restart desk"));
+
+    let shown = desk(&words("schedule show restart")).stdout;
+    let parameters = "  parameter note=none\n  parameter service, required, one of nginx redis cron: what to restart\n";
+    assert!(shown.contains(parameters) && !shown.contains("printf"), "{shown}");
+
+    let note = "it's \"$(id)\"; `id` * {{service}} é";
+    let run = desk(&[
+        "schedule",
+        "run",
+        "restart",
+        "--param",
+        "service=redis",
+        "--param",
+        &format!("note={note}"),
+    ]);
+    assert!(
+        run.code == Some(0) && run.stdout.contains(&format!("h1  [redis]\nh1  [{note}]\n")),
+        "{run:?}"
+    );
+    assert_eq!(desk(&words("job log 1")).stdout, format!("[redis]\n[{note}]\n"));
+    assert!(
+        demo.run_ok(&words("job show 1"))
+            .contains("a run of the schedule restart, started by desk")
+    );
+
+    for (line, expected) in [
+        ("schedule run restart", "`service` is required"),
+        (
+            "schedule run restart --param service=sshd",
+            "must be one of: nginx, redis, cron",
+        ),
+        (
+            "schedule run restart --param service=cron --param note=--help",
+            "would make it an option",
+        ),
+        ("schedule export restart", "desk may only run the schedule restart"),
+        ("exec --on h1 -- id", "needs the role operator"),
+    ] {
+        let refused = desk(&words(line));
+        assert!(
+            refused.code != Some(0) && refused.stderr.contains(expected),
+            "{line}: {refused:?}"
+        );
+    }
+    assert_eq!(demo.run_ok(&words("job ls --json")).lines().count(), 1);
+}
+
+#[test]
+fn a_colleague_takes_over_and_changes_the_password_without_the_original_files() {
+    let demo = Demo::up("2");
+    let author = add_account(&demo, "author", "operator");
+    let heir = add_account(&demo, "heir", "operator");
+
+    let target = demo.0.path("target");
+    fs::create_dir_all(demo.0.path("files/folder")).unwrap();
+    fs::create_dir(&target).unwrap();
+    demo.0.write("files/folder/inner", "in a folder");
+    demo.0.write("files/test.conf", "braces {{password}} stay");
+    demo.0.write("files/hosts", "h1\r\n");
+    demo.0
+        .write("files/dump.sh", "echo \"$PASSWORD $LEVEL {{braces}}\" >\"$1\"\n");
+    let job = format!(
+        r#"
+        parameters = {{ password = {{}}, site = "test", to = "{}" }}
+        [[stage]]
+        on = "@hosts"
+        file = {{ from = "{{{{site}}}}.conf", to = "{{{{to}}}}/" }}
+        [[stage]]
+        on = "h1"
+        file = {{ from = "folder", to = "{{{{to}}}}/folder/", delete = true }}
+        [[stage]]
+        on = "h1"
+        exec = {{ script_file = "dump.sh", args = ["{{{{to}}}}/dump"], env.LEVEL = "full", secret_env.PASSWORD = "{{{{password}}}}" }}
+        "#,
+        target.display()
+    );
+    let file = demo.0.write("files/job.toml", &job);
+    let added = author(&[
+        "schedule",
+        "add",
+        "backup",
+        "--job",
+        &file,
+        "--param",
+        "password=tiger-12",
+    ]);
+    assert_eq!((added.code, added.stderr.as_str()), (Some(0), ""));
+
+    fs::remove_dir_all(demo.0.path("files")).unwrap();
+    let removed = demo.run(&words("account rm author"));
+    assert!(
+        removed
+            .stderr
+            .contains("warning: the schedule backup cannot run now: its owner author"),
+        "{removed:?}"
+    );
+    assert!(
+        heir(&words("schedule show backup"))
+            .stdout
+            .contains("broken    its owner author was removed")
+    );
+
+    let run_and_read = || {
+        let run = heir(&words("schedule run backup"));
+        assert_eq!(run.code, Some(0), "{run:?}");
+        ["dump", "test.conf", "folder/inner"].map(|name| fs::read_to_string(target.join(name)).unwrap())
+    };
+    let edited = heir(&words("schedule edit backup --param password=lion-345"));
+    assert_eq!(
+        edited.stdout, "schedule backup: job as heir, on request\n",
+        "{edited:?}"
+    );
+    assert_eq!(
+        run_and_read(),
+        ["lion-345 full {{braces}}\n", "braces {{password}} stay", "in a folder"]
+    );
+
+    // An edited export keeps the values that it has withheld, and the folder that somebody else has uploaded.
+    let export = heir(&words("schedule export backup")).stdout;
+    assert!(
+        !export.contains("lion") && export.contains("--param password=WITHHELD"),
+        "{export}"
+    );
+    let file = demo.0.write("export.toml", &export.replace("$LEVEL", "$LEVEL again"));
+    let refused = heir(&["job", "submit", &file]);
+    assert!(
+        refused.stderr.contains("export.toml:") && refused.stderr.contains("is withheld"),
+        "{refused:?}"
+    );
+    let edited = heir(&["schedule", "edit", "backup", "--job", &file]);
+    assert_eq!((edited.code, edited.stderr.as_str()), (Some(0), ""), "{export}");
+    fs::remove_file(target.join("test.conf")).unwrap();
+    assert_eq!(
+        run_and_read(),
+        [
+            "lion-345 full again {{braces}}\n",
+            "braces {{password}} stay",
+            "in a folder"
+        ]
+    );
+
+    // The parameter `site` has chosen a local file, which the server cannot choose anew.
+    assert!(
+        heir(&words("schedule edit backup --param site=prod"))
+            .stderr
+            .contains("no parameter `site`")
+    );
 }

@@ -4,6 +4,11 @@
 //! A `TwoClusterServer` has the host h1 in the cluster `web`, and h2 in the cluster `db`. The hosts never connect, so a
 //! job either fails at once or waits.
 
+mod editing;
+mod parameters;
+mod runners;
+mod searching;
+
 use serde_json::{Value, json};
 use test_support::until_seen_async;
 

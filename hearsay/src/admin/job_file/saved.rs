@@ -95,10 +95,13 @@ impl SavedJobFile {
             other => other.clone(),
         };
         let resolved = job_file::to_json(spec);
+        let with_values = parameters::render(written, &self.values, self.purpose).unwrap_or_default();
         match job.get_mut("stage").and_then(Value::as_array_mut) {
             Some(stages) => {
                 for (index, stage) in stages.iter_mut().enumerate() {
-                    embed_local_files(stage, &resolved["stage"][index], &literal);
+                    let resolved = &resolved["stage"][index];
+                    complete_destination(stage, &with_values["stage"][index], resolved, &literal);
+                    embed_local_files(stage, resolved, &literal);
                 }
             }
             // The short form of a job is its only stage.
@@ -189,22 +192,26 @@ fn embed_local_files(stage: &mut Value, resolved: &Value, literal: &impl Fn(&Val
             file.extend(resolved.get(key).map(|value| (key.to_owned(), literal(value))));
         }
 
-        // A destination that ends with a slash has got the name of the local file, or is that of a folder.
-        if let Some(Value::String(to)) = file
-            .get_mut("to")
-            .filter(|to| to.as_str().is_some_and(|to| to.ends_with('/')))
-        {
-            let name = resolved["to"].as_str().and_then(|to| to.rsplit('/').next());
-            if resolved["folder"] != true {
-                *to += literal(&json!(name)).as_str().unwrap_or_default();
-            } else if to.len() > 1 {
-                to.truncate(to.trim_end_matches('/').len());
-            }
-        }
-
         // Until its upload, a folder stands in the job as an empty file, which has none of these keys.
         if resolved["folder"] != true {
             file.retain(|key, _| !["outside_links", "delete", "exclude"].contains(&key.as_str()));
         }
+    }
+}
+
+/// Changes a destination that ends with a slash as it has changed in `resolved`: that of a file gains the file's name,
+/// and that of a folder loses the slash. `with_values` is the stage as it is written, but with its values inserted.
+fn complete_destination(stage: &mut Value, with_values: &Value, resolved: &Value, literal: &impl Fn(&Value) -> Value) {
+    let (Some(before), Some(after)) = (with_values["file"]["to"].as_str(), resolved["file"]["to"].as_str()) else {
+        return;
+    };
+    let Some(Value::String(to)) = stage.pointer_mut("/file/to") else {
+        return;
+    };
+
+    match after.strip_prefix(before) {
+        Some(name) if to.ends_with('/') => *to += literal(&name.into()).as_str().unwrap_or_default(),
+        Some(_) => {}
+        None => to.truncate(to.trim_end_matches('/').len()),
     }
 }
