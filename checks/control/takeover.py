@@ -38,7 +38,8 @@ class Story:
         self.tokens = {name: self.add_operator(name) for name in ("author", "heir")}
 
         command = {"shell": f'echo "$A $B" | tee -a {self.lines}', "secrets": {"A": "db"}, "secret_env": {"B": "{{b}}"}}
-        job = {"parameters": {"b": {"secret": True}}, "stage": [{"on": "h1", "exec": command}]}
+        # Like a patch, this job needs its host at once, also just after the server has started.
+        job = {"parameters": {"b": {"secret": True}}, "stage": [{"on": "h1", "wait": "0s", "exec": command}]}
         times = {"cron": f"*/{PERIOD_SECONDS} * * * * *", "zone": "UTC", "catch_up": "1h"}
         self.send_as("author", "POST", "schedules", {"name": "nightly", "job": job, "values": {"b": SECRETS[2]}} | times)
 
@@ -128,6 +129,7 @@ def restore(story: Story) -> Path:
     story.demo.up()
 
     story.expect_event("missed the run of")
+    until(lambda: story.demo.api("GET", "hosts/h1")["connected"], True, "the host's session")
     equal(len(story.runs()), count + 1, "the number of runs after the restore")
     story.demo.run("schedule", "run", "nightly")
     equal(story.runs()[-1], f"{SECRETS[1]} {SECRETS[2]}", "the secrets after the restore")

@@ -41,7 +41,7 @@ pub(crate) struct Account {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Visibility {
     /// The account sees results and output, but no commands. It has only been allowed to run the job's schedule.
-    Runner,
+    Grantee,
     /// The account sees neither scripts nor the diffs of files.
     Viewer,
     /// The account also sees scripts and diffs, because it may operate all the job's hosts.

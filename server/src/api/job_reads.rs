@@ -64,7 +64,7 @@ impl App {
         Ok(Json(view))
     }
 
-    /// Returns how much of a job the account may read, by its roles or as a runner of the job's schedule. A job that it
+    /// Returns how much of a job the account may read, by its roles or as a grantee of the job's schedule. A job that it
     /// may not read counts as missing.
     pub(super) async fn check_job_output(
         self: &Arc<Self>,
@@ -78,7 +78,7 @@ impl App {
 
         let name = account.name.clone();
         if self.read(move |store| store.is_runner_of_job(&name, id)).await? {
-            Ok(Visibility::Runner)
+            Ok(Visibility::Grantee)
         } else {
             by_role
         }

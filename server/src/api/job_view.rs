@@ -180,7 +180,7 @@ impl StageView {
         let options = options.stage(stage_index);
         let output_hidden = visibility.hides_output(&stage.action);
 
-        if visibility == Visibility::Runner {
+        if visibility == Visibility::Grantee {
             // Clients need some action, so the real one is replaced by an empty command.
             stage.action = Action::Exec(Exec { command: Vec::new(), env_file: None });
             return Self {

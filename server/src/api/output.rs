@@ -267,7 +267,7 @@ impl OutputStream {
         self.checked_at = Instant::now();
 
         let checked = match self.visibility {
-            Visibility::Runner => self.app.check_job_output(&account, self.job).await,
+            Visibility::Grantee => self.app.check_job_output(&account, self.job).await,
             Visibility::Viewer => self.app.check_job(&account, self.job, Role::Viewer).await,
             Visibility::Operator => self.app.check_job(&account, self.job, Role::Operator).await,
         };

@@ -156,7 +156,7 @@ impl App {
         Ok(id)
     }
 
-    /// Returns the view of an update or patch, for a viewer or for a runner of the schedule that has started it.
+    /// Returns the view of an update or patch, for a viewer or for a grantee of the schedule that has started it.
     pub(super) async fn show_update(
         self: &Arc<Self>,
         account: Account,
@@ -169,15 +169,15 @@ impl App {
         };
 
         let Ok(id) = text.parse() else { return Err(refusal) };
-        let is_runner = move |store: &Store| {
+        let is_grantee = move |store: &Store| {
             let is_patch = store.name_of_update(id)?.map(|name| name == patch::NAME);
             Ok(is_patch == Some(family == RouteFamily::Patches) && store.is_runner_of_job(&account.name, id)?)
         };
-        if !self.read(is_runner).await? {
+        if !self.read(is_grantee).await? {
             return Err(refusal);
         }
 
-        // A runner sees no commands.
+        // A grantee sees no commands.
         let mut view = self.update_view(id).await?;
         view.saved.update.release.check = None;
         Ok(view)

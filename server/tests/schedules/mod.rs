@@ -5,8 +5,8 @@
 //! job either fails at once or waits.
 
 mod editing;
+mod grants;
 mod parameters;
-mod runners;
 mod searching;
 
 use serde_json::{Value, json};

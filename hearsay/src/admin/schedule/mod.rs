@@ -41,9 +41,9 @@ pub(crate) enum ScheduleCommand {
     /// Print the job file of a schedule, without secret values.
     Export(edit::ScheduleExportArguments),
     /// Let an account run a schedule and read the output of its runs. The account needs no role.
-    Allow(RunnerArguments),
+    Allow(GranteeArguments),
     /// Take away the right that `allow` has given.
-    Deny(RunnerArguments),
+    Deny(GranteeArguments),
     /// List the schedules with their next and last runs.
     Ls,
     /// Print a schedule with its work, its next runs and its last events.
@@ -71,17 +71,17 @@ pub(crate) enum ScheduleCommand {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct RunnerArguments {
+pub(crate) struct GranteeArguments {
     /// Name of the schedule.
     name: String,
     /// Name of the account.
     account: String,
 }
 
-impl RunnerArguments {
+impl GranteeArguments {
     async fn send(self, client: &Client, method: &str) -> Result<(), Error> {
         control::model::text::check_name("the account", &self.account).map_err(Error::Usage)?;
-        let path = format!("{}/runners/{}", schedule_path(&self.name)?, self.account);
+        let path = format!("{}/grants/{}", schedule_path(&self.name)?, self.account);
         client.send(method, &path, "").await.map(drop)
     }
 }

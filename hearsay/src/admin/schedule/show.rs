@@ -43,7 +43,7 @@ struct Schedule {
     parameters: Vec<Parameter>,
     /// The accounts that may run the schedule without a role.
     #[serde(default)]
-    runners: Vec<String>,
+    grantees: Vec<String>,
     /// The reason why no run could start now.
     obstacle: Option<String>,
     /// The reason why a run would be refused now. Only the response to a change has it, and it knows more reasons.
@@ -237,8 +237,8 @@ pub(super) fn print_details(text: &str, json: bool) -> Result<(), Error> {
     if let Some(obstacle) = &schedule.obstacle {
         print_field("broken", obstacle)?;
     }
-    if !schedule.runners.is_empty() {
-        print_field("runners", &schedule.runners.join(" "))?;
+    if !schedule.grantees.is_empty() {
+        print_field("grantees", &schedule.grantees.join(" "))?;
     }
     for parameter in &schedule.parameters {
         print_field("parameter", &parameter.label())?;

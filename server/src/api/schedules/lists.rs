@@ -42,7 +42,7 @@ pub(super) async fn schedules(
     let mut after = text::clean(&query.after, text::NAME_MAX + 1);
 
     let read = move |store: &Store| {
-        let granted = store.schedules_of_runner(&account.name)?;
+        let granted = store.schedules_of_grantee(&account.name)?;
         let mut views = Vec::new();
 
         while views.len() < limit {

@@ -1,7 +1,7 @@
 //! The API routes for schedules. A schedule is a saved job, patch or sync, which the control server runs on request or
 //! at the times of a cron expression.
 //!
-//! - `save` adds and replaces schedules, `edit` changes and exports them, and `runners` lets others run them.
+//! - `save` adds and replaces schedules, `edit` changes and exports them, and `grants` lets others run them.
 //! - `lists` and `view` build the responses, and `rights` says what an account may do.
 //! - `runs` starts the runs, `values` checks their parameters, and `work` submits their job, patch or sync.
 //! - `targets` works out the hosts of a schedule, and `affected` warns when another request changes them.
@@ -10,10 +10,10 @@
 
 mod affected;
 mod edit;
+mod grants;
 mod lists;
 mod retry;
 mod rights;
-mod runners;
 mod runs;
 mod save;
 mod targets;
@@ -61,9 +61,9 @@ pub(super) fn routes() -> Routes {
         ),
         ("/api/schedules/{name}/run", post(run_on_request)),
         (
-            "/api/schedules/{name}/runners/{account}",
-            put(async |app, account, path| runners::set(app, account, path, true).await)
-                .delete(async |app, account, path| runners::set(app, account, path, false).await),
+            "/api/schedules/{name}/grants/{account}",
+            put(async |app, account, path| grants::set(app, account, path, true).await)
+                .delete(async |app, account, path| grants::set(app, account, path, false).await),
         ),
         ("/api/schedules/{name}/runs", get(lists::runs)),
     ]

@@ -1,5 +1,5 @@
 //! Decides what an account may do with a schedule. Its roles count if it has them in all clusters of the schedule.
-//! Without any role, it may still have been allowed to run the schedule, which makes it a *runner*.
+//! Without any role, it may still have been allowed to run the schedule, which makes it a *grantee*.
 
 use std::sync::Arc;
 
@@ -21,16 +21,16 @@ pub(crate) struct ScheduleRights {
     pub(super) run: bool,
     /// True if it may edit, export, pause and remove the schedule.
     pub(super) edit: bool,
-    /// True if it may choose the runners and the owner.
+    /// True if it may choose the grantees and the owner.
     pub(super) grant: bool,
 }
 
 impl ScheduleRights {
-    pub(super) fn new(account: &Account, schedule: &Schedule, is_runner: bool) -> Self {
+    pub(super) fn new(account: &Account, schedule: &Schedule, is_grantee: bool) -> Self {
         let has_role = |role| require_schedule_role(account, role, schedule).is_ok();
         Self {
             view: has_role(Role::Viewer),
-            run: has_role(Role::Operator) || is_runner,
+            run: has_role(Role::Operator) || is_grantee,
             edit: has_role(Role::Operator),
             grant: has_role(Role::Admin),
         }
@@ -65,7 +65,7 @@ impl App {
         };
         let schedule = self.read_schedule(name).await?.ok_or_else(missing)?;
 
-        let rights = ScheduleRights::new(account, &schedule, self.is_runner(account, &schedule).await?);
+        let rights = ScheduleRights::new(account, &schedule, self.is_grantee(account, &schedule).await?);
         if rights.reveal_schedule() {
             Ok((schedule, rights))
         } else {
@@ -92,9 +92,9 @@ impl App {
     }
 
     /// Returns whether the account has been allowed to run the schedule.
-    pub(super) async fn is_runner(self: &Arc<Self>, account: &Account, schedule: &Schedule) -> Result<bool, Problem> {
+    pub(super) async fn is_grantee(self: &Arc<Self>, account: &Account, schedule: &Schedule) -> Result<bool, Problem> {
         let name = schedule.name.clone();
-        let runners = self.read(move |store| store.runners_of_schedule(&name)).await?;
-        Ok(runners.contains(&account.name))
+        let grantees = self.read(move |store| store.grantees_of_schedule(&name)).await?;
+        Ok(grantees.contains(&account.name))
     }
 }

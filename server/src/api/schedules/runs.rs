@@ -4,7 +4,7 @@
 //! whether the job was created, so no run starts twice. A schedule's *work* is the job, package upgrade (patch) or
 //! `hearsay update sync` that it runs, and its `progress` is the state machine that tracks its due times and its claim.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use control::model::account::Role;
@@ -40,6 +40,13 @@ const REASON_BYTES_MAX: usize = 1000;
 
 /// The delay after its due time from which the history says that a run has started late.
 const LATE_DELAY: Duration = Duration::from_secs(2);
+
+/// The longest time after the server's start for which a missed run waits for its hosts. An agent tries to connect at
+/// least every 5 s.
+const RECONNECT_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// The pause between two looks at the hosts that a missed run waits for.
+const RECONNECT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The state that the HTTP routes share with the task that starts due runs.
 pub(crate) struct Scheduler {
@@ -113,6 +120,10 @@ async fn poll_schedule(app: &Arc<App>, mut schedule: Schedule) -> Result<Option<
     let is_due = calendar
         .as_ref()
         .is_some_and(|calendar| schedule.progress.is_due(wall_time(), calendar));
+    if is_due && app.waits_for_hosts(&schedule).await? {
+        return Ok(Some(RECONNECT_POLL_INTERVAL));
+    }
+
     if is_due || schedule.progress.claim().is_some() {
         let _guard = app.scheduler.lock.lock().await;
         // Read the schedule again, because it may have changed before the lock was taken.
@@ -131,6 +142,23 @@ impl App {
     pub(crate) async fn read_schedule(self: &Arc<Self>, name: &str) -> Result<Option<Schedule>, Problem> {
         let name = name.to_owned();
         self.read(move |store| store.schedule(&name)).await
+    }
+
+    /// Returns whether a schedule that catches up should wait, because the server has just started and some hosts of its
+    /// clusters have not connected again. A patch would be refused without them, or would leave them out.
+    async fn waits_for_hosts(self: &Arc<Self>, schedule: &Schedule) -> Result<bool, Problem> {
+        // The wait must leave some of a short delay for the run itself.
+        let wait_max = schedule.catch_up.map(|delay| RECONNECT_TIME_MAX.min(delay / 2));
+        if self.scheduler.started_at.elapsed() >= wait_max.unwrap_or_default() {
+            return Ok(false);
+        }
+
+        let hosts = self.read(Store::hosts).await?;
+        let connected = self.shared.connected.lock().unwrap_or_else(PoisonError::into_inner);
+        Ok(hosts.iter().any(|host| {
+            let has_had_session = host.seen_at > host.enrolled_at;
+            has_had_session && schedule.clusters.contains(&host.cluster) && !connected.contains(&host.name)
+        }))
     }
 
     /// Reads the job, patch or sync that a schedule runs.
@@ -176,7 +204,7 @@ impl App {
             values::refuse_fixed(&saved, requested)?;
         }
         let (owner, work) = self.prepare_run(&mut schedule, &saved, requested).await?;
-        if !self.is_runner(caller, &schedule).await? {
+        if !self.is_grantee(caller, &schedule).await? {
             // The run has the owner's rights, so check that the caller does not gain any rights through it.
             require_schedule_role(caller, Role::Operator, &schedule)?;
         }

@@ -16,19 +16,19 @@ const RECORDED_VALUE_BYTES_MAX: usize = 100;
 
 /// Returns whether a parameter has a saved value that only operators may replace in a run. Unless its declaration says
 /// something about other values, a saved value is a part of the work, such as a password.
-pub(super) fn is_fixed_for_runners(template: &JobTemplate, saved: &Values, name: &str) -> bool {
+pub(super) fn is_fixed_for_grantees(template: &JobTemplate, saved: &Values, name: &str) -> bool {
     let is_open = |parameter: &Parameter| !parameter.choices.is_empty() || parameter.pattern.is_some();
     saved.contains_key(name) && !template.parameters().get(name).is_some_and(is_open)
 }
 
-/// Fails if a runner gives a value to a parameter that is fixed for runners.
+/// Fails if a grantee gives a value to a parameter that is fixed for grantees.
 pub(super) fn refuse_fixed(work: &SavedWork, requested: &Values) -> Result<(), Problem> {
     let Some((template, saved)) = work.template() else {
         return Ok(());
     };
     let Some(name) = requested
         .keys()
-        .find(|name| is_fixed_for_runners(template, saved, name))
+        .find(|name| is_fixed_for_grantees(template, saved, name))
     else {
         return Ok(());
     };

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use super::rights::ScheduleRights;
 use super::targets::Inventory;
-use super::values::is_fixed_for_runners;
+use super::values::is_fixed_for_grantees;
 use crate::api::App;
 use crate::api::access::{Account, Visibility};
 use crate::api::job_view::StageView;
@@ -54,7 +54,7 @@ pub(super) struct ScheduleView {
     takes_parameters: bool,
     /// The accounts that may run the schedule without a role. One of those does not see the others.
     #[serde(skip_serializing_if = "Option::is_none")]
-    runners: Option<BTreeSet<String>>,
+    grantees: Option<BTreeSet<String>>,
     may: ScheduleRights,
 }
 
@@ -78,8 +78,8 @@ impl ParameterView {
     fn list(template: &JobTemplate, saved: &Values, rights: ScheduleRights) -> Vec<Self> {
         let view = |(name, parameter): (&String, &Parameter)| {
             let own_value = template.own_value(name, saved);
-            let fixed = is_fixed_for_runners(template, saved, name) || !template.accepts_requests(name, saved);
-            // A fixed value is a part of the work, which a runner does not see.
+            let fixed = is_fixed_for_grantees(template, saved, name) || !template.accepts_requests(name, saved);
+            // A fixed value is a part of the work, which a grantee does not see.
             let is_shown = !template.is_hidden(name) && (rights.view || !fixed);
             Self {
                 name: name.clone(),
@@ -166,9 +166,9 @@ impl ScheduleView {
             .map(|run| RunView::read(store, &schedule, run.at, run.job))
             .transpose()?;
 
-        let runners = rights
+        let grantees = rights
             .view
-            .then(|| store.runners_of_schedule(&schedule.name))
+            .then(|| store.grantees_of_schedule(&schedule.name))
             .transpose()?;
         let Schedule {
             name,
@@ -208,7 +208,7 @@ impl ScheduleView {
             last_run,
             last_skip,
             takes_parameters,
-            runners,
+            grantees,
             may: rights,
         })
     }
@@ -222,7 +222,7 @@ impl ScheduleDetails {
         schedule: Schedule,
         work: SavedWork,
     ) -> Result<Self, Problem> {
-        let rights = ScheduleRights::new(account, &schedule, app.is_runner(account, &schedule).await?);
+        let rights = ScheduleRights::new(account, &schedule, app.is_grantee(account, &schedule).await?);
         let parameters = work
             .template()
             .map(|(template, saved)| ParameterView::list(template, saved, rights));

@@ -42,16 +42,16 @@ pub(crate) enum ScheduleChange {
     /// Saves the schedule together with this work.
     Work(SavedWork),
     /// Allows the account with this name to run the schedule.
-    AddRunner(String),
+    AddGrantee(String),
     /// Takes that right from the account with this name.
-    RemoveRunner(String),
+    RemoveGrantee(String),
     Remove,
 }
 
 impl ScheduleChange {
     /// Returns whether an account may lose the right to read the schedule's runs.
     pub(crate) fn may_end_a_grant(&self) -> bool {
-        matches!(self, Self::RemoveRunner(_) | Self::Remove)
+        matches!(self, Self::RemoveGrantee(_) | Self::Remove)
     }
 }
 
@@ -73,8 +73,8 @@ pub(super) fn write(database: &Database, schedule: &Schedule, change: &ScheduleC
         ScheduleChange::Work(work) => {
             write_schedule(database, schedule).and_then(|()| write_work(database, name, work))
         }
-        ScheduleChange::AddRunner(account) => grants::add(database, schedule, account),
-        ScheduleChange::RemoveRunner(account) => grants::remove(database, schedule, account),
+        ScheduleChange::AddGrantee(account) => grants::add(database, schedule, account),
+        ScheduleChange::RemoveGrantee(account) => grants::remove(database, schedule, account),
         ScheduleChange::Remove => database.execute("DELETE FROM schedule WHERE name = ?1", params![name]),
     }
 }
@@ -106,14 +106,14 @@ fn write_work(database: &Database, name: &str, work: &SavedWork) -> Result<()> {
 }
 
 /// Returns an SQL condition that holds if the current row of `event` is about a schedule, and the account sees all
-/// clusters that the schedule had at that time. A runner of the schedule sees the events about its runs.
+/// clusters that the schedule had at that time. A grantee of the schedule sees the events about its runs.
 pub(super) fn sees_schedule_event(account: &str) -> String {
     format!(
         "(EXISTS (SELECT 1 FROM schedule_event WHERE event_id = event.id) AND NOT EXISTS (
            SELECT 1 FROM schedule_event WHERE event_id = event.id
            AND cluster NOT IN (SELECT cluster FROM permission WHERE account = {account}))
          OR event.what IN ('{SCHEDULE_STARTED}', '{SCHEDULE_RETRIED}', '{SCHEDULE_SKIPPED}') AND EXISTS (
-           SELECT 1 FROM schedule_event JOIN schedule_runner USING (schedule_id)
+           SELECT 1 FROM schedule_event JOIN schedule_grantee USING (schedule_id)
            WHERE event_id = event.id AND account = {account}))"
     )
 }

@@ -116,7 +116,10 @@ impl Store {
 
     /// Returns the schedule that started a job. For a retry, it follows the chain of retries back to the original job.
     pub(crate) fn schedule_of_job(&self, job: JobId) -> Result<Option<Schedule>> {
-        let Some(key) = self.original_request_key(job)? else {
+        let Some(key) = self
+            .original_request_key(job)?
+            .filter(|key| key.starts_with("schedule-"))
+        else {
             return Ok(None);
         };
         Ok(self

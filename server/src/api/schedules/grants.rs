@@ -1,4 +1,4 @@
-//! The API routes that allow an account to run a schedule, and that take this right away. Such an account is a *runner*.
+//! The API routes that allow an account to run a schedule, and that take this right away. Such an account is a *grantee*.
 //! It needs no role, and gains nothing but the runs of that schedule and their output.
 
 use std::sync::Arc;
@@ -16,51 +16,51 @@ use crate::api::access::Account;
 use crate::schedules::ScheduleNote;
 use crate::store::schedules::ScheduleChange;
 
-/// The names of the schedule and of the runner.
-type RunnerPath = Result<Path<(String, String)>, PathRejection>;
+/// The names of the schedule and of the grantee.
+type GranteePath = Result<Path<(String, String)>, PathRejection>;
 
-/// `PUT` and `DELETE /api/schedules/{name}/runners/{account}`
+/// `PUT` and `DELETE /api/schedules/{name}/grants/{account}`
 pub(super) async fn set(
     State(app): AppState,
     Extension(account): Extension<Account>,
-    path: RunnerPath,
+    path: GranteePath,
     is_allowed: bool,
 ) -> Result<StatusCode, Problem> {
-    let Path((name, runner)) = path.map_err(|error| Problem::new(400, "not valid", error.body_text()))?;
-    let runner = text::clean(&runner, text::NAME_MAX + 1);
+    let Path((name, grantee)) = path.map_err(|error| Problem::new(400, "not valid", error.body_text()))?;
+    let grantee = text::clean(&grantee, text::NAME_MAX + 1);
 
     let change = Arc::clone(&app).change_schedules(async move {
         let schedule = app.check_schedule(&account, &name, Role::Admin).await?;
         // Like a role, a grant could let somebody who has stolen a program's token keep their access.
         account.require_login()?;
 
-        if app.account_created_at(&runner).await?.is_none() {
-            let detail = format!("there is no account {runner}: `hearsay account add {runner}` adds it");
+        if app.account_created_at(&grantee).await?.is_none() {
+            let detail = format!("there is no account {grantee}: `hearsay account add {grantee}` adds it");
             return Err(Problem::new(404, "not found", detail));
         }
         let was_allowed = app
-            .read(move |store| store.runners_of_schedule(&name))
+            .read(move |store| store.grantees_of_schedule(&name))
             .await?
-            .contains(&runner);
+            .contains(&grantee);
 
         let (what, detail, change) = match (was_allowed, is_allowed) {
             (true, true) => return Ok(()),
             (false, false) => {
                 let detail = format!(
-                    "{runner} is no runner of {}. An operator may run it by that role: see `hearsay account ls`",
+                    "{grantee} is no grantee of {}. An operator may run it by that role: see `hearsay account ls`",
                     schedule.name
                 );
                 return Err(Problem::new(404, "not found", detail));
             }
             (false, true) => (
                 "schedule.allowed",
-                format!("{runner} may run it"),
-                ScheduleChange::AddRunner(runner),
+                format!("{grantee} may run it"),
+                ScheduleChange::AddGrantee(grantee),
             ),
             (true, false) => (
                 "schedule.denied",
-                format!("{runner} is no longer a runner"),
-                ScheduleChange::RemoveRunner(runner),
+                format!("{grantee} is no longer a grantee"),
+                ScheduleChange::RemoveGrantee(grantee),
             ),
         };
         let note = ScheduleNote::new(&account.name, what, detail);

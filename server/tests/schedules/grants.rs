@@ -1,4 +1,4 @@
-//! Tests what a *runner* can do: an account that has been allowed to run one schedule, and that has no role.
+//! Tests what a *grantee* can do: an account that has been allowed to run one schedule, and that has no role.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,7 @@ use super::{NO_BODY, assert_refused, job, schedule_events, send};
 use crate::access::TwoClusterServer;
 use crate::support::ApiClient;
 
-/// Every text that a runner must not see begins with this.
+/// Every text that a grantee must not see begins with this.
 const HIDDEN: &str = "hidden";
 
 /// Starts a server on which the account `desk` may run the schedule `restart`, and returns that account's client.
@@ -48,7 +48,7 @@ async fn help_desk() -> (TwoClusterServer, ApiClient) {
         201,
     )
     .await;
-    send(admin, "PUT /api/schedules/restart/runners/desk", NO_BODY, 204).await;
+    send(admin, "PUT /api/schedules/restart/grants/desk", NO_BODY, 204).await;
 
     let mut ordinary = job("h1");
     ordinary["name"] = "hidden-job".into();
@@ -109,7 +109,7 @@ fn bodies() -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn a_runner_gets_nothing_else_from_any_route() {
+async fn a_grantee_gets_nothing_else_from_any_route() {
     let (world, desk) = help_desk().await;
     let document = desk.get("/api/openapi.json").await;
     let events_before = world.admin.get("/api/events?kinds=all&limit=1000").await;
@@ -138,8 +138,9 @@ async fn a_runner_gets_nothing_else_from_any_route() {
                     let (status, text) = desk.send_for_text(&method, &path, &[], body).await;
                     request_count += 1;
 
-                    // A refusal may repeat the name that the request has.
+                    // A refusal may repeat the name that the request has, and one key of a stage has the same word.
                     let shown = path.split('/').fold(text, |text, segment| text.replace(segment, ""));
+                    let shown = shown.replace("output_hidden", "");
                     assert!(!shown.contains(HIDDEN), "{method} {path} {body}: {shown}");
                     // This server has no language model, so it answers a question with status 501.
                     assert!(
@@ -189,7 +190,7 @@ async fn a_runner_gets_nothing_else_from_any_route() {
 }
 
 #[tokio::test]
-async fn the_history_names_the_runner_and_its_values() {
+async fn the_history_names_the_grantee_and_its_values() {
     let (world, desk) = help_desk().await;
 
     let job = world.admin.get("/api/jobs/3").await;
@@ -234,14 +235,14 @@ async fn the_history_names_the_runner_and_its_values() {
 async fn a_grant_needs_an_admin_and_ends_with_its_account_or_schedule() {
     let (world, desk) = help_desk().await;
     let admin = &world.admin;
-    let grant = "PUT /api/schedules/restart/runners/desk";
-    let revoke = "DELETE /api/schedules/restart/runners/desk";
+    let grant = "PUT /api/schedules/restart/grants/desk";
+    let revoke = "DELETE /api/schedules/restart/grants/desk";
 
     let olga = world.add_account("olga", json!({ "*": "operator" })).await;
     assert_refused(&olga, grant, NO_BODY, 403, "needs the role admin").await;
     assert_refused(
         admin,
-        "PUT /api/schedules/restart/runners/dsek",
+        "PUT /api/schedules/restart/grants/dsek",
         NO_BODY,
         404,
         "no account dsek",
@@ -250,7 +251,7 @@ async fn a_grant_needs_an_admin_and_ends_with_its_account_or_schedule() {
 
     send(admin, grant, NO_BODY, 204).await;
     send(admin, revoke, NO_BODY, 204).await;
-    assert_refused(admin, revoke, NO_BODY, 404, "no runner").await;
+    assert_refused(admin, revoke, NO_BODY, 404, "no grantee").await;
     for request in [
         "GET /api/jobs/3",
         "GET /api/schedules/restart",
@@ -271,7 +272,7 @@ async fn a_grant_needs_an_admin_and_ends_with_its_account_or_schedule() {
     send(admin, "PATCH /api/schedules/restart", &json!({ "on": "h2" }), 200).await;
     send(&desk, "GET /api/jobs/3", NO_BODY, 404).await;
 
-    // A new schedule of the same name has no runners.
+    // A new schedule of the same name has no grantees.
     send(admin, "DELETE /api/schedules/restart", NO_BODY, 204).await;
     send(
         admin,
