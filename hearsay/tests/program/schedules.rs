@@ -231,8 +231,7 @@ fn add_account(demo: &Demo, name: &str, role: &str) -> impl Fn(&[&str]) -> Comma
     };
 
     let admin_login = demo.0.path("login.toml");
-    run_with_password(&admin_login, &format!("account add {name}"));
-    demo.run_ok(&["account", "role", name, role]);
+    run_with_password(&admin_login, &format!("account add {name} --role {role}"));
 
     let saved: toml::Table = fs::read_to_string(admin_login).unwrap().parse().unwrap();
     let login = demo.0.path(&format!("{name}.toml"));
@@ -297,6 +296,7 @@ fn a_help_desk_runs_a_saved_job_with_values_that_arrive_unchanged() {
             "would make it an option",
         ),
         ("schedule export restart", "desk may only run the schedule restart"),
+        ("job retry 1", "desk may only run"),
         ("exec --on h1 -- id", "needs the role operator"),
     ] {
         let refused = desk(&words(line));

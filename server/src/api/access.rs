@@ -238,7 +238,7 @@ impl App {
         if clusters.is_empty() || !clusters.iter().all(|cluster| account.roles.have(Role::Viewer, cluster)) {
             // An account that may run the job's schedule can read the job, so calling it missing would mislead.
             let name = account.name.clone();
-            if role > Role::Viewer && self.read(move |store| store.is_runner_of_job(&name, id)).await? {
+            if role > Role::Viewer && self.read(move |store| store.is_grantee_of_job(&name, id)).await? {
                 let name = &account.name;
                 let detail =
                     format!("{name} may only run the schedule of job {id}, and read its output: ask an operator");

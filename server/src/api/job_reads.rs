@@ -77,7 +77,7 @@ impl App {
         }
 
         let name = account.name.clone();
-        if self.read(move |store| store.is_runner_of_job(&name, id)).await? {
+        if self.read(move |store| store.is_grantee_of_job(&name, id)).await? {
             Ok(Visibility::Grantee)
         } else {
             by_role
@@ -170,7 +170,7 @@ impl JobSearch {
 
     fn may_read(&self, store: &Store, job: JobId) -> store::Result<bool> {
         let name = &self.account.name;
-        Ok(store.sees_job(name, job)? || (self.schedule.is_some() && store.is_runner_of_job(name, job)?))
+        Ok(store.sees_job(name, job)? || (self.schedule.is_some() && store.is_grantee_of_job(name, job)?))
     }
 }
 

@@ -171,7 +171,7 @@ impl App {
         let Ok(id) = text.parse() else { return Err(refusal) };
         let is_grantee = move |store: &Store| {
             let is_patch = store.name_of_update(id)?.map(|name| name == patch::NAME);
-            Ok(is_patch == Some(family == RouteFamily::Patches) && store.is_runner_of_job(&account.name, id)?)
+            Ok(is_patch == Some(family == RouteFamily::Patches) && store.is_grantee_of_job(&account.name, id)?)
         };
         if !self.read(is_grantee).await? {
             return Err(refusal);

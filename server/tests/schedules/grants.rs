@@ -161,17 +161,19 @@ async fn a_grantee_gets_nothing_else_from_any_route() {
     let expected = [
         "GET /api/accounts",
         "PATCH /api/accounts/desk",
-        "GET /api/events",
         "GET /api/jobs/3",
         "GET /api/jobs/3/log",
         "GET /api/jobs/3/stream",
+        // It counts the hosts that the account sees, which are none.
+        "GET /api/patches/pending",
         "GET /api/schedules",
         "GET /api/schedules/restart",
         "GET /api/schedules/restart/runs",
+        // The names and settings of stacks are open to every account. Their scripts are not.
+        "GET /api/stacks",
         "GET /api/tokens",
         "GET /api/whoami",
         "GET /healthz",
-        "GET /metrics",
     ];
     assert_eq!(successes, expected, "{request_count} requests");
 

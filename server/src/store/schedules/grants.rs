@@ -39,7 +39,7 @@ impl Store {
     }
 
     /// Returns whether a grant lets the account read a job. For a patch or sync, that includes its rollbacks.
-    pub(crate) fn is_runner_of_job(&self, account: &str, job: JobId) -> Result<bool> {
+    pub(crate) fn is_grantee_of_job(&self, account: &str, job: JobId) -> Result<bool> {
         let update = self.update_of_action(job, self.first_action(job)?.as_ref())?;
         let origin = match (self.origin_of_job(job)?, update) {
             (None, Some(update)) => self.origin_of_job(update.id)?,
