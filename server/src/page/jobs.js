@@ -26,8 +26,9 @@ export const JobTable = {
             <small v-if="job.host_state && job.host_state !== job.state" class="overall">job {{ word(job) }}</small>
           </td>
           <td class="job"><a :href="'#/jobs/' + job.id" tabindex="-1">{{ clean(job.name) || 'no name' }}</a>
-            <small v-if="job.schedule">of
-              <a :href="'#/schedules/' + job.schedule">{{ job.schedule }}</a></small>
+            <small v-if="job.schedule">
+              <a :href="'#/schedules/' + job.schedule">
+                {{ job.schedule === job.name ? 'its schedule' : 'schedule ' + job.schedule }}</a></small>
           </td>
           <td class="author">{{ job.started_by ?? job.author }}</td>
           <td class="when" :title="moment(job.created_at) + ' UTC'">{{ ago(job.created_at) }}</td>

@@ -192,7 +192,9 @@ function parameterJson(parameter) {
 
 /** @param {Json} saved The export of a schedule. The default is that of a new one. */
 export function scheduleDraft(saved = { job: {} }) {
-  const job = saved.job ?? {}
+  // A job with parameters may be saved in its short form, which has a command in place of stages.
+  const hasStages = Boolean(saved.job && !saved.job.command)
+  const job = hasStages ? saved.job : {}
   const values = new Map(Object.entries(saved.values ?? {}))
   return {
     saved,
@@ -201,13 +203,14 @@ export function scheduleDraft(saved = { job: {} }) {
     cron: saved.cron ?? '',
     zone: saved.zone ?? Intl.DateTimeFormat().resolvedOptions().timeZone,
     catchUp: saved.catch_up ?? '',
-    /** The hosts of a patch or a sync. Those of a job are in its stages. */
-    on: [(saved.patch ?? saved.sync)?.on ?? []].flat().join(','),
+    hasStages,
+    /** The hosts of work that has no stages. */
+    on: [(saved.patch ?? saved.sync ?? saved.job).on ?? []].flat().join(','),
     keepGoing: job.keep_going === true,
     parameters: Object.entries(job.parameters ?? {})
       .map(([name, declaration]) => parameterDraft(name, declaration, values.get(name))),
     /** @type {StageDraft[]} */
-    stages: job.stage?.map(stage => stageDraft(stage)) ?? (saved.job ? [stageDraft()] : []),
+    stages: job.stage?.map(stage => stageDraft(stage)) ?? (hasStages ? [stageDraft()] : []),
   }
 }
 
@@ -281,7 +284,7 @@ export function changesBody(draft) {
   const changedTimes = Object.entries(timesOf(draft)).filter(([key, value]) => value !== (saved[key] ?? null))
   const body = Object.fromEntries(changedTimes)
 
-  if (saved.job) {
+  if (draft.hasStages) {
     const job = jobJson(draft)
     if (!isSame(job, saved.job)) body.job = job
     setOrRemove(body, 'values', changedValues(draft))

@@ -102,7 +102,7 @@ export const ScheduleForm = {
       <label v-if="!name">Name
         <input v-model.trim="draft.name" name="name" placeholder="restart-service" required></label>
 
-      <template v-if="draft.saved.job">
+      <template v-if="draft.hasStages">
         <h2>Parameters</h2>
         <p v-pre class="quiet">
           Whoever runs the job fills these in. Write <code>{{name}}</code> where a stage needs the value.</p>
@@ -120,7 +120,7 @@ export const ScheduleForm = {
       </template>
       <template v-else>
         <hosts-field v-model="draft.on" name="on"></hosts-field>
-        <p class="quiet">The other settings of this {{ draft.saved.patch ? 'patch' : 'sync' }} stay as they are.</p>
+        <p class="quiet">The rest of the saved work stays as it is.</p>
       </template>
 
       <h2>Times</h2>
