@@ -115,7 +115,7 @@ def admin_allows_the_help_desk(team: Team) -> None:
 
     page.click("Schedules")
     page.click("restart-service")
-    page.write(runner="helpdesk")
+    page.write(grantee="helpdesk")
     page.click("Allow")
     page.see("helpdesk", ".access .entries")
 
@@ -226,7 +226,7 @@ def removing_the_secret_warns(team: Team) -> None:
     team.visit("schedules/restart-service")
     page.see("service-password", ".obstacle")
     page.click("Deny")
-    until(lambda: team.demo.api("GET", "schedules/restart-service")["runners"], [], "the runners")
+    until(lambda: team.demo.api("GET", "schedules/restart-service")["grantees"], [], "the grantees")
 
 
 def editing_keeps_what_the_form_lacks(team: Team) -> None:

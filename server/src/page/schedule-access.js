@@ -1,4 +1,4 @@
-// Who is behind a schedule: its owner, whose roles each run uses, and its runners, who may run it without any role.
+// Who is behind a schedule: its owner, whose roles each run uses, and its grantees, who may run it without any role.
 import { computed, ref, shallowRef } from './vendor/vue.js'
 import { ask, attempt, get, live, session } from './api.js'
 import { isAdminOfAll } from './roles.js'
@@ -9,7 +9,7 @@ export const ScheduleAccess = {
   emits: ['changed'],
   setup(props, { emit }) {
     const path = schedulePath(props.schedule.name)
-    const newRunner = ref('')
+    const newGrantee = ref('')
     const newOwner = ref('')
 
     // Only an admin of all clusters can list the accounts. Other admins type a name.
@@ -25,9 +25,9 @@ export const ScheduleAccess = {
     })
 
     const { failure, isBusy, act } = attempt()
-    const setRunner = (method, account) => act(async () => {
-      await ask(method, `${path}/runners/${encodeURIComponent(account)}`)
-      newRunner.value = ''
+    const setGrantee = (method, account) => act(async () => {
+      await ask(method, `${path}/grants/${encodeURIComponent(account)}`)
+      newGrantee.value = ''
       emit('changed')
     })
     const setOwner = owner => act(async () => {
@@ -37,22 +37,22 @@ export const ScheduleAccess = {
       emit('changed')
     })
 
-    return { accounts, newRunner, newOwner, mayTakeOver, failure, isBusy, setRunner, setOwner, isAdminOfAll, session }
+    return { accounts, newGrantee, newOwner, mayTakeOver, failure, isBusy, setGrantee, setOwner, isAdminOfAll, session }
   },
   template: `
     <section class="access">
       <h2>Who may run it</h2>
-      <p class="quiet">The operators of its hosts{{ schedule.runners?.length ? ', and these accounts:' : '.' }}</p>
-      <ul v-if="schedule.runners?.length" class="entries">
-        <li v-for="runner in schedule.runners" :key="runner">
-          <span class="subject">{{ runner }}</span>
-          <button v-if="schedule.may.grant" class="link" :aria-label="'Deny ' + runner" :disabled="isBusy"
-            @click="setRunner('DELETE', runner)">Deny</button>
+      <p class="quiet">The operators of its hosts{{ schedule.grantees?.length ? ', and these accounts:' : '.' }}</p>
+      <ul v-if="schedule.grantees?.length" class="entries">
+        <li v-for="grantee in schedule.grantees" :key="grantee">
+          <span class="subject">{{ grantee }}</span>
+          <button v-if="schedule.may.grant" class="link" :aria-label="'Deny ' + grantee" :disabled="isBusy"
+            @click="setGrantee('DELETE', grantee)">Deny</button>
         </li>
       </ul>
       <template v-if="schedule.may.grant">
-        <form @submit.prevent="setRunner('PUT', newRunner)">
-          <input v-model.trim="newRunner" name="runner" list="accounts" placeholder="account" required
+        <form @submit.prevent="setGrantee('PUT', newGrantee)">
+          <input v-model.trim="newGrantee" name="grantee" list="accounts" placeholder="account" required
             aria-label="Account to allow" autocomplete="off" autocapitalize="off">
           <button class="second" :disabled="isBusy">Allow</button>
         </form>
