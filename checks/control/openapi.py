@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -B
-"""Gives the server's routes for schedules, secrets, tokens and webhooks to schemathesis, as an admin and a help desk."""
+"""Gives the routes for schedules, secrets, tokens and webhooks to schemathesis, as an admin and as a help desk."""
 # programs: hearsay
 # needs: pip:schemathesis isolated
 # minutes: 4

@@ -24,7 +24,7 @@ PERIOD_SECONDS = 3
 
 
 class Story:
-    """A demo with the schedule `nightly` of the account `author`. Each run appends its secrets to a file of the host."""
+    """A demo with the schedule `nightly` of the account `author`. Each run appends its secrets to a file."""
 
     def __init__(self, scene: Scene, url: str | None) -> None:
         self.url = url
@@ -41,7 +41,8 @@ class Story:
         # Like a patch, this job needs its host at once, also just after the server has started.
         job = {"parameters": {"b": {"secret": True}}, "stage": [{"on": "h1", "wait": "0s", "exec": command}]}
         times = {"cron": f"*/{PERIOD_SECONDS} * * * * *", "zone": "UTC", "catch_up": "1h"}
-        self.send_as("author", "POST", "schedules", {"name": "nightly", "job": job, "values": {"b": SECRETS[2]}} | times)
+        schedule = {"name": "nightly", "job": job, "values": {"b": SECRETS[2]}, **times}
+        self.send_as("author", "POST", "schedules", schedule)
 
     def add_operator(self, name: str) -> str:
         self.demo.api("POST", "accounts", {"name": name, "roles": {"*": "operator"}})

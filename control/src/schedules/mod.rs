@@ -209,8 +209,8 @@ impl Progress {
         Ok(())
     }
 
-    /// Claims the last due time again if its work was refused, no run has started since, and [`CatchUp`] admits it. Call
-    /// this when the cause of the refusal may be gone, for example because the schedule has a new owner.
+    /// Claims the last due time again if its work was refused, no run has started since, and [`CatchUp`] admits it.
+    /// Call this when the cause of the refusal may be gone, for example because the schedule has a new owner.
     pub fn claim_refused(&mut self, now: Time, situation: Situation<'_>) {
         let (Some(Skip { at, due, cause: Cause::Refused(_) }), Some(catch_up)) = (&self.last_skip, situation.catch_up)
         else {

@@ -149,8 +149,8 @@ impl JobTemplate {
         self.insert_values(saved, requested)
     }
 
-    /// Like [`Self::render`], but takes a first choice or a made-up text for each parameter that has no value. The result
-    /// serves to check a job before anybody has run it.
+    /// Like [`Self::render`], but takes a first choice or a made-up text for each parameter that has no value. The
+    /// result serves to check a job before anybody has run it.
     ///
     /// # Errors
     /// As for [`Self::render`].

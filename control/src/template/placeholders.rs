@@ -1,5 +1,5 @@
-//! Splits a string of a job into literal text and placeholders. `{{name}}` is a placeholder, `{{{{` stands for a literal
-//! `{{`, and braces around anything but a name are kept.
+//! Splits a string of a job into literal text and placeholders. `{{name}}` is a placeholder, `{{{{` stands for a
+//! literal `{{`, and braces around anything but a name are kept.
 
 /// A part of a string.
 pub(super) enum Piece<'a> {

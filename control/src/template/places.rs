@@ -84,8 +84,8 @@ pub(super) struct Text<'a> {
 
 type Visitor<'a> = dyn FnMut(Text<'_>) -> Result<(), TemplateError> + 'a;
 
-/// Calls `visit` for each string of a job. The words of a command are visited in order, and the place of each depends on
-/// the earlier words as `visit` has left them.
+/// Calls `visit` for each string of a job. The words of a command are visited in order, and the place of each depends
+/// on the earlier words as `visit` has left them.
 pub(super) fn visit_texts(job: &mut Value, visit: &mut Visitor<'_>) -> Result<(), TemplateError> {
     visit_value(job, &[], Place::Setting, false, visit)
 }

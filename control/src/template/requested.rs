@@ -36,8 +36,8 @@ impl Insertion<'_> {
         let name = self.name;
         if self.needs_choices() {
             return Err(format!(
-                "`{name}` chooses a program, an option, a folder, hosts or a setting, so a run can give it only a value \
-                 that the job lists: declare its `choices`, or save a value with --param"
+                "`{name}` chooses a program, an option, a folder, hosts or a setting, so a run can give it only a \
+                 value that the job lists: declare its `choices`, or save a value with --param"
             ));
         }
 
@@ -150,7 +150,7 @@ pub fn is_plain_word(text: &str) -> bool {
 
 pub(super) fn would_be_code(name: &str) -> String {
     format!(
-        "the value of `{name}` would be code here, since it has spaces or special characters: pass it as env = {{ VALUE \
-         = \"{{{{{name}}}}}\" }}, and write \"$VALUE\""
+        "the value of `{name}` would be code here, since it has spaces or special characters: pass it as \
+         env = {{ VALUE = \"{{{{{name}}}}}\" }}, and write \"$VALUE\""
     )
 }

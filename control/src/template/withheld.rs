@@ -1,7 +1,7 @@
 //! Leaves out the values of a saved job that may be secret, and puts them back when an edited job returns.
 //!
-//! A value that is left out becomes the *marker* `{"withheld": true}`. A marker may also have `stage`, the number from 1
-//! of the saved stage that has its value, so that stages can be moved.
+//! A value that is left out becomes the *marker* `{"withheld": true}`. A marker may also have `stage`, the number from
+//! 1 of the saved stage that has its value, so that stages can be moved.
 
 use serde_json::{Value, json};
 

@@ -333,7 +333,10 @@ fn a_colleague_takes_over_and_changes_the_password_without_the_original_files() 
         file = {{ from = "folder", to = "{{{{to}}}}/folder/", delete = true }}
         [[stage]]
         on = "h1"
-        exec = {{ script_file = "dump.sh", args = ["{{{{to}}}}/dump"], env.LEVEL = "full", secret_env.PASSWORD = "{{{{password}}}}" }}
+        exec.script_file = "dump.sh"
+        exec.args = ["{{{{to}}}}/dump"]
+        exec.env.LEVEL = "full"
+        exec.secret_env.PASSWORD = "{{{{password}}}}"
         "#,
         target.display()
     );

@@ -64,8 +64,8 @@ impl App {
         Ok(Json(view))
     }
 
-    /// Returns how much of a job the account may read, by its roles or as a grantee of the job's schedule. A job that it
-    /// may not read counts as missing.
+    /// Returns how much of a job the account may read, by its roles or as a grantee of the job's schedule. A job that
+    /// it may not read counts as missing.
     pub(super) async fn check_job_output(
         self: &Arc<Self>,
         account: &Account,

@@ -1,5 +1,5 @@
-//! The work of a schedule as it is saved. A job may have parameters, so each run first *renders* the saved work into the
-//! request that it submits.
+//! The work of a schedule as it is saved. A job may have parameters, so each run first *renders* the saved work into
+//! the request that it submits.
 
 use std::collections::BTreeSet;
 

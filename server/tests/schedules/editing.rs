@@ -97,8 +97,9 @@ async fn an_export_has_no_secret_and_an_edit_keeps_what_it_has_withheld() {
     let world = TwoClusterServer::new().await;
     let admin = &world.admin;
     let olga = world.add_account("olga", json!({ "*": "operator" })).await;
+    let first = json!({ "shell": "a", "env": { "A": "first {{x}}" }, "secret_env": { "B": "tiger" }, "stdin": "in" });
     let saved = json!({ "stage": [
-        { "on": "h1", "exec": { "shell": "a", "env": { "A": "first {{x}}" }, "secret_env": { "B": "tiger" }, "stdin": "in" } },
+        { "on": "h1", "exec": first },
         { "on": "h2", "exec": { "script": "b", "env": { "A": "second" } } },
         { "on": "h2", "file": { "to": "/c", "content": "third" } },
     ] });
@@ -106,7 +107,12 @@ async fn an_export_has_no_secret_and_an_edit_keeps_what_it_has_withheld() {
 
     let mut job = olga.get("/api/schedules/a/export").await["job"].clone();
     let withheld = |stage: u32| json!({ "withheld": true, "stage": stage });
-    let first = json!({ "shell": "a", "env": { "A": withheld(1) }, "secret_env": { "B": withheld(1) }, "stdin_base64": withheld(1) });
+    let first = json!({
+        "shell": "a",
+        "env": { "A": withheld(1) },
+        "secret_env": { "B": withheld(1) },
+        "stdin_base64": withheld(1),
+    });
     assert_eq!(job["stage"][0], json!({ "on": "h1", "exec": first }));
     assert_eq!(
         job["stage"][2],

@@ -33,7 +33,8 @@ impl SavedJobFile {
         })
     }
 
-    /// Reads the new job of a schedule. `kept` has the schedule's saved values, which apply unless `values` replaces them.
+    /// Reads the new job of a schedule. `kept` has the schedule's saved values, which apply unless `values` replaces
+    /// them.
     pub(in crate::admin) fn read_replacement(path: &Path, mut kept: Values, values: Values) -> Result<Self, Error> {
         let text = input::read_text(path, input::FILE_BYTES_MAX)?;
         let table: toml::Table = text.parse().unwrap_or_default();

@@ -1,8 +1,8 @@
 //! The API routes that change single parts of a schedule, and that export its work. Neither needs the files from which
 //! the schedule was made.
 //!
-//! A run has the rights of the schedule's *owner*. So whoever changes what runs, or where, becomes the owner, and cannot
-//! borrow the rights of another account.
+//! A run has the rights of the schedule's *owner*. So whoever changes what runs, or where, becomes the owner, and
+//! cannot borrow the rights of another account.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -144,8 +144,8 @@ impl App {
         self.read(move |store| store.schedule(&name)).await
     }
 
-    /// Returns whether a schedule that catches up should wait, because the server has just started and some hosts of its
-    /// clusters have not connected again. A patch would be refused without them, or would leave them out.
+    /// Returns whether a schedule that catches up should wait, because the server has just started and some hosts of
+    /// its clusters have not connected again. A patch would be refused without them, or would leave them out.
     async fn waits_for_hosts(self: &Arc<Self>, schedule: &Schedule) -> Result<bool, Problem> {
         // The wait must leave some of a short delay for the run itself.
         let wait_max = schedule.catch_up.map(|delay| RECONNECT_TIME_MAX.min(delay / 2));
@@ -183,8 +183,8 @@ impl App {
             .map(drop)
     }
 
-    /// Starts a run at the request of `caller`, with `requested` as the values of its parameters. If the idempotency key
-    /// `key` already has a job, that job is returned instead.
+    /// Starts a run at the request of `caller`, with `requested` as the values of its parameters. If the idempotency
+    /// key `key` already has a job, that job is returned instead.
     pub(super) async fn run_now(
         self: &Arc<Self>,
         mut schedule: Schedule,

@@ -29,7 +29,8 @@ use crate::store::Store;
 use crate::store::readers::ReadKind;
 use crate::store::schedules::ScheduleChange;
 
-/// The longest delay with which a schedule may start a missed run. The history must still have any restore in that time.
+/// The longest delay with which a schedule may start a missed run. The history must still have any restore in that
+/// time.
 const CATCH_UP_MAX: Duration = Duration::from_hours(31 * 24);
 
 /// The largest number of schedules on a server.
