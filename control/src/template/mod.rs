@@ -110,6 +110,12 @@ impl JobTemplate {
                         "`{name}` is secret, and would be shown here: use it in `secret_env` or `stdin`"
                     ));
                 }
+                if place == Place::SecretVariable && !parameter.choices.is_empty() {
+                    return error(format!(
+                        "the `choices` of `{name}` are shown, so they cannot be secret: use them in `env`, or as the \
+                         names of `secrets`"
+                    ));
+                }
                 uses.entry(name.to_owned()).or_default().insert(place);
             }
             Ok(())
@@ -258,7 +264,8 @@ impl JobTemplate {
     /// `choices`. Job files without such options may well pass a password in this way.
     #[must_use]
     pub fn is_hidden(&self, name: &str) -> bool {
-        self.is_secret(name) || (!self.parameters[name].has_options && self.is_used(name, Place::is_hidden_in_views))
+        let is_in_no_view = self.is_used(name, Place::is_hidden_in_views) || !self.uses.contains_key(name);
+        self.is_secret(name) || (is_in_no_view && !self.parameters[name].has_options)
     }
 
     fn is_used(&self, name: &str, fits: impl Fn(Place) -> bool) -> bool {

@@ -41,7 +41,7 @@ pub(super) enum Place {
     SecretVariable,
     /// The standard input of a command.
     Input,
-    /// The standard input of a command that may run it as code.
+    /// The standard input of a command that may run it as code, or input that is encoded and so cannot be checked.
     CodeInput,
     /// The content of a file.
     Content,
@@ -145,6 +145,7 @@ fn place_of_key(parent: Option<&str>, key: &str, reads_code: bool) -> Place {
         (Some("exec"), "command" | "args") => Place::Argument,
         (Some("exec"), "stdin") if reads_code => Place::CodeInput,
         (Some("exec"), "stdin") => Place::Input,
+        (Some("exec"), "stdin_base64") => Place::CodeInput,
         (Some("exec"), "cwd" | "env_file") | (Some("file"), "to") | (Some("get"), "path") => Place::Path,
         (Some("file"), "content") => Place::Content,
         (None, "service" | "package" | "process") => Place::Subject,

@@ -44,7 +44,7 @@ pub fn withhold(job: &mut Value, template: Option<&JobTemplate>, scope: Withhold
             ["parameters", name] | ["parameters", name, "default"] => {
                 template.is_some_and(|template| scope.covers_parameter(template, name))
             }
-            ["stage", _, ref rest @ ..] | [ref rest @ ..] => {
+            ["stage", _, ref rest @ ..] | ref rest => {
                 let is_only_placeholders = template.is_some() && value.as_str().is_some_and(has_no_literal);
                 scope.covers_path(rest) && !is_only_placeholders
             }

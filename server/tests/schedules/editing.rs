@@ -83,6 +83,21 @@ async fn whoever_changes_the_work_owns_it_and_only_an_admin_assigns_another() {
     send(&olga, edit, &json!({ "on": "all" }), 200).await;
     assert_eq!(run_to_end(&world, admin, "a").await, "olga h1");
 
+    // A takeover alone must not carry the job into the cluster db.
+    assert_refused(
+        admin,
+        edit,
+        &json!({ "owner": "admin" }),
+        409,
+        "also reach db: add `,&cluster=web`",
+    )
+    .await;
+    let mut same_hosts = json!({ "job": job("all") });
+    assert_refused(admin, edit, &same_hosts, 409, "also reach db").await;
+    same_hosts["on"] = "all,&cluster=web".into();
+    send(admin, edit, &same_hosts, 200).await;
+    assert_eq!(run_to_end(&world, admin, "a").await, "admin h1");
+
     let on_request = send(admin, edit, &json!({ "owner": "adam", "cron": null }), 200).await;
     assert_eq!([&on_request["cron"], &on_request["catch_up"]], [&Value::Null; 2]);
     assert_eq!(run_to_end(&world, admin, "a").await, "adam h1");
@@ -174,6 +189,17 @@ async fn an_export_has_no_secret_and_an_edit_keeps_what_it_has_withheld() {
         !everything.contains("tiger") && !everything.contains("lion"),
         "{everything}"
     );
+
+    // In a job that does not use it as a secret, the saved value would be shown.
+    let unused = json!({ "job": { "parameters": { "x": {} }, "stage": [{ "on": "h1", "exec": { "shell": "a" } }] } });
+    assert_refused(
+        &olga,
+        "PATCH /api/schedules/a?dry_run=true",
+        &unused,
+        400,
+        "would show the value",
+    )
+    .await;
 
     assert_refused(
         &olga,

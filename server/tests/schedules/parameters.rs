@@ -188,6 +188,12 @@ fn each_place_takes_the_values_that_are_only_text_there() {
             Some("`choices`"),
         ),
         (&any, exec("secret_env", json!({ "A": "{{x}}" })), "-a/../\n", None),
+        (
+            &choices,
+            exec("secret_env", json!({ "A": "{{x}}" })),
+            "/etc",
+            Some("cannot be secret"),
+        ),
         (&any, exec("stdin", "{{x}}".into()), "-a\nb", None),
         (
             &any,

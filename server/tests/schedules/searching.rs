@@ -74,6 +74,16 @@ async fn a_search_finds_the_jobs_that_the_account_may_see() {
     .await;
     run_to_end(&world, admin, "backup").await;
     send(admin, "POST /api/jobs/5/retry", NO_BODY, 202).await;
+
+    // Anybody who sees a run knows how its key begins, but a job with such a key is no run.
+    let olga = world.add_account("olga", json!({ "web": "operator" })).await;
+    let key = format!(
+        "Idempotency-Key: {}x",
+        admin.get("/api/jobs/5").await["request_key"].as_str().unwrap()
+    );
+    assert_eq!(olga.send("POST", "/api/jobs", &[&key], &job("h1")).await.1["id"], 7);
+    admin.until_ended(7).await;
+    send(&olga, "POST /api/jobs/7/retry", NO_BODY, 202).await;
     assert_eq!(found(admin, "schedule=backup").await, json!([6, 5]));
     assert_eq!(
         column(admin, "/api/schedules/backup/runs?after=6", "job").await,

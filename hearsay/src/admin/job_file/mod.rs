@@ -122,11 +122,12 @@ fn parse(
 ) -> Result<(Value, JobSpec, Vec<FolderOptions>), JobFileError> {
     let mut folder_options = Vec::new();
     let mut document = DeTable::parse(text)?;
+    parameters::keep_spelling_of_numbers(document.get_mut());
     let written = Value::deserialize(Deserializer::from(document.clone()))?;
 
     let job = document.get_mut();
     if purpose != Purpose::Submit {
-        saved::local_values(&written, values).map_err(|error| parameters::locate(job, error))?;
+        saved::local_values(&written, values, purpose).map_err(|error| parameters::locate(job, error))?;
     }
     parameters::substitute(job, &written, values, purpose)?;
 
@@ -265,6 +266,12 @@ mod tests {
             script["exec"],
             json!({ "script": "#!/bin/sh\necho {{x}}\n", "script_name": "a.sh", "args": [] })
         );
+    }
+
+    #[test]
+    fn a_default_that_is_a_number_is_inserted_as_it_is_written() {
+        let text = "parameters.x = 0x10\n[[stage]]\non = 'h1'\nexec.command = ['echo', '{{x}}']\n";
+        assert_eq!(load(text, &[]).unwrap()["exec"]["command"][1], "0x10");
     }
 
     #[test]

@@ -32,6 +32,22 @@ pub(in crate::admin) fn parse_values(pairs: &[String]) -> Result<Values, Error> 
     pairs.iter().map(parse).collect()
 }
 
+/// Turns the integers in the table `parameters` into text. In JSON, one such as `0o640` would become decimal.
+pub(super) fn keep_spelling_of_numbers(document: &mut DeTable<'_>) {
+    fn convert(value: &mut Spanned<DeValue<'_>>) {
+        match value.get_mut() {
+            DeValue::Integer(number) => *value.get_mut() = DeValue::String(number.to_string().into()),
+            DeValue::Table(table) => table.iter_mut().for_each(|(_, value)| convert(value)),
+            DeValue::Array(list) => list.iter_mut().for_each(convert),
+            _ => {}
+        }
+    }
+
+    if let Some(declarations) = document.get_mut("parameters") {
+        convert(declarations);
+    }
+}
+
 /// Removes the table `parameters` from `document`, and replaces the placeholders in its strings. `written` is the same
 /// document as JSON.
 pub(super) fn substitute(

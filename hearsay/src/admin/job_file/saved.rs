@@ -53,6 +53,16 @@ impl SavedJobFile {
         })
     }
 
+    /// Returns the parameters that take their default, because they have no other value.
+    pub(in crate::admin) fn parameters_with_default(&self) -> Vec<&str> {
+        let declarations = self.file.written["parameters"].as_object().into_iter().flatten();
+        let has_default = |declaration: &Value| !declaration.is_object() || declaration.get("default").is_some();
+        declarations
+            .filter(|(name, declaration)| has_default(declaration) && !self.values.contains_key(*name))
+            .map(|(name, _)| name.as_str())
+            .collect()
+    }
+
     /// Returns whether the job has files that are too large to be a part of it.
     pub(in crate::admin) fn needs_upload(&self) -> bool {
         self.file.local_files.needs_upload()
@@ -86,7 +96,7 @@ impl SavedJobFile {
         }
 
         // A parameter that names a local file cannot change later, or else the job would have the wrong content.
-        let local = local_values(written, &self.values).map_err(|error| Error::Usage(error.message))?;
+        let local = local_values(written, &self.values, self.purpose).map_err(|error| Error::Usage(error.message))?;
         let mut job = JobTemplate::without_parameters(written, &local);
         let mut values = self.values.clone();
         values.retain(|name, _| !local.contains_key(name));
@@ -126,7 +136,7 @@ impl SavedJobFile {
 }
 
 /// Returns the values of the parameters that occur in the names of local files.
-pub(super) fn local_values(written: &Value, values: &Values) -> Result<Values, TemplateError> {
+pub(super) fn local_values(written: &Value, values: &Values, purpose: Purpose) -> Result<Values, TemplateError> {
     let Some(declarations) = written.get("parameters") else {
         return Ok(Values::new());
     };
@@ -148,6 +158,9 @@ pub(super) fn local_values(written: &Value, values: &Values) -> Result<Values, T
         };
         let default = Some(declaration.get("default").unwrap_or(declaration)).filter(|value| !value.is_object());
         let default = default.map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+
+        // The server does not know which value the saved job had, so the default could silently be another one.
+        let default = default.filter(|_| purpose != Purpose::Replace);
 
         let value = values.get(name).cloned().or(default).ok_or_else(|| TemplateError {
             path: vec!["parameters".to_owned(), name.to_owned()],

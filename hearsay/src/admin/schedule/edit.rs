@@ -141,7 +141,18 @@ impl ScheduleEditArguments {
             .into_iter()
             .filter(|(name, _)| !self.no_param.contains(name));
         let kept = kept.filter_map(|(name, value)| Some((name, value.as_str()?.to_owned())));
-        SavedJobFile::read_replacement(file, kept.collect(), values)
+        let file = SavedJobFile::read_replacement(file, kept.collect(), values)?;
+
+        // Release 0.1.3 has inserted the values of --param into the job, so the server cannot keep them.
+        let defaults = file.parameters_with_default();
+        if !defaults.is_empty() && export.job.is_some_and(|job| job.get("parameters").is_none()) {
+            output::warn(format_args!(
+                "warning: these parameters take their defaults: {}. If {} was saved with --param, repeat that",
+                defaults.join(", "),
+                self.name
+            ));
+        }
+        Ok(file)
     }
 }
 

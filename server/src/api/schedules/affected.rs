@@ -45,11 +45,17 @@ pub(crate) async fn warn_of_affected(State(app): AppState, request: Request, nex
     let account = account.clone();
     let path = request.uri().path().to_owned();
 
+    // Any other account can change only its own password, so it need not cost the reading of all schedules.
+    let is_operator = account.require_role_somewhere(Role::Operator).is_ok();
+
     let segments: Vec<&str> = path.split('/').skip(1).collect();
     let (mut response, warnings) = match segments[..] {
-        ["api", "accounts" | "hosts" | "secrets", _] | ["api", "hosts", _, "move"] => {
+        ["api", "accounts" | "hosts" | "secrets", _] | ["api", "hosts", _, "move"] if is_operator => {
             let before = read_outlooks(&app).await;
             let response = next.run(request).await;
+            if !response.status().is_success() {
+                return response;
+            }
             (response, compare(&app, &account, before).await)
         }
         ["api", "tokens", id] => {

@@ -4,7 +4,7 @@
 //! A run has the rights of the schedule's *owner*. So whoever changes what runs, or where, becomes the owner, and
 //! cannot borrow the rights of another account.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,12 +12,14 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use control::model::account::{ALL, Role};
 use control::model::{duration, text};
+use control::template::JobTemplate;
 use control::template::withheld::{self, Withhold};
 use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
-use super::save::{CheckedWork, check_catch_up, check_runs_unattended, describe_runs, invalid, parse_timing};
+use super::owners::HandOver;
+use super::save::{check_catch_up, check_runs_unattended, describe_runs, invalid, parse_timing};
 use super::view::ScheduleDetails;
 use crate::api::access::Account;
 use crate::api::jobs::DryRunQuery;
@@ -115,9 +117,18 @@ impl ScheduleEdit {
 
     fn apply_to_work(self, old: &SavedWork, schedule_name: &str) -> Result<SavedWork, Problem> {
         let mut fields = old.to_fields();
+        // The parameters whose saved value or default the edit keeps without knowing it.
+        let mut kept = BTreeSet::new();
+
         if self.replaces_work() {
             let mut job = self.job;
             if let Some(job) = &mut job {
+                let markers = withheld::markers(job).into_iter();
+                kept.extend(
+                    markers
+                        .filter(|path| path[0] == "parameters")
+                        .map(|path| path[1].clone()),
+                );
                 withheld::restore(job, &fields.job.unwrap_or_default()).map_err(template_problem)?;
             }
 
@@ -126,6 +137,13 @@ impl ScheduleEdit {
             fields = WorkFields { job, patch: self.patch, sync: self.sync, values };
         }
 
+        kept.extend(
+            fields
+                .values
+                .keys()
+                .filter(|name| !self.values.contains_key(*name))
+                .cloned(),
+        );
         for (name, value) in self.values {
             if let Some(value) = value {
                 fields.values.insert(name, value);
@@ -140,7 +158,33 @@ impl ScheduleEdit {
         if let Some(on) = self.on {
             set_hosts(&mut fields, &on, self.stage)?;
         }
-        fields.parse(schedule_name)
+
+        let work = fields.parse(schedule_name)?;
+        refuse_disclosure(old, &work, &kept)?;
+        Ok(work)
+    }
+}
+
+/// Fails if the new job would show the value of a parameter in `kept`, which the old job has hidden.
+fn refuse_disclosure(old: &SavedWork, new: &SavedWork, kept: &BTreeSet<String>) -> Result<(), Problem> {
+    let (Some((old, _)), Some((new, _))) = (old.template(), new.template()) else {
+        return Ok(());
+    };
+
+    let loses =
+        |is_protected: fn(&JobTemplate, &str) -> bool, name| is_protected(old, name) && !is_protected(new, name);
+    match kept
+        .iter()
+        .find(|name| loses(JobTemplate::is_secret, name) || loses(JobTemplate::is_hidden, name))
+    {
+        Some(name) => Err(invalid(
+            &format!("values.{name}"),
+            format!(
+                "the new job would show the value of `{name}`, which is hidden now: give the value again, or declare \
+                 it with `secret = true`"
+            ),
+        )),
+        None => Ok(()),
     }
 }
 
@@ -220,6 +264,7 @@ impl App {
         edit.apply_to_times(&mut schedule)?;
 
         let changes_work = edit.changes_work();
+        let names_hosts = edit.on.is_some();
         let work_detail = edit.describe_work();
         let old_work = self.read_schedule_work(&schedule).await?;
         let work = if changes_work {
@@ -234,7 +279,13 @@ impl App {
         let catalogue = self.artifacts.catalogue_lock.lock().await;
         let mut warning = None;
         if let Some(owner) = &new_owner {
-            warning = self.hand_over(&mut schedule, owner, &old_work, &work).await?;
+            let change = HandOver {
+                owner,
+                old_work: &old_work,
+                work: &work,
+                names_hosts,
+            };
+            warning = self.hand_over(&mut schedule, change).await?;
         }
 
         schedule.kind = work.kind();
@@ -261,34 +312,6 @@ impl App {
         let mut details = ScheduleDetails::read(self, account, schedule, work).await?;
         details.warning = warning;
         Ok(details)
-    }
-
-    /// Makes the account `name` the owner, after checking that it can run `work`. Returns the reason why a run would be
-    /// refused now, if that may pass.
-    async fn hand_over(
-        self: &Arc<Self>,
-        schedule: &mut Schedule,
-        name: &str,
-        old_work: &SavedWork,
-        work: &SavedWork,
-    ) -> Result<Option<String>, Problem> {
-        text::check_name("the owner", name).map_err(|detail| invalid("owner", detail))?;
-        let unknown = || {
-            invalid(
-                "owner",
-                format!("there is no account {name}: `hearsay account ls` lists them"),
-            )
-        };
-        let owner_since = self.account_created_at(name).await?.ok_or_else(unknown)?;
-
-        let mut owner = self.account_named(name.to_owned()).await?;
-        owner.schedule_artifacts = old_work.artifacts();
-        let CheckedWork { clusters, warning } = self.check_work(&owner, work).await?;
-
-        schedule.owner = owner.name;
-        schedule.owner_since = owner_since;
-        schedule.clusters = clusters;
-        Ok(warning)
     }
 }
 

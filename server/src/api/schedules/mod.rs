@@ -1,7 +1,8 @@
 //! The API routes for schedules. A schedule is a saved job, patch or sync, which the control server runs on request or
 //! at the times of a cron expression.
 //!
-//! - `save` adds and replaces schedules, `edit` changes and exports them, and `grants` lets others run them.
+//! - `save` adds and replaces schedules, `edit` changes and exports them, and `owners` hands them over.
+//! - `grants` lets other accounts run them.
 //! - `lists` and `view` build the responses, and `rights` says what an account may do.
 //! - `runs` starts the runs, `values` checks their parameters, and `work` submits their job, patch or sync.
 //! - `targets` works out the hosts of a schedule, and `affected` warns when another request changes them.
@@ -12,6 +13,7 @@ mod affected;
 mod edit;
 mod grants;
 mod lists;
+mod owners;
 mod retry;
 mod rights;
 mod runs;

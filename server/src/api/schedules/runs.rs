@@ -196,13 +196,14 @@ impl App {
 
         let kind = schedule.kind;
         let saved = self.read_schedule_work(&schedule).await?;
+        // This comes first, or else a repeated key would tell a grantee whether it has guessed a fixed value.
+        if require_schedule_role(caller, Role::Operator, &schedule).is_err() {
+            values::refuse_fixed(&saved, requested)?;
+        }
         if let Some(job) = self.earlier_run(&schedule, &saved, requested, &key).await? {
             return Ok(StartedRun { kind, job: Some(job), replayed: true });
         }
 
-        if require_schedule_role(caller, Role::Operator, &schedule).is_err() {
-            values::refuse_fixed(&saved, requested)?;
-        }
         let (owner, work) = self.prepare_run(&mut schedule, &saved, requested).await?;
         if !self.is_grantee(caller, &schedule).await? {
             // The run has the owner's rights, so check that the caller does not gain any rights through it.
@@ -296,6 +297,7 @@ impl App {
         if schedule.paused || schedule.catch_up.is_none() {
             return Ok(());
         }
+        self.recover_claim(schedule).await?;
 
         let (open, catch_up) = self.read_situation(schedule).await?;
         let situation = Situation {

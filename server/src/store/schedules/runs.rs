@@ -30,6 +30,13 @@ pub(crate) struct RunOrigin {
     pub(super) schedule_id: String,
 }
 
+/// A job that was submitted with an idempotency key.
+struct KeyedJob {
+    id: JobId,
+    author: String,
+    key: String,
+}
+
 /// Returns an SQL condition that holds if the current row of `event` reports the start of a run or of its retry.
 fn is_start_of_run() -> String {
     format!("event.what IN ('{SCHEDULE_STARTED}', '{SCHEDULE_RETRIED}')")
@@ -72,19 +79,9 @@ impl Store {
     /// Returns the job of the run with this idempotency key, whoever has owned the schedule at that time.
     pub(crate) fn run_with_key(&self, schedule: &Schedule, key: &str) -> Result<Option<JobId>> {
         // The condition with `LIKE` is that of the index.
-        let sql = "SELECT id, author FROM job WHERE request_key = ?1 AND request_key LIKE 'schedule-%'";
-        let read = |row: &SqlRow| Ok((rows::read_u64(row, 0)?, row.get::<String>(1)?));
-
-        for (job, author) in self.query_all(sql, params![key], read)? {
-            // Any operator can submit a job of their own with such a key.
-            let is_run = self
-                .origin_of_job(job)?
-                .is_some_and(|origin| origin.schedule_id == schedule.id);
-            if is_run || author == schedule.owner {
-                return Ok(Some(job));
-            }
-        }
-        Ok(None)
+        let sql = "SELECT id FROM job WHERE request_key = ?1 AND request_key LIKE 'schedule-%'";
+        let jobs = self.query_all(sql, params![key], |row| rows::read_u64(row, 0))?;
+        self.first_of_schedule(schedule, jobs)
     }
 
     /// Returns the time at which the database was last restored from a backup, if the history still has it.
@@ -116,16 +113,27 @@ impl Store {
 
     /// Returns the schedule that started a job. For a retry, it follows the chain of retries back to the original job.
     pub(crate) fn schedule_of_job(&self, job: JobId) -> Result<Option<Schedule>> {
-        let Some(key) = self
-            .original_request_key(job)?
-            .filter(|key| key.starts_with("schedule-"))
-        else {
+        let Some(original) = self.original_job(job)?.filter(|job| job.key.starts_with("schedule-")) else {
             return Ok(None);
         };
-        Ok(self
-            .schedules()?
-            .into_iter()
-            .find(|schedule| schedule.has_run_with_key(&key)))
+        for schedule in self.schedules()? {
+            if self.is_run_of(&schedule, &original)? {
+                return Ok(Some(schedule));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether the schedule has started this job. The key alone does not prove that, since any operator can
+    /// submit a job with such a key. The event of the start does, but it is saved a moment after the job.
+    fn is_run_of(&self, schedule: &Schedule, job: &KeyedJob) -> Result<bool> {
+        if !schedule.has_run_with_key(&job.key) {
+            return Ok(false);
+        }
+        Ok(job.author == schedule.owner
+            || self
+                .origin_of_job(job.id)?
+                .is_some_and(|origin| origin.schedule_id == schedule.id))
     }
 
     /// Returns an unfinished job of a schedule: either the job of its last run, or a retry of any run.
@@ -151,9 +159,8 @@ impl Store {
     /// Returns the first of `jobs` that is a run of the schedule, or a retry of such a run.
     fn first_of_schedule(&self, schedule: &Schedule, jobs: Vec<JobId>) -> Result<Option<JobId>> {
         for job in jobs {
-            if self
-                .original_request_key(job)?
-                .is_some_and(|key| schedule.has_run_with_key(&key))
+            if let Some(original) = self.original_job(job)?
+                && self.is_run_of(schedule, &original)?
             {
                 return Ok(Some(job));
             }
@@ -169,16 +176,16 @@ impl Store {
         Ok(job)
     }
 
-    /// Returns the idempotency key of the original job in a chain of retries. A retry has no key of its own.
-    fn original_request_key(&self, mut job: JobId) -> Result<Option<String>> {
+    /// Returns the original job in a chain of retries, if it has an idempotency key. A retry has no key of its own.
+    fn original_job(&self, mut id: JobId) -> Result<Option<KeyedJob>> {
         loop {
-            let sql = "SELECT retry_of, request_key FROM job WHERE id = ?1";
-            let read = |row: &SqlRow| Ok((read_optional_u64(row, 0)?, row.get(1)?));
+            let sql = "SELECT retry_of, request_key, author FROM job WHERE id = ?1";
+            let read = |row: &SqlRow| Ok((read_optional_u64(row, 0)?, row.get(1)?, row.get(2)?));
 
-            match self.query_one(sql, params![sql_int(job)], read)? {
-                Some((Some(earlier), _)) => job = earlier,
-                Some((None, key)) => return Ok(key),
-                None => return Ok(None),
+            match self.query_one(sql, params![sql_int(id)], read)? {
+                Some((Some(earlier), ..)) => id = earlier,
+                Some((None, Some(key), author)) => return Ok(Some(KeyedJob { id, author, key })),
+                Some((None, None, _)) | None => return Ok(None),
             }
         }
     }
