@@ -30,8 +30,8 @@ REQUESTS = {
     "search: one old job": ("jobs?limit=50&search=ticket-000007", 1),
     "search: no match": ("jobs?limit=50&search=nothing", 0),
     "jobs of a schedule": ("jobs?limit=50&schedule=backup-0007", RUNS_PER_SCHEDULE),
-    "schedules: a page of 50": ("schedules?limit=50", 50),
-    "schedules: a search": ("schedules?limit=50&search=0007", 1),
+    "schedules: a page of 50": ("schedules?limit=50&obstacles=true", 50),
+    "schedules: a search": ("schedules?limit=50&obstacles=true&search=0007", 1),
     "one schedule": ("schedules/backup-0007", None),
     "the runs of a schedule": ("schedules/backup-0007/runs", RUNS_PER_SCHEDULE),
 }

@@ -81,7 +81,7 @@ def take_over(story: Story) -> None:
     """The author is removed, and a due time passes. The heir takes over and changes the password."""
     until(lambda: len(story.runs()) > 0, True, "a run")
     story.demo.run("account", "rm", "author")
-    story.expect_event("its owner author was removed")
+    story.expect_event("the owner author was removed")
 
     story.send_as("heir", "PATCH", "schedules/nightly", {"owner": "heir"})
     story.demo.api("PUT", "secrets/db", {"value": SECRETS[1]})

@@ -39,8 +39,8 @@ impl SecretObstacle {
         match self {
             Self::Missing => format!("there is no secret {name}: set it with `hearsay secret set {name}`"),
             Self::OtherCluster => format!(
-                "the secret {name} is not for the cluster {cluster}: choose other hosts, or add that cluster with \
-                 `hearsay secret set {name} --cluster`"
+                "the secret {name} is not for the cluster {cluster}: choose other hosts, or run `hearsay secret set \
+                 {name} --cluster {cluster}` with a further --cluster for each of its present clusters"
             ),
             Self::Unreadable => format!(
                 "the server cannot decrypt the secret {name}: restore the key that its log names, or run \

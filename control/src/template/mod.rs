@@ -105,7 +105,7 @@ impl JobTemplate {
                         "`{{{{{name}}}}}` is not declared: add it to [parameters], or write {{{{{{{{ for {{{{"
                     ));
                 };
-                if parameter.secret && !place.may_hold_secret() {
+                if parameter.secret == Some(true) && !place.may_hold_secret() {
                     return error(format!(
                         "`{name}` is secret, and would be shown here: use it in `secret_env` or `stdin`"
                     ));
@@ -256,16 +256,27 @@ impl JobTemplate {
     /// Returns whether no route may ever show a value of this parameter.
     #[must_use]
     pub fn is_secret(&self, name: &str) -> bool {
-        self.parameters[name].secret || self.is_used(name, |place| place == Place::SecretVariable)
+        self.parameters[name].secret == Some(true) || self.is_used(name, |place| place == Place::SecretVariable)
     }
 
-    /// Returns whether the parameter's values are kept from views and from the history. Beside secrets, these are the
-    /// values that reach places which no view shows, such as `env`, unless the declaration has options such as
-    /// `choices`. Job files without such options may well pass a password in this way.
+    /// Returns whether the parameter's saved and requested values are kept from views and from the history. Beside
+    /// secrets, these are the values that reach a place which views leave out, such as `env`, since they may be
+    /// passwords.
     #[must_use]
     pub fn is_hidden(&self, name: &str) -> bool {
-        let is_in_no_view = self.is_used(name, Place::is_hidden_in_views) || !self.uses.contains_key(name);
-        self.is_secret(name) || (is_in_no_view && !self.parameters[name].has_options)
+        let parameter = &self.parameters[name];
+        let is_public = parameter.secret == Some(false) || !parameter.choices.is_empty();
+
+        // A parameter that nothing uses can serve as a note for the history, if its declaration says anything about it.
+        let is_leftover = !self.uses.contains_key(name) && !parameter.has_options;
+        self.is_secret(name) || (!is_public && (is_leftover || self.is_used(name, Place::is_hidden_in_views)))
+    }
+
+    /// Returns whether the parameter's default is kept from views. One that is written with the key `default` is meant
+    /// for the form of a run.
+    #[must_use]
+    pub fn hides_default(&self, name: &str) -> bool {
+        self.is_secret(name) || (self.is_hidden(name) && !self.parameters[name].has_options)
     }
 
     fn is_used(&self, name: &str, fits: impl Fn(Place) -> bool) -> bool {

@@ -32,8 +32,8 @@ pub struct Parameter {
     pub pattern: Option<String>,
     /// An explanation for those who run the job.
     pub description: Option<String>,
-    /// True if its values are never shown.
-    pub secret: bool,
+    /// `true` if its values are never shown, and `false` if they are shown wherever it stands, except in `secret_env`.
+    pub secret: Option<bool>,
     /// True if the declaration is a table with any of these keys, rather than a bare default or `{}`.
     pub has_options: bool,
 }
@@ -83,7 +83,7 @@ impl Parameter {
                 }
                 "pattern" => parameter.pattern = Some(short_text()?),
                 "description" => parameter.description = Some(short_text()?),
-                "secret" => parameter.secret = value.as_bool().ok_or_else(|| wrong_type("true or false"))?,
+                "secret" => parameter.secret = Some(value.as_bool().ok_or_else(|| wrong_type("true or false"))?),
                 _ => {
                     return Err(format!(
                         "`{name}` has the unknown key `{}`: {FORM}",
@@ -94,7 +94,7 @@ impl Parameter {
             parameter.has_options = true;
         }
 
-        if !parameter.choices.is_empty() && (parameter.pattern.is_some() || parameter.secret) {
+        if !parameter.choices.is_empty() && (parameter.pattern.is_some() || parameter.secret == Some(true)) {
             return Err(format!(
                 "`{name}` has `choices`, so it needs neither `pattern` nor `secret`: remove one"
             ));

@@ -42,7 +42,7 @@ impl Insertion<'_> {
         }
 
         crate::model::text::check(&format!("`{name}`"), value, VALUE_BYTES_MAX)?;
-        if value.is_empty() {
+        if value.trim().is_empty() {
             return Err(format!("`{name}` cannot be empty: give it a value, or leave it out"));
         }
         if self.is_data() {
@@ -88,7 +88,7 @@ impl Insertion<'_> {
     /// Returns what is wrong with a value in any place, as the end of a sentence.
     fn fault_of(&self, value: &str) -> Option<&'static str> {
         // Refusing `.` as well keeps two neighbouring values from forming `..`.
-        let is_dots = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte == b'.');
+        let is_dots = |part: &str| part == "." || part == "..";
 
         if value.contains(char::is_control) {
             Some("have a line break or another control character")

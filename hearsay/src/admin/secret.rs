@@ -33,7 +33,8 @@ pub(crate) enum SecretCommand {
     /// Add a secret or change its value, which is read from standard input. Tasks that start later get the new value.
     Set {
         name: String,
-        /// Cluster whose hosts may get it, or '*' for all. May be repeated. Default: as before, or all if it is new.
+        /// Cluster whose hosts may get it, or '*' for all. May be repeated, and replaces the former list. Default: as
+        /// before, or all if it is new.
         #[arg(long)]
         cluster: Vec<String>,
         /// Keep the line ends as they are. Otherwise the last ones are removed, and CRLF becomes LF.

@@ -357,14 +357,16 @@ fn a_colleague_takes_over_and_changes_the_password_without_the_original_files() 
     assert!(
         removed
             .stderr
-            .contains("warning: the schedule backup cannot run now: its owner author"),
+            .contains("warning: the schedule backup cannot run now: the owner author"),
         "{removed:?}"
     );
     assert!(
         heir(&words("schedule show backup"))
             .stdout
-            .contains("broken    its owner author was removed")
+            .contains("broken    the owner author was removed")
     );
+
+    assert!(heir(&words("schedule ls")).stdout.contains(" broken "));
 
     let run_and_read = || {
         let run = heir(&words("schedule run backup"));
@@ -372,10 +374,8 @@ fn a_colleague_takes_over_and_changes_the_password_without_the_original_files() 
         ["dump", "test.conf", "folder/inner"].map(|name| fs::read_to_string(target.join(name)).unwrap())
     };
     let edited = heir(&words("schedule edit backup --param password=lion-345"));
-    assert_eq!(
-        edited.stdout, "schedule backup: job as heir, on request\n",
-        "{edited:?}"
-    );
+    let expected = "schedule backup: job as heir, on request\n  on        h1\n  parameter password=***, fixed\n";
+    assert!(edited.stdout.starts_with(expected), "{edited:?}");
     assert_eq!(
         run_and_read(),
         ["lion-345 full {{braces}}\n", "braces {{password}} stay", "in a folder"]
@@ -384,7 +384,7 @@ fn a_colleague_takes_over_and_changes_the_password_without_the_original_files() 
     // An edited export keeps the values that it has withheld, and the folder that somebody else has uploaded.
     let export = heir(&words("schedule export backup")).stdout;
     assert!(
-        !export.contains("lion") && export.contains("--param password=WITHHELD"),
+        !export.contains("lion") && export.contains("--param password=<VALUE>"),
         "{export}"
     );
     let file = demo.0.write("export.toml", &export.replace("$LEVEL", "$LEVEL again"));

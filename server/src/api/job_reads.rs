@@ -92,8 +92,20 @@ pub(super) async fn list(
     Parameters(filter): Parameters<JobFilter>,
 ) -> Result<Json<Vec<JobListRow>>, Problem> {
     let words = SearchWords::parse(filter.search.as_deref().unwrap_or_default())?;
-    let schedule = match &filter.schedule {
-        Some(name) => Some(app.find_schedule(&account, name).await?.0),
+    let schedules = match &filter.schedule {
+        Some(name) => Some(vec![app.find_schedule(&account, name).await?.0]),
+        // An account without any role sees no jobs but the runs of the schedules that it may run.
+        None if account.require_role_somewhere(Role::Viewer).is_err() => {
+            let name = account.name.clone();
+            let read = move |store: &Store| {
+                let names = store.schedules_of_grantee(&name)?;
+                names
+                    .iter()
+                    .filter_map(|name| store.schedule(name).transpose())
+                    .collect()
+            };
+            Some(app.read_in(ReadKind::List, read).await?)
+        }
         None => None,
     };
 
@@ -102,7 +114,7 @@ pub(super) async fn list(
         account,
         filter,
         words,
-        schedule,
+        schedules,
     };
     // Reads of lists have their own share of the database connections.
     app.read_in(ReadKind::List, move |store| search.rows(store))
@@ -116,8 +128,8 @@ struct JobSearch {
     account: Account,
     filter: JobFilter,
     words: SearchWords,
-    /// The schedule that the filter names.
-    schedule: Option<Schedule>,
+    /// If it is set, the list has only the runs of these schedules.
+    schedules: Option<Vec<Schedule>>,
 }
 
 impl JobSearch {
@@ -137,7 +149,7 @@ impl JobSearch {
     /// Returns the requested page of jobs, the newest first.
     fn jobs(&self, store: &Store) -> store::Result<Vec<Job>> {
         let limit = list_limit(self.filter.limit);
-        let has_index = self.schedule.is_some() || !self.words.is_empty();
+        let has_index = self.schedules.is_some() || !self.words.is_empty();
         if !has_index {
             return store.jobs(&self.filter, limit, &self.account.name);
         }
@@ -160,8 +172,19 @@ impl JobSearch {
 
     /// Returns the next jobs with a number below `below` that may fit, the newest first.
     fn candidates(&self, store: &Store, below: JobId) -> store::Result<Vec<JobId>> {
-        match (&self.schedule, self.filter.batch) {
-            (Some(schedule), _) => store.jobs_of_schedule(&schedule.id, below, CANDIDATES_PER_QUERY),
+        match (&self.schedules, self.filter.batch) {
+            // A run belongs to no batch.
+            (Some(_), Some(_)) => Ok(Vec::new()),
+            (Some(schedules), None) => {
+                // The next call begins below the oldest candidate. So of several schedules, only the one newest run is
+                // taken, or else runs of another schedule could be passed over.
+                let count = if schedules.len() == 1 { CANDIDATES_PER_QUERY } else { 1 };
+                let mut newest = Vec::new();
+                for schedule in schedules {
+                    newest = newest.max(store.jobs_of_schedule(&schedule.id, below, count)?);
+                }
+                Ok(newest)
+            }
             // The index of names leaves out the jobs of batches, which may be millions.
             (None, Some(batch)) => store.jobs_of_batch_below(batch, below, CANDIDATES_PER_QUERY),
             (None, None) => self.app.job_names.find(store, &self.words, below, CANDIDATES_PER_QUERY),
@@ -170,7 +193,7 @@ impl JobSearch {
 
     fn may_read(&self, store: &Store, job: JobId) -> store::Result<bool> {
         let name = &self.account.name;
-        Ok(store.sees_job(name, job)? || (self.schedule.is_some() && store.is_grantee_of_job(name, job)?))
+        Ok(store.sees_job(name, job)? || (self.schedules.is_some() && store.is_grantee_of_job(name, job)?))
     }
 }
 

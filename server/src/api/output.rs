@@ -69,7 +69,7 @@ enum StreamFrame {
     Job(Job),
     Stage {
         #[serde(flatten)]
-        view: StageView,
+        view: Box<StageView>,
         hosts: usize,
     },
     Task(TaskView),
@@ -334,7 +334,7 @@ impl OutputStream {
         let frame = match item {
             FollowItem::Job(job) => StreamFrame::Job(job),
             FollowItem::Stage(stage, hosts) => StreamFrame::Stage {
-                view: StageView::new(stage, options, self.visibility).without_script(),
+                view: Box::new(StageView::new(stage, options, self.visibility).without_script()),
                 hosts,
             },
             FollowItem::Task(task) => StreamFrame::Task(task.into()),

@@ -16,10 +16,10 @@ export const Schedules = {
 
     const { problem, refresh } = live(async () => {
       // One more row tells whether another page follows.
-      const query = new URLSearchParams({ limit: String(PAGE_LENGTH + 1) })
+      const query = new URLSearchParams({ limit: String(PAGE_LENGTH + 1), obstacles: 'true' })
       if (search.value) query.set('search', search.value)
       if (pageEnds.value.length) query.set('after', pageEnds.value.at(-1))
-      found.value = { rows: await get(`api/schedules?${query}`), isFiltered: query.size > 1 }
+      found.value = { rows: await get(`api/schedules?${query}`), isFiltered: query.size > 2 }
     }, concernsSchedules)
     watch(search, () => { pageEnds.value = [] })
     watch(pageEnds, () => refresh(undefined))
@@ -65,7 +65,10 @@ export const Schedules = {
           <td class="author">{{ schedule.owner }}</td>
           <td class="detail"><when :schedule="schedule"></when></td>
           <td class="detail"><last-run :schedule="schedule"></last-run></td>
-          <td class="when"><next-run :schedule="schedule"></next-run></td>
+          <td class="when">
+            <span v-if="schedule.obstacle" class="problem" :title="schedule.obstacle">cannot run</span>
+            <next-run v-else :schedule="schedule"></next-run>
+          </td>
         </tr>
       </tbody>
     </table>

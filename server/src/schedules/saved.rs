@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use control::model::digest::Digest;
 use control::model::spec::JobSpec;
-use control::template::withheld::{self, Withhold};
+use control::template::withheld::{self, Fingerprint, Withhold};
 use control::template::{self, JobTemplate, TemplateError, Values, job_file};
 use gossip_node::http::Problem;
 use serde::de::DeserializeOwned;
@@ -87,8 +87,7 @@ impl WorkFields {
 }
 
 fn parse_job(mut job: Value, values: Values, schedule_name: &str) -> Result<SavedWork, Problem> {
-    // There is no saved job here, so this only refuses the markers of an export.
-    withheld::restore(&mut job, &Value::Null).map_err(template_problem)?;
+    withheld::refuse_markers(&job).map_err(template_problem)?;
 
     let Some(template) = JobTemplate::parse(&job).map_err(template_problem)? else {
         refuse_values(&values)?;
@@ -225,11 +224,11 @@ impl SavedWork {
     }
 
     /// Returns an object with the work and its `values`, in which those of `scope` are withheld.
-    pub(crate) fn export(&self, scope: Withhold) -> Value {
+    pub(crate) fn export(&self, scope: Withhold, fingerprint: Fingerprint<'_>) -> Value {
         let template = self.template();
         let mut export = match self.to_fields().job {
             Some(mut job) => {
-                withheld::withhold(&mut job, template.map(|(template, _)| template), scope);
+                withheld::withhold(&mut job, template.map(|(template, _)| template), scope, fingerprint);
                 json!({ "job": job })
             }
             None => json!(self),

@@ -26,6 +26,9 @@ pub(super) const ENCRYPTED_PREFIX: &str = "encrypted:1:";
 /// The number of hexadecimal digits in the ID of a key.
 const ID_DIGITS: usize = 16;
 
+/// The length of a fingerprint, in bytes.
+const FINGERPRINT_BYTES: usize = 6;
+
 /// The keys of a data folder, by ID.
 pub(super) struct DatabaseKeys {
     folder: PathBuf,
@@ -139,6 +142,15 @@ impl DatabaseKeys {
             let tag = hmac::sign(&key.nonce_key, text.as_bytes());
             Ok(*tag.as_ref().first_chunk().expect("SHA-256 is longer than a nonce"))
         })
+    }
+
+    /// Returns a short text that is equal for equal texts, and that reveals nothing without the key. It is empty if
+    /// there is no key. Any key serves, because a read-only connection does not know the current one.
+    pub(super) fn fingerprint(&self, text: &str) -> String {
+        let sign = |key: &EncryptionKey| hmac::sign(&key.nonce_key, format!("fingerprint\0{text}").as_bytes());
+        let tag = self.keys.values().next().map(sign);
+        let bytes = tag.iter().flat_map(|tag| &tag.as_ref()[..FINGERPRINT_BYTES]);
+        Vec::from_iter(bytes.map(|byte| format!("{byte:02x}"))).concat()
     }
 
     /// Encrypts `text` with the current key, and with the nonce that `nonce` returns.

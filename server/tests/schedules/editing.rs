@@ -121,18 +121,36 @@ async fn an_export_has_no_secret_and_an_edit_keeps_what_it_has_withheld() {
     send(admin, "POST /api/schedules", &json!({ "name": "a", "job": saved }), 201).await;
 
     let mut job = olga.get("/api/schedules/a/export").await["job"].clone();
-    let withheld = |stage: u32| json!({ "withheld": true, "stage": stage });
-    let first = json!({
-        "shell": "a",
-        "env": { "A": withheld(1) },
-        "secret_env": { "B": withheld(1) },
-        "stdin_base64": withheld(1),
-    });
-    assert_eq!(job["stage"][0], json!({ "on": "h1", "exec": first }));
+    let markers = control::template::withheld::markers(&job);
+    let paths = Vec::from_iter(markers.iter().map(|path| path[1..].join(".")));
+    let expected = [
+        "0.exec.env.A",
+        "0.exec.secret_env.B",
+        "0.exec.stdin_base64",
+        "1.exec.env.A",
+        "2.file.content",
+    ];
     assert_eq!(
-        job["stage"][2],
-        json!({ "on": "h2", "file": { "to": "/c", "content": withheld(3) } })
+        (paths, &job["stage"][0]["exec"]["shell"]),
+        (expected.map(String::from).into(), &json!("a"))
     );
+
+    // The same job under another name has the same values, but an export belongs to its own schedule.
+    send(
+        admin,
+        "POST /api/schedules",
+        &json!({ "name": "twin", "job": saved }),
+        201,
+    )
+    .await;
+    assert_refused(
+        admin,
+        "PATCH /api/schedules/twin",
+        &json!({ "job": job }),
+        400,
+        "export it again",
+    )
+    .await;
     assert_refused(
         admin,
         "POST /api/schedules",
@@ -152,7 +170,7 @@ async fn an_export_has_no_secret_and_an_edit_keeps_what_it_has_withheld() {
 
     // A marker cannot bring a value to a place that views show.
     let mut leak = job.clone();
-    leak["stage"][0]["exec"]["shell"] = withheld(1);
+    leak["stage"][0]["exec"]["shell"] = job["stage"][0]["exec"]["secret_env"]["B"].clone();
     assert_refused(
         &olga,
         "PATCH /api/schedules/a",
@@ -162,8 +180,13 @@ async fn an_export_has_no_secret_and_an_edit_keeps_what_it_has_withheld() {
     )
     .await;
 
-    // The stages change places, and the job gains a parameter whose placeholder the first value already resembles.
+    // The stages change places. Sending the same job again must not swap their values back.
     job["stage"].as_array_mut().unwrap().swap(0, 1);
+    for _ in 0..2 {
+        send(&olga, "PATCH /api/schedules/a", &json!({ "job": job }), 200).await;
+    }
+
+    // The job gains a parameter, whose placeholder the first value already resembles.
     job["parameters"] = json!({ "x": {} });
     job["stage"][0]["exec"]["secret_env"] = json!({ "C": "{{x}}" });
     send(
@@ -294,7 +317,7 @@ async fn a_request_that_breaks_a_schedule_names_it() {
     );
     assert_warns(
         warnings(admin, "DELETE /api/accounts/ci", NO_BODY).await,
-        &["the schedules backup, front cannot run now: its owner ci was removed"],
+        &["the schedules backup, front cannot run now: the owner ci was removed"],
     );
 }
 

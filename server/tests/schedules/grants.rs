@@ -161,6 +161,7 @@ async fn a_grantee_gets_nothing_else_from_any_route() {
     let expected = [
         "GET /api/accounts",
         "PATCH /api/accounts/desk",
+        "GET /api/jobs",
         "GET /api/jobs/3",
         "GET /api/jobs/3/log",
         "GET /api/jobs/3/stream",

@@ -147,7 +147,7 @@ async fn a_run_has_the_present_hosts_and_rights_of_the_owner() {
     .await;
     until_skipped(admin, "a", "olga needs the role operator").await;
     send(admin, "DELETE /api/accounts/olga", NO_BODY, 204).await;
-    until_skipped(admin, "a", "its owner olga was removed").await;
+    until_skipped(admin, "a", "the owner olga was removed").await;
 
     // A new account with the same name does not become the owner.
     world.add_account("olga", json!({ "*": "operator" })).await;
@@ -156,7 +156,7 @@ async fn a_run_has_the_present_hosts_and_rights_of_the_owner() {
         "POST /api/schedules/a/run",
         NO_BODY,
         409,
-        "its owner olga was removed",
+        "the owner olga was removed",
     )
     .await;
 

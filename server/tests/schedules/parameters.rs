@@ -251,6 +251,15 @@ async fn a_value_narrows_the_hosts_and_never_widens_them() {
         assert_eq!(refusal["field"], "values.x", "{wider}: {refusal}");
     }
 
+    assert_refused(
+        admin,
+        "PATCH /api/schedules/web",
+        &json!({ "on": "h1" }),
+        400,
+        "`x` chooses these hosts",
+    )
+    .await;
+
     // A narrower run leaves the schedule in both clusters, so an operator of one of them still cannot see it.
     save("both", json!("all"), 201).await;
     let run = send(admin, "POST /api/schedules/both/run", &hosts("h1"), 202).await;
@@ -318,4 +327,28 @@ async fn a_key_means_one_run_with_one_set_of_values_whoever_owns_the_schedule() 
     schedule["cron"] = EVERY_SECOND.into();
     schedule["zone"] = "UTC".into();
     assert_refused(admin, "POST /api/schedules", &schedule, 400, "nobody to ask").await;
+}
+
+#[test]
+fn a_value_in_env_is_shown_only_if_its_author_says_so() {
+    for (declaration, hides_values, hides_default) in [
+        (json!("a"), true, true),
+        (
+            json!({ "default": "a", "description": "a token", "pattern": ".*" }),
+            true,
+            false,
+        ),
+        (json!({ "default": "a", "secret": false }), false, false),
+        (json!({ "default": "a", "choices": ["a"] }), false, false),
+    ] {
+        let action = json!({ "exec": { "command": ["true"], "env": { "A": "{{x}}" } } });
+        let template = JobTemplate::parse(&with_parameter(&declaration, &action))
+            .unwrap()
+            .unwrap();
+        assert_eq!(
+            (template.is_hidden("x"), template.hides_default("x")),
+            (hides_values, hides_default),
+            "{declaration}"
+        );
+    }
 }

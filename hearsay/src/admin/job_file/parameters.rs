@@ -72,8 +72,7 @@ pub(super) fn render(written: &Value, values: &Values, purpose: Purpose) -> Resu
             }
         }
     } else {
-        // There is no saved job, so this only refuses the markers of an export.
-        withheld::restore(&mut job, &Value::Null)?;
+        withheld::refuse_markers(&job)?;
     }
 
     let Some(template) = JobTemplate::parse(&job)? else {

@@ -53,6 +53,10 @@ impl SavedJobFile {
         })
     }
 
+    pub(in crate::admin) fn declares(&self, parameter: &str) -> bool {
+        self.file.written["parameters"].get(parameter).is_some()
+    }
+
     /// Returns the parameters that take their default, because they have no other value.
     pub(in crate::admin) fn parameters_with_default(&self) -> Vec<&str> {
         let declarations = self.file.written["parameters"].as_object().into_iter().flatten();
@@ -72,13 +76,27 @@ impl SavedJobFile {
         self.file.local_files.upload(client, &mut self.file.spec).await
     }
 
-    /// Warns of local files that not everybody may read, because the job could expose them.
-    pub(in crate::admin) fn warn_of_private_files(&self) {
+    /// Warns of local files that not everybody may read, because the job could expose them. Also warns of a parameter
+    /// whose declaration promises a choice in each run, but which names a local file.
+    pub(in crate::admin) fn print_warnings(&self) {
         self.file
             .local_files
             .private
             .iter()
             .for_each(PrivateFile::warn_in_advance);
+
+        let written = &self.file.written;
+        let local = local_values(written, &self.values, self.purpose).unwrap_or_default();
+        let has_options = |name: &&String| {
+            written["parameters"][name.as_str()]
+                .as_object()
+                .is_some_and(|keys| !keys.is_empty())
+        };
+        for name in local.keys().filter(has_options) {
+            output::warn(format_args!(
+                "warning: {name} names a local file, so it keeps its present value, and a run cannot give another"
+            ));
+        }
     }
 
     /// Returns the job with the values of all its parameters inserted, or `None` if some have no value.

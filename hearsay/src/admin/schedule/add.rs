@@ -112,7 +112,7 @@ impl ScheduleAddArguments {
                 file.upload(client).await?;
             }
 
-            file.warn_of_private_files();
+            file.print_warnings();
             let response = save_job(client, &path(dry_run), body, &file).await?;
             return show::print_saved(&response, dry_run, json);
         } else if let Some(component) = sync {

@@ -102,7 +102,7 @@ impl ScheduleEditArguments {
             if !self.dry_run {
                 file.upload(client).await?;
             }
-            file.warn_of_private_files();
+            file.print_warnings();
 
             let (job, declared_values) = file.job_and_values()?;
             values.retain(|name, _| declared_values.contains_key(name));
@@ -115,7 +115,14 @@ impl ScheduleEditArguments {
 
         let path = format!("{path}?dry_run={}", self.dry_run);
         let response = client.send("PATCH", &path, &body.to_string()).await?;
-        show::print_saved(&response, self.dry_run, json)
+        show::print_saved(&response, self.dry_run, json)?;
+
+        let changes_work =
+            self.on.is_some() || self.job.is_some() || !self.param.is_empty() || !self.no_param.is_empty();
+        if changes_work && !json {
+            show::print_edited_work(&response)?;
+        }
+        Ok(())
     }
 
     /// Returns the body of the request with all changes but those of the job and its parameters.
@@ -136,12 +143,19 @@ impl ScheduleEditArguments {
     /// Reads the new job file. The schedule's saved values still apply to it, so they are fetched first.
     async fn read_job(&self, client: &Client, file: &Path, values: Values) -> Result<SavedJobFile, Error> {
         let export: Export = client.get_json(&(schedule_path(&self.name)? + "/export")).await?;
+        let saved_names = Vec::from_iter(export.values.keys().cloned());
         let kept = export
             .values
             .into_iter()
             .filter(|(name, _)| !self.no_param.contains(name));
         let kept = kept.filter_map(|(name, value)| Some((name, value.as_str()?.to_owned())));
         let file = SavedJobFile::read_replacement(file, kept.collect(), values)?;
+
+        for name in saved_names.iter().filter(|name| !file.declares(name)) {
+            output::warn(format_args!(
+                "warning: the new job has no parameter {name}, so its saved value is dropped"
+            ));
+        }
 
         // Release 0.1.3 has inserted the values of --param into the job, so the server cannot keep them.
         let defaults = file.parameters_with_default();
@@ -203,7 +217,8 @@ impl Export {
             words.extend(value.as_deref().map(|value| format!("--{flag} {}", shell_quote(value))));
         }
         for (name, value) in &self.values {
-            let value = value.as_str().map_or("WITHHELD".into(), shell_quote);
+            // A shell refuses the brackets, so nobody saves this word as a password by mistake.
+            let value = value.as_str().map_or("<VALUE>".into(), shell_quote);
             words.push(format!("--param {name}={value}"));
         }
         words.join(" ")

@@ -122,7 +122,7 @@ impl ScheduleCommand {
             Self::Export(arguments) => arguments.run(client, json).await,
             Self::Allow(arguments) => arguments.send(client, "PUT").await,
             Self::Deny(arguments) => arguments.send(client, "DELETE").await,
-            Self::Ls => show::print_list(&client.get(SCHEDULES_PATH).await?, json),
+            Self::Ls => show::print_list(&client.get(&format!("{SCHEDULES_PATH}?obstacles=true")).await?, json),
             Self::Show { name } => show::print_details(&client.get(&schedule_path(&name)?).await?, json),
             Self::Run(arguments) => arguments.run(client, json).await,
             Self::Pause { name } => show::print_state(
@@ -160,8 +160,14 @@ impl ScheduleRunArguments {
         let body = if param.is_empty() {
             String::new()
         } else {
+            let values = parse_values(&param)?;
+            if values.len() < param.len() {
+                return Err(Error::Usage(
+                    "--param names a parameter twice: give each one value".to_owned(),
+                ));
+            }
             refuse_old_server(client, &path).await?;
-            json!({ "values": parse_values(&param)? }).to_string()
+            json!({ "values": values }).to_string()
         };
 
         let has_key = key.is_some();

@@ -181,6 +181,7 @@ pub(super) fn print_list(text: &str, json: bool) -> Result<(), Error> {
             .next
             .first()
             .map_or(if schedule.paused { "paused" } else { "-" }, |due| &due.local);
+        let next = if schedule.obstacle.is_some() { "broken" } else { next };
         [
             &schedule.name,
             &schedule.kind,
@@ -194,7 +195,14 @@ pub(super) fn print_list(text: &str, json: bool) -> Result<(), Error> {
     let head = ["NAME", "WORK", "OWNER", "WHEN", "NEXT", "LAST"].map(str::to_owned);
     let schedules: Vec<Schedule> = parse(text)?;
     let rows: Vec<_> = std::iter::once(head).chain(schedules.iter().map(row)).collect();
-    output::print(output::table(&rows))
+    output::print(output::table(&rows))?;
+
+    if schedules.iter().any(|schedule| schedule.obstacle.is_some()) {
+        output::warn(format_args!(
+            "`hearsay schedule show NAME` says why a schedule is broken"
+        ));
+    }
+    Ok(())
 }
 
 /// Prints the response to `schedule pause` or `schedule resume`.
@@ -223,6 +231,26 @@ pub(super) fn print_saved(text: &str, dry_run: bool, json: bool) -> Result<(), E
     } else {
         Ok(())
     }
+}
+
+/// Prints the hosts and the parameters in the response to an edit of the work.
+pub(super) fn print_edited_work(text: &str) -> Result<(), Error> {
+    let schedule: Schedule = parse(text)?;
+    let of_stages = schedule
+        .job
+        .iter()
+        .flat_map(|job| &job.stages)
+        .map(|stage| &stage["on"]);
+    let of_patch = schedule.patch.iter().filter_map(|patch| patch.get("on"));
+
+    let mut choices = Vec::from_iter(of_stages.chain(of_patch).filter_map(Value::as_str));
+    choices.dedup();
+    print_field("on", &choices.join(", then "))?;
+
+    schedule
+        .parameters
+        .iter()
+        .try_for_each(|parameter| print_field("parameter", &parameter.label()))
 }
 
 /// Prints the response to `schedule show`: the schedule, its work and its events.

@@ -83,12 +83,7 @@ async fn read_outlooks(app: &Arc<App>) -> Result<Vec<Outlook>, Problem> {
 
         let inventory = Inventory::read(store)?;
         let outlook = |schedule: Schedule| -> store::Result<Outlook> {
-            let hosts = match store.schedule_work(&schedule.name) {
-                Ok(Some(work)) => inventory.hosts_of_next_run(store, &schedule, &work)?,
-                Ok(None) => Err("it was removed".to_owned()),
-                Err(error) if error.is_missing_key() => Err(error.to_string()),
-                Err(error) => return Err(error),
-            };
+            let hosts = inventory.read_hosts_of_next_run(store, &schedule)?;
             Ok(Outlook { schedule, hosts })
         };
         schedules.into_iter().map(outlook).collect()

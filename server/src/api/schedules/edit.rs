@@ -12,8 +12,8 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use control::model::account::{ALL, Role};
 use control::model::{duration, text};
-use control::template::JobTemplate;
-use control::template::withheld::{self, Withhold};
+use control::template::withheld::{self, Fingerprint, Withhold};
+use control::template::{JobTemplate, names_in};
 use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
@@ -79,7 +79,10 @@ impl ScheduleEdit {
         let mut parts = Vec::new();
         parts.extend(self.replaces_work().then(|| "new work".to_owned()));
         parts.extend(self.on.as_ref().map(|on| format!("the hosts {}", text::clean(on, 200))));
-        parts.extend(self.values.keys().map(|name| format!("a new value of {name}")));
+        parts.extend(self.values.iter().map(|(name, value)| match value {
+            Some(_) => format!("a new value of {name}"),
+            None => format!("no saved value of {name}"),
+        }));
 
         if parts.is_empty() {
             String::new()
@@ -115,21 +118,26 @@ impl ScheduleEdit {
         Ok(())
     }
 
-    fn apply_to_work(self, old: &SavedWork, schedule_name: &str) -> Result<SavedWork, Problem> {
+    fn apply_to_work(
+        self,
+        old: &SavedWork,
+        schedule_name: &str,
+        fingerprint: Fingerprint<'_>,
+    ) -> Result<SavedWork, Problem> {
         let mut fields = old.to_fields();
-        // The parameters whose saved value or default the edit keeps without knowing it.
-        let mut kept = BTreeSet::new();
+        // The parameters whose default the edit keeps without knowing it.
+        let mut kept_defaults = BTreeSet::new();
 
         if self.replaces_work() {
             let mut job = self.job;
             if let Some(job) = &mut job {
                 let markers = withheld::markers(job).into_iter();
-                kept.extend(
+                kept_defaults.extend(
                     markers
                         .filter(|path| path[0] == "parameters")
                         .map(|path| path[1].clone()),
                 );
-                withheld::restore(job, &fields.job.unwrap_or_default()).map_err(template_problem)?;
+                withheld::restore(job, &fields.job.unwrap_or_default(), fingerprint).map_err(template_problem)?;
             }
 
             let mut values = fields.values;
@@ -137,13 +145,8 @@ impl ScheduleEdit {
             fields = WorkFields { job, patch: self.patch, sync: self.sync, values };
         }
 
-        kept.extend(
-            fields
-                .values
-                .keys()
-                .filter(|name| !self.values.contains_key(*name))
-                .cloned(),
-        );
+        let mut kept_values = BTreeSet::from_iter(fields.values.keys().cloned());
+        kept_values.retain(|name| !self.values.contains_key(name));
         for (name, value) in self.values {
             if let Some(value) = value {
                 fields.values.insert(name, value);
@@ -160,13 +163,19 @@ impl ScheduleEdit {
         }
 
         let work = fields.parse(schedule_name)?;
-        refuse_disclosure(old, &work, &kept)?;
+        refuse_disclosure(old, &work, &kept_defaults, JobTemplate::hides_default)?;
+        refuse_disclosure(old, &work, &kept_values, JobTemplate::is_hidden)?;
         Ok(work)
     }
 }
 
 /// Fails if the new job would show the value of a parameter in `kept`, which the old job has hidden.
-fn refuse_disclosure(old: &SavedWork, new: &SavedWork, kept: &BTreeSet<String>) -> Result<(), Problem> {
+fn refuse_disclosure(
+    old: &SavedWork,
+    new: &SavedWork,
+    kept: &BTreeSet<String>,
+    hides: fn(&JobTemplate, &str) -> bool,
+) -> Result<(), Problem> {
     let (Some((old, _)), Some((new, _))) = (old.template(), new.template()) else {
         return Ok(());
     };
@@ -175,13 +184,13 @@ fn refuse_disclosure(old: &SavedWork, new: &SavedWork, kept: &BTreeSet<String>) 
         |is_protected: fn(&JobTemplate, &str) -> bool, name| is_protected(old, name) && !is_protected(new, name);
     match kept
         .iter()
-        .find(|name| loses(JobTemplate::is_secret, name) || loses(JobTemplate::is_hidden, name))
+        .find(|name| loses(JobTemplate::is_secret, name) || loses(hides, name))
     {
         Some(name) => Err(invalid(
             &format!("values.{name}"),
             format!(
-                "the new job would show the value of `{name}`, which is hidden now: give the value again, or declare \
-                 it with `secret = true`"
+                "the new job would show the value of `{name}`, which is hidden now: give the value again, or keep the \
+                 parameter where it was"
             ),
         )),
         None => Ok(()),
@@ -197,6 +206,8 @@ fn set_hosts(fields: &mut WorkFields, on: &str, stage: Option<usize>) -> Result<
     else {
         return Ok(());
     };
+    let has_parameters = work.get("parameters").is_some();
+
     // A patch, a sync and the short form of a job count as one stage.
     let stages = if let Some(Value::Array(_)) = work.get("stage") {
         work["stage"].as_array_mut().map(Vec::as_mut_slice).unwrap_or_default()
@@ -214,6 +225,18 @@ fn set_hosts(fields: &mut WorkFields, on: &str, stage: Option<usize>) -> Result<
             return Err(invalid("stage", detail));
         }
     };
+    // Otherwise runs would go on accepting the parameter, and ignore it.
+    for stage in changed.iter().filter(|_| has_parameters) {
+        let old = stage["on"].to_string();
+        if let Some(name) = names_in(&old).into_iter().find(|name| !names_in(on).contains(name)) {
+            let detail = format!(
+                "the parameter `{name}` chooses these hosts: change it with --param {name}=HOSTS, or keep \
+                 {{{{{name}}}}} in the new hosts"
+            );
+            return Err(invalid("on", detail));
+        }
+    }
+
     for stage in changed.iter_mut().filter_map(Value::as_object_mut) {
         stage.insert("on".to_owned(), on.into());
     }
@@ -268,7 +291,12 @@ impl App {
         let work_detail = edit.describe_work();
         let old_work = self.read_schedule_work(&schedule).await?;
         let work = if changes_work {
-            edit.apply_to_work(&old_work, name)?
+            let old_work = old_work.clone();
+            let Schedule { id, name, .. } = schedule.clone();
+            self.read(move |store| {
+                Ok(edit.apply_to_work(&old_work, &name, &|value| store.fingerprint_in_schedule(&id, value)))
+            })
+            .await??
         } else {
             old_work.clone()
         };
@@ -336,7 +364,12 @@ pub(super) async fn export(
     };
     let schedule = app.check_schedule(&account, &name, role).await?;
 
-    let mut export = app.read_schedule_work(&schedule).await?.export(scope);
+    let work = app.read_schedule_work(&schedule).await?;
+    let id = schedule.id;
+    let mut export = app
+        .read(move |store| Ok(work.export(scope, &|value| store.fingerprint_in_schedule(&id, value))))
+        .await?;
+
     let (cron, zone) = schedule.timing.map(|timing| (timing.cron, timing.zone)).unzip();
     export["name"] = json!(schedule.name);
     export["cron"] = json!(cron);

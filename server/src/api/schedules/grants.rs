@@ -35,7 +35,7 @@ pub(super) async fn set(
         account.require_login()?;
 
         if app.account_created_at(&grantee).await?.is_none() {
-            let detail = format!("there is no account {grantee}: `hearsay account add {grantee}` adds it");
+            let detail = format!("there is no account {grantee}: `hearsay account ls` lists them");
             return Err(Problem::new(404, "not found", detail));
         }
         let was_allowed = app

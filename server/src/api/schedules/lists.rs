@@ -9,6 +9,7 @@ use gossip_node::http::{Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
 use super::rights::ScheduleRights;
+use super::targets::Inventory;
 use super::view::{SUMMARY_DUE_TIMES, ScheduleView};
 use crate::api::access::Account;
 use crate::api::{AppState, list_limit};
@@ -27,6 +28,8 @@ pub(super) struct ScheduleListQuery {
     after: String,
     /// A part of the name.
     search: String,
+    /// True if each schedule is checked for the reason why it could not run, which needs its work and all hosts.
+    obstacles: bool,
     /// Without it, the list has all schedules.
     limit: Option<u64>,
 }
@@ -43,6 +46,7 @@ pub(super) async fn schedules(
 
     let read = move |store: &Store| {
         let granted = store.schedules_of_grantee(&account.name)?;
+        let inventory = query.obstacles.then(|| Inventory::read(store)).transpose()?;
         let mut views = Vec::new();
 
         while views.len() < limit {
@@ -53,7 +57,14 @@ pub(super) async fn schedules(
             for schedule in schedules {
                 let rights = ScheduleRights::new(&account, &schedule, granted.contains(&schedule.name));
                 if rights.reveal_schedule() && views.len() < limit {
-                    views.push(ScheduleView::read(store, schedule, rights, SUMMARY_DUE_TIMES)?);
+                    let hosts = inventory
+                        .as_ref()
+                        .map(|inventory| inventory.read_hosts_of_next_run(store, &schedule));
+                    let obstacle = hosts.transpose()?.and_then(Result::err);
+
+                    let mut view = ScheduleView::read(store, schedule, rights, SUMMARY_DUE_TIMES)?;
+                    view.obstacle = obstacle;
+                    views.push(view);
                 }
             }
         }

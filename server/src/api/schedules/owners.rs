@@ -4,9 +4,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use control::model::account::Role;
 use control::model::text;
 use gossip_node::http::Problem;
 
+use super::require_schedule_role;
 use super::save::{CheckedWork, invalid};
 use super::targets::{Inventory, read_owner};
 use crate::api::App;
@@ -25,8 +27,8 @@ pub(super) struct HandOver<'a> {
 }
 
 impl App {
-    /// Changes the owner, after checking that the account can run the work. Returns the reason why a run would be refused
-    /// now, if that may pass.
+    /// Changes the owner, after checking that the account can run the work. Returns the reason why a run would be
+    /// refused now, if that may pass.
     pub(super) async fn hand_over(
         self: &Arc<Self>,
         schedule: &mut Schedule,
@@ -42,6 +44,10 @@ impl App {
         let owner_since = self.account_created_at(name).await?.ok_or_else(unknown)?;
 
         let mut owner = self.account_named(name.to_owned()).await?;
+        if owner.require_role_somewhere(Role::Operator).is_err() {
+            // This names the schedule's own cluster, where the general check would ask for a role in all clusters.
+            require_schedule_role(&owner, Role::Operator, schedule)?;
+        }
         owner.schedule_artifacts = old_work.artifacts();
         let CheckedWork { clusters, warning } = self.check_work(&owner, work).await?;
 

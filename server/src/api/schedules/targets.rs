@@ -32,7 +32,7 @@ pub(super) fn read_owner(store: &Store, schedule: &Schedule) -> store::Result<Op
 /// Returns the error for a schedule whose owner has been removed.
 pub(super) fn owner_removed(schedule: &Schedule) -> Problem {
     let detail = format!(
-        "its owner {} was removed: take it over with `hearsay schedule edit NAME --owner ACCOUNT`",
+        "the owner {} was removed: take it over with `hearsay schedule edit NAME --owner ACCOUNT`",
         schedule.owner
     );
     Problem::new(409, "conflict", detail)
@@ -41,6 +41,20 @@ pub(super) fn owner_removed(schedule: &Schedule) -> Problem {
 impl Inventory {
     pub(super) fn read(store: &Store) -> store::Result<Self> {
         Ok(Self { hosts: store.hosts()?, secrets: store.secrets()? })
+    }
+
+    /// Reads the work of a schedule, and calls [`Self::hosts_of_next_run`].
+    pub(super) fn read_hosts_of_next_run(
+        &self,
+        store: &Store,
+        schedule: &Schedule,
+    ) -> store::Result<Result<BTreeSet<String>, String>> {
+        match store.schedule_work(&schedule.name) {
+            Ok(Some(work)) => self.hosts_of_next_run(store, schedule, &work),
+            Ok(None) => Ok(Err("it was removed".to_owned())),
+            Err(error) if error.is_missing_key() => Ok(Err(error.to_string())),
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns the hosts of the runs that could start now, or the reason why a run would be refused.

@@ -56,6 +56,9 @@ pub(super) struct ScheduleView {
     #[serde(skip_serializing_if = "Option::is_none")]
     grantees: Option<BTreeSet<String>>,
     may: ScheduleRights,
+    /// The reason why no run could start now, such as a removed owner or a choice that leaves no host. A list has it
+    /// only on request.
+    pub(super) obstacle: Option<String>,
 }
 
 /// A parameter of a saved job, as the form of a run needs it.
@@ -79,8 +82,13 @@ impl ParameterView {
         let view = |(name, parameter): (&String, &Parameter)| {
             let own_value = template.own_value(name, saved);
             let fixed = is_fixed_for_grantees(template, saved, name) || !template.accepts_requests(name, saved);
+            let is_hidden = if saved.contains_key(name) {
+                template.is_hidden(name)
+            } else {
+                template.hides_default(name)
+            };
             // A fixed value is a part of the work, which a grantee does not see.
-            let is_shown = !template.is_hidden(name) && (rights.view || !fixed);
+            let is_shown = !is_hidden && (rights.view || !fixed);
             Self {
                 name: name.clone(),
                 description: parameter.description.clone(),
@@ -148,8 +156,6 @@ pub(super) struct ScheduleDetails {
     work: Value,
     parameters: Vec<ParameterView>,
     events: Vec<Event>,
-    /// The reason why no run could start now, such as a removed owner or a choice that leaves no host.
-    obstacle: Option<String>,
     /// The reason why a run would be refused now. It is set only in the response to saving a schedule.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) warning: Option<String>,
@@ -210,6 +216,7 @@ impl ScheduleView {
             takes_parameters,
             grantees,
             may: rights,
+            obstacle: None,
         })
     }
 }
@@ -239,11 +246,13 @@ impl ScheduleDetails {
                 .hosts_of_next_run(store, &schedule, &work)?
                 .err();
             Ok(Self {
-                view: ScheduleView::read(store, schedule, rights, SHOWN_DUE_TIMES)?,
+                view: ScheduleView {
+                    obstacle,
+                    ..ScheduleView::read(store, schedule, rights, SHOWN_DUE_TIMES)?
+                },
                 work: work_view,
                 parameters: parameters.unwrap_or_default(),
                 events,
-                obstacle,
                 warning: None,
             })
         })

@@ -166,6 +166,11 @@ impl Store {
         self.query_all(sql, params![after, part.to_lowercase(), sql_int(limit)], read_schedule)
     }
 
+    /// Returns the fingerprint by which an export refers to a value of the schedule with the ID `id`.
+    pub(crate) fn fingerprint_in_schedule(&self, id: &str, value: &serde_json::Value) -> String {
+        self.0.keys.fingerprint(&format!("{id} {value}"))
+    }
+
     pub(crate) fn schedule_count(&self) -> Result<u64> {
         let count = self.query_one("SELECT count(*) FROM schedule", &[], |row| rows::read_u64(row, 0))?;
         Ok(count.unwrap_or(0))
