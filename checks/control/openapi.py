@@ -2,39 +2,36 @@
 """Gives the routes for schedules, secrets, tokens and webhooks to schemathesis, as an admin and as a help desk."""
 # programs: hearsay
 # needs: pip:schemathesis isolated
-# minutes: 4
+# minutes: 2
 
 import os
 import signal
 import subprocess
+from http.server import BaseHTTPRequestHandler
 
 from lib.demo import Demo
-from lib.harness import Scene, call, equal, expect, main
+from lib.harness import Scene, call, equal, expect, main, serve
 
 CHECKS = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
 
-# Webhooks are only read, so that no generated URL is ever called. A removal or a logout would leave the later requests
-# without their subject.
-ROUTES = "^/api/(schedules|secrets|tokens|whoami|webhooks|jobs(/\\{id\\})?$)"
+ROUTES = "^/api/(schedules|secrets|tokens|whoami|webhooks|jobs(/.id.)?$)"
+
+# No webhook is set, so that no generated URL is ever called. The removals would leave later requests without a subject.
 SETTINGS = """
 [[operations]]
-include-path-regex = "^/api/webhooks"
-exclude-method = "GET"
+include-name = [
+    "POST /api/webhooks",
+    "PATCH /api/webhooks/{name}",
+    "DELETE /api/webhooks/{name}",
+    "DELETE /api/schedules/{name}",
+    "DELETE /api/tokens/{id}",
+]
 enabled = false
 
-[[operations]]
-include-path-regex = "^/api/(schedules/.name.|tokens/.id.)$"
-include-method = "DELETE"
-enabled = false
-
-[[operations]]
-include-path-regex = "^/api/(schedules|secrets)/"
-parameters = { "path.name" = "example", "path.account" = "desk" }
-
-[[operations]]
-include-path-regex = "^/api/jobs/"
-include-method = "GET"
-parameters = { "path.id" = 1 }
+[parameters]
+"path.name" = "example"
+"path.account" = "desk"
+"path.id" = 1
 """
 
 JOB = {
@@ -49,8 +46,16 @@ JOB = {
 }
 
 
+class Refusing(BaseHTTPRequestHandler):
+    """A receiver of webhooks that refuses every message."""
+
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_error(422)
+
+
 def furnished(scene: Scene) -> Demo:
-    """Returns a server with a secret, a schedule that has run, and an account that may run it."""
+    """Returns a server with a secret, a webhook, a schedule that has run, and an account that may run it."""
     demo = scene.enter_context(Demo(scene.program, scene.folder, 1))
     # The host is this machine, so its agent must be gone before any generated command is submitted.
     os.kill(demo.pid("h1"), signal.SIGKILL)
@@ -58,6 +63,8 @@ def furnished(scene: Scene) -> Demo:
     demo.api("PUT", "secrets/example", {"value": "correct horse", "clusters": ["*"]})
     demo.api("POST", "accounts", {"name": "desk", "password": "correct horse"})
     demo.api("POST", "schedules", {"name": "example", "job": JOB, "cron": "@yearly", "zone": "UTC", "catch_up": "1h"})
+    receiver = f"http://127.0.0.1:{serve(scene, Refusing)}/"
+    demo.api("POST", "webhooks", {"name": "example", "url": receiver, "set_aside": True})
     demo.run("schedule", "allow", "example", "desk")
     demo.api("POST", "schedules/example/run", {"values": {"service": "b"}})
     return demo

@@ -2,7 +2,7 @@
 """A schedule with secrets outlives its author, a restart and a restore, on SQLite and PostgreSQL."""
 # programs: hearsay
 # needs: deb:initdb=postgresql
-# minutes: 3
+# minutes: 2
 
 import os
 import shutil
