@@ -176,10 +176,14 @@ export function parameterDraft(name = '', saved = {}, savedValue = undefined) {
 function parameterJson(parameter) {
   const before = parameterDraft(parameter.name, parameter.saved)
   const edited = (...fields) => fields.filter(field => parameter[field] !== before[field])
-  if (!edited('description', 'default', 'isRequired', 'choices', 'pattern', 'secret').length) return parameter.saved
+  const isNew = !parameter.savedName
+  const isEdited = edited('description', 'default', 'isRequired', 'choices', 'pattern', 'secret').length > 0
+  if (!isNew && !isEdited) return parameter.saved
 
   const json = copyOf(asTable(parameter.saved))
-  for (const field of edited('description', 'pattern', 'secret')) setOrRemove(json, field, parameter[field])
+  for (const field of edited('description', 'pattern')) setOrRemove(json, field, parameter[field])
+  // Without this key, the server would hide the values that reach a variable. The form has asked, so it says which.
+  if (isNew || edited('secret').length) json.secret = parameter.secret
   if (edited('choices').length) {
     setOrRemove(json, 'choices', parameter.choices.split('\n').map(choice => choice.trim()).filter(Boolean))
   }
