@@ -72,7 +72,7 @@ export const WebhookForm = {
         <label>Name <input v-model.trim="form.name" name="name" :disabled="Boolean(webhook)" required></label>
         <label class="double">URL
           <input v-model.trim="form.url" name="url" type="url" :required="!webhook"
-            :placeholder="webhook ? webhook.origin + '/…' : 'https://chat.example.org/hooks/TOKEN'">
+            :placeholder="webhook ? webhook.origin + '/…' : 'the address that your chat or watchdog gives you'">
           <small>{{ webhook ? 'Leave it empty to keep the saved one.' : 'Only its host is shown again.' }}</small>
         </label>
       </div>
