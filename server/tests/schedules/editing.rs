@@ -136,13 +136,8 @@ async fn an_export_has_no_secret_and_an_edit_keeps_what_it_has_withheld() {
     );
 
     // The same job under another name has the same values, but an export belongs to its own schedule.
-    send(
-        admin,
-        "POST /api/schedules",
-        &json!({ "name": "twin", "job": saved }),
-        201,
-    )
-    .await;
+    let schedule = json!({ "name": "twin", "job": saved });
+    send(admin, "POST /api/schedules", &schedule, 201).await;
     assert_refused(
         admin,
         "PATCH /api/schedules/twin",
@@ -221,6 +216,20 @@ async fn an_export_has_no_secret_and_an_edit_keeps_what_it_has_withheld() {
         &unused,
         400,
         "would show the value",
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn new_hosts_need_the_number_of_a_stage_if_the_stages_differ() {
+    let world = TwoClusterServer::new().await;
+    let olga = world.add_account("olga", json!({ "*": "operator" })).await;
+    let stages = ["h2", "h1"].map(|on| job(on)["stage"][0].clone());
+    send(
+        &olga,
+        "POST /api/schedules",
+        &json!({ "name": "a", "job": { "stage": stages } }),
+        201,
     )
     .await;
 
