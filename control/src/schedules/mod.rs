@@ -69,7 +69,7 @@ pub struct Claim {
     pub request: Option<RunRequest>,
 }
 
-/// What the history says about a request for a run.
+/// The details of a request for a run, which the history records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunRequest {
     /// The account that has asked for the run.

@@ -21,7 +21,7 @@ const PARAMETERS_MAX: usize = 1000;
 const FORM: &str = "`parameters` is a table of NAME = \"default\", NAME = {} for one without a default, or NAME = { \
                     default, choices, pattern, description, secret }";
 
-/// What the author of a job has declared about a parameter.
+/// The declaration of a job's parameter.
 #[derive(Debug, Clone, Default)]
 pub struct Parameter {
     /// The value that it has unless another is given.

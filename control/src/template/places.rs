@@ -24,7 +24,7 @@ const SHELL_CALLERS: [&str; 4] = ["parallel", "rsh", "ssh", "watch"];
 /// Options after which many programs take code or a query.
 const CODE_OPTIONS: [&str; 5] = ["-c", "-e", "--command", "--eval", "--execute"];
 
-/// What a string of a job is used for.
+/// The use that a host or the server makes of a string in a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Place {
     /// A line of shell, or other code in a command.

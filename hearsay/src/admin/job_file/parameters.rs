@@ -10,7 +10,7 @@ use toml::de::{DeTable, DeValue};
 use super::JobFileError;
 use crate::error::Error;
 
-/// What the job is read for.
+/// The reason for reading a job file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// It is submitted now, so each parameter needs a value.
