@@ -1,8 +1,8 @@
 //! Finds jobs by parts of their names.
 //!
 //! Neither database has an index for that without an extension, and reading every row takes too long. So the server
-//! keeps the names in memory, as long texts that the processor scans in a fraction of a millisecond. The index is
-//! filled by the first search and extended by later ones, so submitting a job costs nothing extra.
+//! keeps the names in memory, as long texts that a search scans from the newest to the oldest. The index is filled by
+//! the first search and extended by later ones, so submitting a job costs nothing extra.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
