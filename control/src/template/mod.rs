@@ -336,10 +336,15 @@ impl JobTemplate {
 
                 let parameter = &self.parameters[name];
                 if requested.contains_key(name) && !parameter.is_declared_value(value) {
+                    let after = match pieces.get(index + 1) {
+                        Some(Piece::Literal(literal)) => literal,
+                        _ => "",
+                    };
                     let insertion = requested::Insertion {
                         name,
                         place,
                         before: &result,
+                        after,
                         ends_text: index + 1 == pieces.len(),
                         has_pattern: parameter.pattern.is_some(),
                         has_own_value: own_value.is_some(),

@@ -22,6 +22,8 @@ pub(super) struct Insertion<'a> {
     pub(super) place: Place,
     /// The part of the same string that comes before the value.
     pub(super) before: &'a str,
+    /// The literal text that directly follows the value, if there is any.
+    pub(super) after: &'a str,
     /// True if nothing follows the value in its string.
     pub(super) ends_text: bool,
     /// True if the value has matched a pattern of the author.
@@ -89,12 +91,15 @@ impl Insertion<'_> {
     fn fault_of(&self, value: &str) -> Option<&'static str> {
         // Refusing `.` as well keeps two neighbouring values from forming `..`.
         let is_dots = |part: &str| part == "." || part == "..";
+        // A slash at either end of the value may also turn the job's own dots into such a part.
+        let isolates_dots = (value.starts_with('/') && self.before.rsplit('/').next().is_some_and(is_dots))
+            || (value.ends_with('/') && self.after.split('/').next().is_some_and(is_dots));
 
         if value.contains(char::is_control) {
             Some("have a line break or another control character")
         } else if value.trim_start().starts_with('-') {
             Some("begin with `-`, which would make it an option")
-        } else if value.split('/').any(is_dots) {
+        } else if value.split('/').any(is_dots) || isolates_dots {
             Some("have `.` or `..` as a part of a path")
         } else if !self.has_pattern && value.contains('/') {
             Some("have `/`, unless the job declares a `pattern` that allows it")

@@ -125,7 +125,7 @@ proptest! {
 
     #[test]
     fn a_value_stays_below_the_folder_of_its_path(value in hostile_value(), declaration in lax_declaration()) {
-        for to in ["/srv/app/{{x}}", "/srv/app/{{x}}{{x}}/file", "/srv/app/.{{x}}"] {
+        for to in ["/srv/app/{{x}}", "/srv/app/{{x}}{{x}}/file", "/srv/app/.{{x}}", "/srv/app/{{x}}../file"] {
             let action = json!({ "file": { "to": to, "content": "" } });
             let Ok(stage) = render(&declaration, &action, &value) else { continue };
             let path = stage["file"]["to"].as_str().unwrap();
@@ -170,6 +170,18 @@ fn each_place_takes_the_values_that_are_only_text_there() {
         (&any, command(&["logger", "user {{x}}"]), "a b", Some("only letters")),
         (&pattern, command(&["logger", "user {{x}}"]), "a b", None),
         (&pattern, command(&["cat", "{{x}}"]), "/var/log", None),
+        (
+            &pattern,
+            command(&["cat", "/srv/..{{x}}"]),
+            "/etc",
+            Some("part of a path"),
+        ),
+        (
+            &pattern,
+            command(&["cat", "/srv/{{x}}../a"]),
+            "/",
+            Some("part of a path"),
+        ),
         (&pattern, command(&["cat", "{{x}}"]), "a\nb", Some("must match")),
         (&pattern, shell("echo {{x}}"), "a b", Some("only letters")),
         (&any, shell("systemctl restart {{x}}"), "nginx", None),
