@@ -366,6 +366,12 @@ impl Engine {
         Ok(self.create_job(now, row, stages, options))
     }
 
+    /// Returns the retry of a job, as long as that is open or unsaved.
+    pub(crate) fn loaded_retry_of(&self, job: JobId) -> Option<JobId> {
+        let retry = self.jobs.values().rfind(|entry| entry.row.retry_of == Some(job))?;
+        Some(retry.row.id)
+    }
+
     /// Refuses a job if `count` further tasks would exceed the limit on open tasks.
     pub(crate) fn check_task_limit(&self, count: usize) -> Result<(), Refusal> {
         if self.open_tasks + count <= OPEN_TASKS_MAX {

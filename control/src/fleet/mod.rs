@@ -187,6 +187,14 @@ impl Fleet {
         id
     }
 
+    /// Returns the retry of a job, as long as that is open or unsaved. A driver can so save an event about a new retry
+    /// in the same transaction.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn loaded_retry_of(&self, job: JobId) -> Option<JobId> {
+        self.engine.loaded_retry_of(job)
+    }
+
     /// Records an event about a host in the history, in the name of the server.
     #[doc(hidden)]
     pub fn note_host(&mut self, now: Now, what: &str, host: &str, detail: String) {

@@ -31,8 +31,8 @@ pub(crate) enum DriverMessage {
     /// Another kind of request that the engine answers, such as a submission with job options or a host's move to
     /// another cluster.
     Call(Call, Reply<Answer>),
-    /// Retries a job.
-    Retry(String, JobId, Reply<Answer>),
+    /// Retries a job. If a schedule has started the job, the retry is recorded as a run of that schedule.
+    Retry(String, JobId, Option<Box<Schedule>>, Reply<Answer>),
     /// Removes a job.
     RemoveJob(String, JobId, Reply<Answer>),
     /// A request about an update.

@@ -47,6 +47,7 @@ use tracing::{error, warn};
 use crate::clock::wall_time;
 use crate::feed::ChangeFeed;
 use crate::logs::{self, TaskLog};
+use crate::schedules::Schedule;
 use crate::store::{self, LoadedState, Store, StoreWrite, accounts, unknown_job};
 use absences::Absences;
 use failed_logins::FailedLogins;
@@ -206,7 +207,7 @@ impl Driver {
                 self.pass_call(call, reply);
             }
 
-            DriverMessage::Retry(who, id, reply) => self.retry_job(who, id, reply)?,
+            DriverMessage::Retry(who, id, schedule, reply) => self.retry_job(&who, id, schedule, reply)?,
             DriverMessage::RemoveJob(who, id, reply) => self.remove_job(&who, id, reply)?,
             DriverMessage::Update(request, reply) => self.request_update(request, reply)?,
             DriverMessage::Service(request, reply) => self.request_service(request, reply)?,
@@ -323,7 +324,13 @@ impl Driver {
     }
 
     /// Retries a job. A job can be retried only once, because a client may repeat a request whose answer was lost.
-    fn retry_job(&mut self, who: String, id: JobId, reply: Reply<Answer>) -> store::Result<()> {
+    fn retry_job(
+        &mut self,
+        who: &str,
+        id: JobId,
+        schedule: Option<Box<Schedule>>,
+        reply: Reply<Answer>,
+    ) -> store::Result<()> {
         // Save pending changes first, so that the rows read below are current.
         self.flush();
         if let Some(refusal) = self.refuse_item_retry(id)? {
@@ -334,7 +341,10 @@ impl Driver {
         let refusal = match (self.store.retry_of(id)?, self.store.job(id)?) {
             (None, Some(job)) => {
                 let options = self.store.job_options(id)?;
-                self.pass_call(Call::Retry { who, job, options }, reply);
+                self.pass_call(Call::Retry { who: who.to_owned(), job, options }, reply);
+                if let Some(schedule) = schedule {
+                    self.record_retry_as_run(*schedule, who, id);
+                }
                 return Ok(());
             }
             (Some(newer), _) => {

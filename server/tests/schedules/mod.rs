@@ -7,6 +7,7 @@
 mod editing;
 mod grants;
 mod parameters;
+mod retries;
 mod searching;
 
 use serde_json::{Value, json};

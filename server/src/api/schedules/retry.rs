@@ -9,8 +9,7 @@ use gossip_node::http::Problem;
 use crate::api::App;
 use crate::api::access::Account;
 use crate::driver::DriverMessage;
-use crate::schedules::{SCHEDULE_RETRIED, Schedule, ScheduleNote};
-use crate::store::schedules::ScheduleChange;
+use crate::schedules::Schedule;
 
 impl App {
     /// Retries a job. The retry of a schedule's job counts as a run, so it is refused while another run has not ended.
@@ -22,22 +21,8 @@ impl App {
                 app.refuse_overlapping_retry(schedule, job).await?;
             }
 
-            let who = account.name;
-            let answer = app
-                .ask_driver(|reply| DriverMessage::Retry(who.clone(), job, reply))
-                .await?;
-
-            if let (Some(schedule), &Answer::Job(retry)) = (schedule, &answer)
-                && app.read(move |store| store.origin_of_job(retry)).await?.is_none()
-            {
-                let note = ScheduleNote {
-                    job: Some(retry),
-                    ..ScheduleNote::new(&who, SCHEDULE_RETRIED, format!("retried job {job} as job {retry}"))
-                };
-                app.save_schedule(&schedule, ScheduleChange::Progress, vec![note])
-                    .await?;
-            }
-            Ok(answer)
+            app.ask_driver(|reply| DriverMessage::Retry(account.name, job, schedule.map(Box::new), reply))
+                .await
         };
         Arc::clone(self).change_schedules(retry).await
     }
