@@ -1,8 +1,9 @@
 //! Finds jobs by parts of their names.
 //!
 //! Neither database has an index for that without an extension, and reading every row takes too long. So the server
-//! keeps the names in memory, as long texts that a search scans from the newest to the oldest. The index is filled by
-//! the first search and extended by later ones, so submitting a job costs nothing extra.
+//! keeps the names in memory, as long texts that a search scans from the newest to the oldest. A filter lets it skip
+//! most texts that lack a word. The index is filled by the first search and extended by later ones, so submitting a job
+//! costs nothing extra.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -18,6 +19,9 @@ const SEARCH_BYTES_MAX: usize = 256;
 
 /// The number of jobs whose names form one text.
 const JOBS_PER_BLOCK: usize = 512;
+
+/// The size of a block's [`TrigramFilter`], as a power of two of bits. This is 2 KiB.
+const FILTER_BITS_LOG2: u32 = 14;
 
 /// The number of names that one query adds to the index.
 const NAMES_PER_QUERY: u64 = 10_000;
@@ -59,6 +63,47 @@ struct NameBlock {
     jobs: Vec<JobId>,
     /// One line in lower case for each of `jobs`.
     names: String,
+    trigrams: TrigramFilter,
+}
+
+impl NameBlock {
+    fn add(&mut self, job: JobId, name: &str) {
+        let line = name.to_lowercase().replace('\n', " ");
+        self.jobs.push(job);
+        self.trigrams.add(&line);
+        self.names += &line;
+        self.names.push('\n');
+    }
+}
+
+/// A Bloom filter of the *trigrams* of some texts, which are all their sequences of three bytes.
+struct TrigramFilter([u64; (1 << FILTER_BITS_LOG2) / 64]);
+
+impl Default for TrigramFilter {
+    fn default() -> Self {
+        Self([0; _])
+    }
+}
+
+impl TrigramFilter {
+    fn add(&mut self, text: &str) {
+        for bit in bits_of_trigrams(text) {
+            self.0[bit / 64] |= 1 << (bit % 64);
+        }
+    }
+
+    /// Returns false only if none of the added texts contains `word`.
+    fn may_contain(&self, word: &str) -> bool {
+        bits_of_trigrams(word).all(|bit| self.0[bit / 64] & (1 << (bit % 64)) != 0)
+    }
+}
+
+/// Returns the number of a filter's bit for each trigram of the text, by Fibonacci hashing.
+fn bits_of_trigrams(text: &str) -> impl Iterator<Item = usize> {
+    text.as_bytes().windows(3).map(|bytes| {
+        let trigram = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], 0]);
+        (trigram.wrapping_mul(0x9E37_79B9) >> (u32::BITS - FILTER_BITS_LOG2)) as usize
+    })
 }
 
 impl JobNameIndex {
@@ -76,7 +121,9 @@ impl JobNameIndex {
         let found = blocks
             .iter()
             .rev()
-            .filter(|block| block.jobs[0] < below && words.occur_in(&block.names))
+            .filter(|block| block.jobs[0] < below)
+            .filter(|block| words.0.iter().all(|word| block.trigrams.may_contain(word)))
+            .filter(|block| words.occur_in(&block.names))
             .flat_map(|block| block.jobs.iter().rev().zip(block.names.split_terminator('\n').rev()))
             .filter(|&(&job, name)| job < below && words.occur_in(name))
             .map(|(&job, _)| job);
@@ -99,13 +146,33 @@ fn update(blocks: &mut VecDeque<NameBlock>, store: &Store) -> store::Result<()> 
         }
 
         for (job, name) in added {
-            let mut block = blocks
-                .pop_back_if(|block| block.jobs.len() < JOBS_PER_BLOCK)
-                .unwrap_or_default();
-            block.jobs.push(job);
-            block.names += &name.to_lowercase().replace('\n', " ");
-            block.names.push('\n');
-            blocks.push_back(block);
+            if blocks.back().is_none_or(|block| block.jobs.len() == JOBS_PER_BLOCK) {
+                blocks.push_back(NameBlock::default());
+            }
+            if let Some(block) = blocks.back_mut() {
+                block.add(job, &name);
+            }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_filter_passes_every_part_of_a_name_and_stops_other_words() {
+        let mut block = NameBlock::default();
+        for job in 0..JOBS_PER_BLOCK as JobId {
+            block.add(job, &format!("Größe of Ticket-{job:06}"));
+        }
+
+        let name = "größe of ticket-000317";
+        for (start, _) in name.char_indices() {
+            for end in (start..=name.len()).filter(|&end| name.is_char_boundary(end)) {
+                assert!(block.trigrams.may_contain(&name[start..end]), "{start}..{end}");
+            }
+        }
+        assert!(!block.trigrams.may_contain("backup"));
     }
 }
