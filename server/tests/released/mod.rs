@@ -6,6 +6,7 @@
 mod answers;
 mod fields;
 mod release_0_1_3;
+mod schema_6;
 mod schemas;
 #[path = "../../../released/times.rs"]
 mod times;
