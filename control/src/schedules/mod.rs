@@ -140,10 +140,17 @@ pub enum Outcome {
 }
 
 impl Progress {
-    /// Passes over all due times up to `now`, without reporting them as skipped. Call this when a schedule is new, is
-    /// resumed, or gets another calendar.
+    /// Passes over all due times up to `now`, without reporting them as skipped. Call this when a schedule is new or is
+    /// resumed.
     pub fn begin(&mut self, now: Time) {
         self.cursor = now;
+    }
+
+    /// Prepares for another calendar, whose due times count after `since`. Take that time first, then poll the old
+    /// calendar a last time, and then call this. So no moment is left out between the two calendars, and none counts
+    /// for both.
+    pub fn change_calendar(&mut self, since: Time) {
+        self.cursor = self.cursor.max(since);
     }
 
     /// Handles the due times up to now. Returns the times that are skipped, and [claims](Self::claim) the time that

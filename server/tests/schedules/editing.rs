@@ -108,6 +108,38 @@ async fn whoever_changes_the_work_owns_it_and_only_an_admin_assigns_another() {
 }
 
 #[tokio::test]
+async fn new_hosts_of_one_stage_do_not_carry_another_stage_into_a_further_cluster() {
+    let world = TwoClusterServer::new().await;
+    let admin = &world.admin;
+    let olga = world.add_account("olga", json!({ "web": "operator" })).await;
+    let two_stages = |first, second| json!({ "stage": [job(first)["stage"][0], job(second)["stage"][0]] });
+    let schedule = json!({ "name": "a", "job": two_stages("all", "h1") });
+    send(&olga, "POST /api/schedules", &schedule, 201).await;
+    let edit = "PATCH /api/schedules/a";
+
+    for of_second_stage in [
+        json!({ "on": "h1", "stage": 2 }),
+        json!({ "on": "h2", "stage": 2 }),
+        json!({ "job": two_stages("all", "h2") }),
+    ] {
+        assert_refused(admin, edit, &of_second_stage, 409, "stage 1 would also reach db").await;
+    }
+    assert_eq!(run_to_end(&world, admin, "a").await, "olga h1");
+
+    // A stage may go to another cluster if the request says so.
+    let stated = json!({ "on": "all", "stage": 1 });
+    send(admin, &format!("{edit}?dry_run=true"), &stated, 200).await;
+    send(
+        admin,
+        edit,
+        &json!({ "job": two_stages("all,&cluster=web", "h2") }),
+        200,
+    )
+    .await;
+    assert_eq!(run_to_end(&world, admin, "a").await, "admin h1");
+}
+
+#[tokio::test]
 async fn an_export_has_no_secret_and_an_edit_keeps_what_it_has_withheld() {
     let world = TwoClusterServer::new().await;
     let admin = &world.admin;
@@ -351,13 +383,16 @@ async fn no_due_time_is_lost_or_repeated_while_the_schedule_is_edited() {
         } else {
             (&olga, "Asia/Tokyo")
         };
-        send(
-            client,
-            "PATCH /api/schedules/a",
-            &json!({ "zone": zone, "on": "h1" }),
-            200,
-        )
-        .await;
+        let (request, mut body) = if edit_count % 3 == 0 {
+            (
+                "POST /api/schedules?replace=true",
+                cron_schedule("a", EVERY_SECOND, &job("h1")),
+            )
+        } else {
+            ("PATCH /api/schedules/a", json!({ "on": "h1" }))
+        };
+        body["zone"] = zone.into();
+        send(client, request, &body, 200).await;
     }
     send(admin, "POST /api/schedules/a/pause", NO_BODY, 200).await;
 

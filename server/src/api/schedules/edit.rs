@@ -11,6 +11,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::{Extension, Json};
 use control::model::account::{ALL, Role};
+use control::model::time::Time;
 use control::model::{duration, text};
 use control::template::withheld::{self, Fingerprint, Withhold};
 use control::template::{JobTemplate, names_in};
@@ -18,7 +19,7 @@ use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
-use super::owners::HandOver;
+use super::owners::{HandOver, StatedHosts};
 use super::save::{check_catch_up, check_runs_unattended, describe_runs, invalid, parse_timing};
 use super::view::ScheduleDetails;
 use crate::api::access::Account;
@@ -74,6 +75,14 @@ impl ScheduleEdit {
         self.replaces_work() || self.on.is_some() || !self.values.is_empty()
     }
 
+    fn stated_hosts(&self) -> StatedHosts {
+        match (&self.on, self.stage) {
+            (None, _) => StatedHosts::None,
+            (Some(_), Some(number)) => StatedHosts::OfStage(number),
+            (Some(_), None) => StatedHosts::OfAllStages,
+        }
+    }
+
     /// Names the changed parts of the work for the history, such as `, with new hosts`.
     fn describe_work(&self) -> String {
         let mut parts = Vec::new();
@@ -91,7 +100,8 @@ impl ScheduleEdit {
         }
     }
 
-    fn apply_to_times(&self, schedule: &mut Schedule) -> Result<(), Problem> {
+    /// Changes the times of the schedule. New times count after `since`.
+    fn apply_to_times(&self, schedule: &mut Schedule, since: Time) -> Result<(), Problem> {
         let old = schedule.timing.as_ref();
         let cron = match &self.cron {
             FieldChange::Keep => old.map(|timing| &timing.cron),
@@ -110,8 +120,7 @@ impl ScheduleEdit {
         check_catch_up(timing.as_ref(), schedule.catch_up)?;
 
         if timing != schedule.timing {
-            // The new expression may have had due times before this moment, which nobody has missed.
-            schedule.progress.begin(wall_time());
+            schedule.progress.change_calendar(since);
             schedule.paused &= timing.is_some();
             schedule.timing = timing;
         }
@@ -279,15 +288,16 @@ impl App {
             account.require_role(Role::Admin, ALL)?;
         }
 
+        let edited_at = wall_time();
         let changes_times = !matches!(edit.cron, FieldChange::Keep) || edit.zone.is_some();
         if changes_times && !dry_run {
             // A time that has just become due would be lost with the old expression.
             self.run_if_due(&mut schedule).await?;
         }
-        edit.apply_to_times(&mut schedule)?;
+        edit.apply_to_times(&mut schedule, edited_at)?;
 
         let changes_work = edit.changes_work();
-        let names_hosts = edit.on.is_some();
+        let stated_hosts = edit.stated_hosts();
         let work_detail = edit.describe_work();
         let old_work = self.read_schedule_work(&schedule).await?;
         let work = if changes_work {
@@ -311,7 +321,7 @@ impl App {
                 owner,
                 old_work: &old_work,
                 work: &work,
-                names_hosts,
+                stated_hosts,
             };
             warning = self.hand_over(&mut schedule, change).await?;
         }

@@ -12,6 +12,7 @@ use super::require_schedule_role;
 use super::save::{CheckedWork, invalid};
 use super::targets::{Inventory, read_owner};
 use crate::api::App;
+use crate::api::access::Account;
 use crate::schedules::{SavedWork, Schedule};
 use crate::store::Store;
 use crate::store::readers::ReadKind;
@@ -22,8 +23,34 @@ pub(super) struct HandOver<'a> {
     pub(super) owner: &'a str,
     pub(super) old_work: &'a SavedWork,
     pub(super) work: &'a SavedWork,
-    /// True if the request states the hosts, even if they are the same as before.
-    pub(super) names_hosts: bool,
+    pub(super) stated_hosts: StatedHosts,
+}
+
+/// The stages whose hosts a request states with `on`, even if they are the same as before.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum StatedHosts {
+    None,
+    /// The number of the stage, from 1.
+    OfStage(usize),
+    OfAllStages,
+}
+
+impl HandOver<'_> {
+    /// Returns for each stage whether it keeps a choice of hosts of the old work, which the request does not repeat.
+    fn stages_keep_hosts(&self) -> Vec<bool> {
+        let choices = |work: &SavedWork| {
+            work.sample()
+                .map(|sample| sample.choices_of_hosts())
+                .unwrap_or_default()
+        };
+        let old_choices = choices(self.old_work);
+        let is_stated = |number| [StatedHosts::OfAllStages, StatedHosts::OfStage(number)].contains(&self.stated_hosts);
+
+        (1..)
+            .zip(choices(self.work))
+            .map(|(number, on)| old_choices.contains(&on) && !is_stated(number))
+            .collect()
+    }
 }
 
 impl App {
@@ -32,8 +59,9 @@ impl App {
     pub(super) async fn hand_over(
         self: &Arc<Self>,
         schedule: &mut Schedule,
-        HandOver { owner: name, old_work, work, names_hosts }: HandOver<'_>,
+        change: HandOver<'_>,
     ) -> Result<Option<String>, Problem> {
+        let HandOver { owner: name, old_work, work, .. } = change;
         text::check_name("the owner", name).map_err(|detail| invalid("owner", detail))?;
         let unknown = || {
             invalid(
@@ -51,13 +79,8 @@ impl App {
         owner.schedule_artifacts = old_work.artifacts();
         let CheckedWork { clusters, warning } = self.check_work(&owner, work).await?;
 
-        // If the choice of hosts is the same, only the rights of the new owner can have added a cluster.
-        let choices = |work: &SavedWork| work.sample().ok().map(|sample| sample.choices_of_hosts());
-        let old_choices = choices(old_work).unwrap_or_default();
-        let has_same_hosts = choices(work).is_some_and(|choices| choices.iter().all(|on| old_choices.contains(on)));
-        if has_same_hosts && !names_hosts && (&schedule.owner, schedule.owner_since) != (&owner.name, owner_since) {
-            let former = self.present_clusters(schedule, old_work).await?;
-            refuse_new_clusters(name, &former, &clusters)?;
+        if (&schedule.owner, schedule.owner_since) != (&owner.name, owner_since) {
+            self.refuse_new_clusters(schedule, &owner, &change).await?;
         }
 
         schedule.owner = owner.name;
@@ -66,27 +89,54 @@ impl App {
         Ok(warning)
     }
 
-    /// Returns the clusters of the schedule's last run, and those that a run of its present owner would reach now.
-    async fn present_clusters(&self, schedule: &Schedule, work: &SavedWork) -> Result<BTreeSet<String>, Problem> {
+    /// Fails if a stage keeps its choice of hosts, but reaches a further cluster with the rights of the new owner.
+    async fn refuse_new_clusters(
+        &self,
+        schedule: &Schedule,
+        new_owner: &Account,
+        change: &HandOver<'_>,
+    ) -> Result<(), Problem> {
         let owned_schedule = schedule.clone();
         let read = move |store: &Store| Ok((read_owner(store, &owned_schedule)?, Inventory::read(store)?));
-        let (owner, inventory) = self.read_in(ReadKind::List, read).await?;
+        let (old_owner, inventory) = self.read_in(ReadKind::List, read).await?;
 
-        let hosts = owner.map(|owner| inventory.possible_hosts(&owner, work));
-        Ok(&schedule.clusters | &inventory.clusters_of(&hosts.unwrap_or_default()))
+        // These are the clusters of the last run, and those that a run of the old owner would reach now.
+        let old_hosts = old_owner.map(|owner| inventory.possible_hosts(&owner, change.old_work));
+        let former = &schedule.clusters | &inventory.clusters_of(&old_hosts.unwrap_or_default());
+
+        let keep_hosts = change.stages_keep_hosts();
+        for index in (0..keep_hosts.len()).filter(|&index| keep_hosts[index]) {
+            let hosts = inventory.possible_hosts_of_stage(new_owner, change.work, index);
+            let added = &inventory.clusters_of(&hosts) - &former;
+            if !added.is_empty() {
+                let stage = (keep_hosts.len() > 1).then_some(index + 1);
+                return Err(new_clusters_problem(change.owner, stage, &former, &added));
+            }
+        }
+        Ok(())
     }
 }
 
-fn refuse_new_clusters(owner: &str, former: &BTreeSet<String>, clusters: &BTreeSet<String>) -> Result<(), Problem> {
-    if clusters.is_subset(former) {
-        return Ok(());
-    }
-
-    let added = Vec::from_iter(clusters - former).join(", ");
+/// Returns the refusal of a new owner. `stage` is the number of the stage, if the work has several.
+fn new_clusters_problem(
+    owner: &str,
+    stage: Option<usize>,
+    former: &BTreeSet<String>,
+    added: &BTreeSet<String>,
+) -> Problem {
+    let added = Vec::from_iter(added.iter().map(String::as_str)).join(", ");
     let restriction = Vec::from_iter(former.iter().map(|cluster| format!("cluster={cluster}"))).join("|");
-    let detail = format!(
-        "with the rights of {owner}, the same choice of hosts would also reach {added}: add `,&{restriction}` to the \
-         hosts with --on (`on`), or repeat them there to accept that"
-    );
-    Err(Problem::new(409, "conflict", detail).at("on"))
+
+    let detail = match stage {
+        None => format!(
+            "with the rights of {owner}, the same choice of hosts would also reach {added}: add `,&{restriction}` to \
+             the hosts with --on (`on`), or repeat them there to accept that"
+        ),
+        Some(stage) => format!(
+            "with the rights of {owner}, the hosts of stage {stage} would also reach {added}: add `,&{restriction}` \
+             to them with --stage and --on (`stage`, `on`), or repeat them there to accept that. To change several \
+             stages at once, edit the exported job file"
+        ),
+    };
+    Problem::new(409, "conflict", detail).at("on")
 }

@@ -178,7 +178,13 @@ impl App {
         ValidSchedule { name, timing, catch_up, work }: ValidSchedule,
         SaveScheduleQuery { replace, dry_run }: SaveScheduleQuery,
     ) -> Result<(StatusCode, Json<ScheduleDetails>), Problem> {
-        let old = self.check_schedule_name(&account, &name, replace).await?;
+        let mut old = self.check_schedule_name(&account, &name, replace).await?;
+
+        let requested_at = wall_time();
+        if let Some(old) = old.as_mut().filter(|old| old.timing != timing && !dry_run) {
+            // A time that has just become due would be lost with the old expression.
+            self.run_if_due(old).await?;
+        }
 
         // Hold this lock, so that no artifact is deleted between its check and the saving of the schedule that keeps
         // it.
@@ -207,9 +213,10 @@ impl App {
             saved_at: now,
             progress: old.as_ref().map_or_else(Progress::default, |old| old.progress.clone()),
         };
-        // With new times, the due times before this moment are skipped without being reported.
-        if old.as_ref().is_none_or(|old| old.timing != schedule.timing) {
-            schedule.progress.begin(now);
+        match &old {
+            None => schedule.progress.begin(now),
+            Some(old) if old.timing != schedule.timing => schedule.progress.change_calendar(requested_at),
+            Some(_) => {}
         }
 
         if !dry_run {

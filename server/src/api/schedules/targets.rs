@@ -96,11 +96,28 @@ impl Inventory {
 
     /// Returns all hosts that the work can select with its own values and its choices.
     pub(super) fn possible_hosts(&self, account: &Account, work: &SavedWork) -> BTreeSet<String> {
+        self.possible_selections(account, work).flatten().flatten().collect()
+    }
+
+    /// Like [`Self::possible_hosts`], but only for the stage with this index.
+    pub(super) fn possible_hosts_of_stage(
+        &self,
+        account: &Account,
+        work: &SavedWork,
+        index: usize,
+    ) -> BTreeSet<String> {
+        self.possible_selections(account, work)
+            .filter_map(|stages| stages.into_iter().nth(index))
+            .flatten()
+            .collect()
+    }
+
+    /// Returns the hosts of each stage, for the work's own values and for each of its choices.
+    fn possible_selections(&self, account: &Account, work: &SavedWork) -> impl Iterator<Item = Vec<BTreeSet<String>>> {
         let samples = work
             .samples_of_choices(JobTemplate::chooses_hosts)
             .chain([work.sample()]);
-        let selections = samples.filter_map(|sample| self.select(account, &sample.ok()?).ok());
-        selections.flatten().flatten().collect()
+        samples.filter_map(|sample| self.select(account, &sample.ok()?).ok())
     }
 
     /// Returns the hosts of each stage, if `account` submitted the work now.
