@@ -273,6 +273,9 @@ def editing_keeps_what_the_form_lacks(team: Team) -> None:
     team.visit("accounts/olga")
     page.confirm("Remove this account")
     page.see("nightly", ".warnings")
+    team.visit("schedules")
+    page.see("cannot run", "tbody")
+    page.look("broken-in-list")
     team.visit("schedules/nightly")
     page.see("olga", ".obstacle")
     page.look("obstacle")
@@ -281,10 +284,12 @@ def editing_keeps_what_the_form_lacks(team: Team) -> None:
 
 
 def admin_sets_a_webhook(team: Team, scene: Scene) -> None:
+    status_by_path = {"/wrong": 400, "/right": 204}
+
     class Receiver(http.server.BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             self.rfile.read(int(self.headers["Content-Length"]))
-            self.send_response(204 if self.path == "/right" else 400)
+            self.send_response(status_by_path[self.path])
             self.end_headers()
 
     page = team.page
@@ -304,6 +309,8 @@ def admin_sets_a_webhook(team: Team, scene: Scene) -> None:
     failing_job = {"stage": [{"on": "h1", "exec": {"command": ["false"]}}]}
     team.demo.api("POST", "jobs", failing_job)
     page.see("1 message set aside")
+    team.demo.api("POST", "jobs", failing_job)
+    page.see("2 messages set aside")
 
     page.click("Edit")
     page.write(url=f"{receiver}/right")
@@ -316,8 +323,23 @@ def admin_sets_a_webhook(team: Team, scene: Scene) -> None:
     page.click(None, "summary")
     page.see("failed on h1", ".webhook .entries")
     page.look("webhooks")
+    page.click("Discard")
+    until(lambda: len(page.texts(".webhook .entries li")), 1, "the messages after one was discarded")
     page.click("Send again")
     until(lambda: page.texts("summary"), [], "the messages that are set aside")
+
+    page.click("End that now")
+    until(lambda: team.demo.api("GET", "webhooks/chat")["old_secret_until"], None, "the end of the old secret")
+
+    # With the standard backoff, the status 410 disables a webhook.
+    team.demo.api("PATCH", "webhooks/chat", {"backoff": "standard"})
+    status_by_path["/right"] = 410
+    team.demo.api("POST", "jobs", failing_job)
+    page.see("disabled", ".webhook .state")
+    status_by_path["/right"] = 204
+    page.click("Enable")
+    page.see("healthy", ".webhook .state")
+
     page.confirm("Remove")
     page.see("There is no webhook.")
 
