@@ -110,6 +110,8 @@ async fn schedules_come_in_pages_of_those_that_the_account_may_see() {
         ("limit=2&after=c_backup", json!(["d"])),
         ("search=BACK", json!(["a-Backup", "c_backup"])),
         ("search=_", json!(["c_backup"])),
+        ("search=%25", json!([])),
+        ("search=!", json!([])),
     ] {
         assert_eq!(
             column(&vera, &format!("/api/schedules?{query}"), "name").await,

@@ -159,11 +159,17 @@ impl Store {
 
     /// Returns at most `limit` schedules whose names come after `after`, and contain `part` in any letter case.
     pub(crate) fn schedules_after(&self, after: &str, part: &str, limit: u64) -> Result<Vec<Schedule>> {
-        // `replace` finds the part without the wildcards of `LIKE`, and both databases have it.
+        // The wildcards of `LIKE` stand for themselves in a search.
+        let escaped = part
+            .to_lowercase()
+            .replace('!', "!!")
+            .replace('%', "!%")
+            .replace('_', "!_");
+        let pattern = format!("%{escaped}%");
+
         let sql =
-            "SELECT content FROM schedule WHERE name > ?1 AND (?2 = '' OR replace(lower(name), ?2, '') <> lower(name))
-                   ORDER BY name LIMIT ?3";
-        self.query_all(sql, params![after, part.to_lowercase(), sql_int(limit)], read_schedule)
+            "SELECT content FROM schedule WHERE name > ?1 AND lower(name) LIKE ?2 ESCAPE '!' ORDER BY name LIMIT ?3";
+        self.query_all(sql, params![after, pattern, sql_int(limit)], read_schedule)
     }
 
     /// Returns the fingerprint by which an export refers to a value of the schedule with the ID `id`.
