@@ -161,6 +161,32 @@ check_promotion() {
     everywhere '' on 'pgrep redis; ls /etc/systemd/system | grep pair'
 }
 
+check_named_secret() {
+    local healthy='healthy primary of 2, healthy replica, healthy replica'
+    echo first-password | quietly hearsay secret set named-password
+    operate SUCCESSFUL add named --stack redis --on all --set port=16379 --soak 0s \
+        --secret REDIS_PASSWORD=named-password
+    is OK on h1 'redis-cli -h h1 -p 16379 -a first-password --no-auth-warning set a 1'
+
+    # After a crash and after a reboot, a member returns with the value that it had.
+    echo secret | quietly hearsay secret set named-password
+    run h2 'systemctl kill --signal KILL hearsay-service-named-replica'
+    await 1 on h2 'systemctl show -P NRestarts hearsay-service-named-replica'
+    docker restart "$name-h3" >/dev/null
+    await running on h3 'systemctl is-system-running'
+    all_connected
+    await "$healthy" details named
+    await 1 on h3 'redis-cli -h h3 -p 16379 -a first-password --no-auth-warning dbsize'
+
+    # Every user of a host can read the properties of a unit.
+    everywhere 0 on "systemctl show 'hearsay-service-named-*' | grep -c first-password"
+
+    operate SUCCESSFUL restart named --soak 0s
+    await "$healthy" details named
+    everywhere 1 keys
+    operate SUCCESSFUL rm named
+}
+
 start procps
 cached services-packages download
 cp -a "$cache/services-packages/." public
@@ -172,4 +198,5 @@ checks zookeeper 'a client loses no write; members run as their user, and return
     redis 'a primary and its replicas, with a password from a file, lose no write' \
     restart 'systemd restarts a crashed primary, but none that is empty or older' \
     repair 'a shared script runs, only its main process gets the stop signal, and a reboot keeps a member down' \
-    promotion 'roles and passwords outlast crashes and reboots, and a deposed primary does not start'
+    promotion 'roles and passwords outlast crashes and reboots, and a deposed primary does not start' \
+    named_secret 'a member keeps its named secret through a crash and a reboot, and gets a new one with a restart'
