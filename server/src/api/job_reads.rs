@@ -71,6 +71,12 @@ impl App {
         account: &Account,
         id: JobId,
     ) -> Result<Visibility, Problem> {
+        // No job has the number 0. The command line asks for it before each job that it will follow, to learn whether
+        // the server can stream, so this refusal should not wait for the database.
+        if id == 0 {
+            return Err(refusal_to_problem(unknown_job(id)));
+        }
+
         let by_role = self.check_job(account, id, Role::Viewer).await;
         if !by_role.as_ref().is_err_and(|problem| problem.status == 404) {
             return by_role;
