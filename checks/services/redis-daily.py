@@ -160,6 +160,11 @@ def settings_and_users(scene: Scene) -> None:
     expect("redis-7/bin" in str(Path(f"/proc/{service.process('h4')}/exe").readlink()), "the package does not run")
 
 
+def has_logged(folder: Path, key: bytes) -> bool:
+    """Returns whether the append-only files of Redis's data in `folder` contain a key."""
+    return any(key in path.read_bytes() for path in folder.glob("appendonlydir/*"))
+
+
 def death(scene: Scene) -> None:
     """A promotion after a death names the loss, and the former primary returns as a replica with its data aside."""
     service = stacks.redis(scene)
@@ -172,6 +177,8 @@ def death(scene: Scene) -> None:
         service.redis(host)("CONFIG", "SET", "masterauth", "wrong")
         service.redis(host)("CLIENT", "KILL", "TYPE", "master")
         fill(service, prefix, int(host == "h3"))
+    # While a sync of the disk lasts, Redis keeps acknowledged writes in memory for up to 2 s, and a kill loses them.
+    until(lambda: has_logged(service.storage("h1"), b"only-h1999"), True, "the last write in h1's files")
     service.kill(service.process("h1"))
     for host in ("h2", "h3"):
         service.redis(host)("CONFIG", "SET", "masterauth", PASSWORD)
@@ -185,8 +192,7 @@ def death(scene: Scene) -> None:
     service.revive()
     have(service, 3000)
     equal(service.members("role"), {"h1": "replica", "h2": "primary", "h3": "replica"}, "the roles")
-    aside = b"".join(path.read_bytes() for path in service.storage("h1").glob("set-aside-1/appendonlydir/*"))
-    expect(b"only-h1999" in aside, "the diverged writes are not set aside")
+    expect(has_logged(service.storage("h1") / "set-aside-1", b"only-h1999"), "the diverged writes are not set aside")
     service.run("promote", "h2")
     service.run("restart")
     # This time only the process dies.
