@@ -2,7 +2,8 @@
 """Writes layout.ld, the linker script that puts the functions of an idle agent, and those of `hearsay exec`, together.
 
 Builds the program, runs agents and `exec` under Valgrind's callgrind, and lists the functions that they call. Needs
-x86-64 Linux, where Rust links with LLD. Run it for a release; in between, an outdated script costs only shared pages.
+x86-64 Linux, where Rust links with LLD. Run it for a release. In between, an outdated script costs only shared pages
+and some page faults of `exec`.
 """
 
 import argparse
@@ -108,10 +109,10 @@ def profile_exec(program: str, folder: Path) -> None:
     variables = {**os.environ, "HEARSAY_LOGIN": f"{folder}/{EXEC}/login.toml"}
 
     def run(*command: str) -> None:
-        subprocess.run(command, env=variables, stdin=subprocess.DEVNULL, capture_output=True, check=True)
+        subprocess.run(command, env=variables, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=True)
 
-    run(program, "demo", "up", "1")
     try:
+        run(program, "demo", "up", "1")
         output = f"--callgrind-out-file={folder}/{EXEC}.%p.out"
         run(*CALLGRIND, output, program, "exec", "--on", "h1", "--", "echo", "line")
     finally:
