@@ -84,7 +84,7 @@ fn status_and_title(error: &Error) -> (u16, &'static str) {
         // The owner's key can only be replaced by deleting its file.
         Error::OwnerKeyStays => (409, "the owner's key stays"),
         Error::InUse { .. } => (409, "in use"),
-        Error::OlderRelease { .. } => (409, "older release"),
+        Error::OlderRelease { .. } | Error::BelowLevel3 { .. } => (409, "older release"),
         Error::TooManyChannels => (409, "too many channels"),
         Error::QueueFull => (409, "queue full"),
         Error::SettingsTooLarge => (413, "settings too large"),

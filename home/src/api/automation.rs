@@ -73,9 +73,7 @@ pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Se
                 .map(no_content_response)
         }
     };
-    let scenes = async |caller: A| {
-        json_response(caller.read_settings(Role::Member, |settings| named_entries(&settings.extended.scenes)))
-    };
+    let scenes = async |caller: A| json_response(caller.read_settings(Role::Member, Settings::list_scenes));
     let channels = async |caller: A| {
         json_response(caller.read_settings(Role::Owner, |settings| named_entries(&settings.extended.channels)))
     };
@@ -94,14 +92,15 @@ pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Se
         .route("/api/scenes", get(scenes))
         .route(
             "/api/scenes/{name}",
-            put(put_scene::<A>).delete(remove(|settings, name| settings.extended.remove_scene(name))),
+            put(put_scene::<A>).delete(remove(Settings::remove_scene)),
         )
         .route("/api/channels", get(channels))
         .route(
             "/api/channels/{name}",
-            put(put_channel::<A>).delete(remove(|settings, name| settings.extended.remove_channel(name))),
+            put(put_channel::<A>).delete(remove(Settings::remove_channel)),
         )
         .route("/api/place", get(place).put(put_place::<A>))
+        .merge(super::energy::settings_routes::<A, S>())
 }
 
 /// Returns the routes that need the running module.
@@ -135,7 +134,7 @@ pub(crate) fn operation_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + S
 }
 
 /// Checks that the caller is an owner, and only then returns the request's body or the error from parsing it.
-fn require_owner_body<T>(caller: &impl HomeAccess, body: DeferredExtraction<Body<T>>) -> Result<T, Problem> {
+pub(super) fn require_owner_body<T>(caller: &impl HomeAccess, body: DeferredExtraction<Body<T>>) -> Result<T, Problem> {
     caller.read_settings(Role::Owner, |_| ())?;
     Ok(body?.0)
 }
@@ -148,7 +147,7 @@ async fn put_rule<A: HomeAccess>(
     let rule = require_owner_body(&caller, body)?;
     let saved = Named { name: name.clone(), entry: rule.clone() };
     let is_new = caller
-        .edit_settings(!rule.is_basic(), move |settings, points| {
+        .edit_settings(rule.level() > 1, move |settings, points| {
             settings.put_rule(&name, rule.clone(), points)
         })
         .await?;
@@ -165,7 +164,7 @@ async fn put_scene<A: HomeAccess>(
     let is_extended = true;
     let is_new = caller
         .edit_settings(is_extended, move |settings, points| {
-            settings.extended.put_scene(&name, scene.clone(), points)
+            settings.put_scene(&name, scene.clone(), points)
         })
         .await?;
     Ok(put_response((saved, is_new)))
@@ -191,9 +190,7 @@ async fn put_place<A: HomeAccess>(caller: A, body: DeferredExtraction<Body<Place
     let place = require_owner_body(&caller, body)?;
     let is_extended = true;
     let saved = caller
-        .edit_settings(is_extended, move |settings, _| {
-            settings.extended.set_place(place.clone())
-        })
+        .edit_settings(is_extended, move |settings, _| settings.set_place(place.clone()))
         .await;
     json_response(saved)
 }

@@ -70,6 +70,8 @@ impl From<DeviceView> for proto::Device {
             dead,
             confirm_within,
             points,
+            // The favourites only order the overview of the web UI.
+            favourite: _,
         }: DeviceView,
     ) -> Self {
         let points = points.into_iter().map(|(id, point)| (id, point.into())).collect();

@@ -3,6 +3,7 @@
 
 pub(crate) mod automation;
 mod convert;
+pub(crate) mod energy;
 pub(crate) mod grpc;
 pub(crate) mod web;
 

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use home_core::house::{House, ProviderMirror};
 use home_core::model::Now;
 use home_core::model::command::{Command, RemoteCommand};
-use home_core::model::extended::SETTINGS_LEVEL;
+use home_core::model::extended::{EXTENDED_LEVEL, SETTINGS_LEVEL};
 use home_core::model::reconcile::reconcile;
 use home_core::model::settings::Settings;
 use tokio::sync::mpsc;
@@ -88,11 +88,16 @@ impl ProviderSession {
         self.has_responded
     }
 
-    /// Returns `Some("provider")` if the provider's level is lower than this module's.
+    /// Returns `Some("provider")` if the provider's level is too low for the extended settings.
     pub(super) fn outdated_side(&self) -> Option<&'static str> {
         self.provider_level
-            .is_some_and(|level| level < SETTINGS_LEVEL)
+            .is_some_and(|level| level < EXTENDED_LEVEL)
             .then_some("provider")
+    }
+
+    /// Returns the highest level that both this module and the provider understand, as far as that is known.
+    pub(super) fn common_level(&self) -> u32 {
+        self.provider_level.unwrap_or(SETTINGS_LEVEL).min(SETTINGS_LEVEL)
     }
 
     /// Records the provider's level. If it has risen, the settings are compared again and everything is resent, because

@@ -193,6 +193,10 @@ impl Caller {
                     .provider_session
                     .as_ref()
                     .and_then(ProviderSession::outdated_side),
+                level: driver
+                    .provider_session
+                    .as_ref()
+                    .map_or(model::extended::SETTINGS_LEVEL, ProviderSession::common_level),
             })
         })
         .await

@@ -8,7 +8,7 @@ const TIMEOUT = 15_000
 
 access.refused = 'This key is not valid. It may have expired or been revoked.'
 
-const NO_SESSION = { name: '', role: '', connected: true, writable: true, uplink: null, outdated: '' }
+const NO_SESSION = { name: '', role: '', connected: true, writable: true, uplink: null, outdated: '', level: 3 }
 
 // `role` is empty until the server has accepted the key. `problem` says why the user was signed out.
 // `server` is a word for messages, and becomes module or provider with the first session.

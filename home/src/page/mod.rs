@@ -8,6 +8,8 @@ use gossip_node::http::{PageFile, page_routes};
 pub(crate) const FILES: &[PageFile] = &[
     ("/", "text/html", include_str!("index.html")),
     ("/home.css", "text/css", include_str!("home.css")),
+    ("/energy.css", "text/css", include_str!("energy.css")),
+    ("/safety.css", "text/css", include_str!("safety.css")),
     // The content security policy allows images only as data URLs, so the icons are embedded in the manifest.
     (
         "/manifest.json",
@@ -15,6 +17,7 @@ pub(crate) const FILES: &[PageFile] = &[
         include_str!("manifest.json"),
     ),
     ("/activity.js", "text/javascript", include_str!("activity.js")),
+    ("/alarms.js", "text/javascript", include_str!("alarms.js")),
     ("/api.js", "text/javascript", include_str!("api.js")),
     ("/app.js", "text/javascript", include_str!("app.js")),
     ("/attention.js", "text/javascript", include_str!("attention.js")),
@@ -25,10 +28,14 @@ pub(crate) const FILES: &[PageFile] = &[
     ("/colour.js", "text/javascript", include_str!("colour.js")),
     ("/commands.js", "text/javascript", include_str!("commands.js")),
     ("/consumption.js", "text/javascript", include_str!("consumption.js")),
+    ("/corrections.js", "text/javascript", include_str!("corrections.js")),
     ("/device.js", "text/javascript", include_str!("device.js")),
     ("/devices.js", "text/javascript", include_str!("devices.js")),
     ("/drafts.js", "text/javascript", include_str!("drafts.js")),
+    ("/energy.js", "text/javascript", include_str!("energy.js")),
+    ("/energy-form.js", "text/javascript", include_str!("energy-form.js")),
     ("/forms.js", "text/javascript", include_str!("forms.js")),
+    ("/heartbeat.js", "text/javascript", include_str!("heartbeat.js")),
     ("/history.js", "text/javascript", include_str!("history.js")),
     ("/house.js", "text/javascript", include_str!("house.js")),
     ("/install.js", "text/javascript", include_str!("install.js")),

@@ -11,7 +11,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use home_core::model;
 use home_core::model::command::{Command, Order};
-use home_core::model::extended::SETTINGS_LEVEL;
+use home_core::model::extended::{EXTENDED_LEVEL, SETTINGS_LEVEL};
 use home_core::model::rule::PointDescriptions;
 use home_core::model::settings::{Key, Role, Settings};
 use home_core::model::status::Inquiry;
@@ -144,10 +144,19 @@ impl Caller {
     /// Fails if the home's module has the feature level 1 of release 0.1.2. Such a module understands neither the
     /// extended (newer) settings nor inquiries, which are requests such as for the status of a rule.
     pub(super) fn require_current_module(&self) -> Result<(), Problem> {
-        if self.home.level >= SETTINGS_LEVEL {
+        if self.home.level >= EXTENDED_LEVEL {
             Ok(())
         } else {
             Err(model::Error::OlderRelease { side: "module" }.into())
+        }
+    }
+
+    /// Fails if the home's module is older than release 0.1.4, and so does not understand the settings of level 3.
+    pub(super) fn require_level3_module(&self) -> Result<(), Problem> {
+        if self.home.level >= SETTINGS_LEVEL {
+            Ok(())
+        } else {
+            Err(model::Error::BelowLevel3 { side: "module" }.into())
         }
     }
 

@@ -65,12 +65,15 @@ pub(super) async fn edit_settings<T>(
     let deadline = clock::now().ticks + CONFLICT_TIMEOUT_MS;
     loop {
         caller.key.require(Role::Owner)?;
-        // A module of release 0.1.2 does not understand the extended settings, so they may change only for a newer
-        // module.
+        // The settings of a level may change only if the module understands that level.
         let extended_before = caller.settings.extended.clone();
+        let level3_before = caller.settings.level3.clone();
         let result = caller.settings.edit(clock::now().wall, &change)?;
         if caller.settings.extended != extended_before {
             caller.require_current_module()?;
+        }
+        if caller.settings.level3 != level3_before {
+            caller.require_level3_module()?;
         }
 
         let home = &caller.home;

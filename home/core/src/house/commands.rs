@@ -174,7 +174,7 @@ impl House {
         match self.find_point(device, point) {
             Err(_) => Some("it does not exist"),
             Ok(_) if !self.connected => Some(NO_BROKER),
-            Ok((_, point)) => (!point.is_available(now)).then_some("the device is unavailable"),
+            Ok((_, point)) => (!point.takes_commands(now)).then_some("the device is unavailable"),
         }
     }
 

@@ -322,6 +322,7 @@ impl House {
         for (id, device) in &mut self.devices {
             if settings.labels.get(id) != self.settings.labels.get(id)
                 || settings.extended.devices.get(id) != self.settings.extended.devices.get(id)
+                || settings.level3.devices.get(id) != self.settings.level3.devices.get(id)
             {
                 device.changed_revision = self.revision;
             }
@@ -333,6 +334,7 @@ impl House {
         self.alerts.scan_due = now.ticks;
 
         self.configure_translator(now);
+        self.apply_silence_limits();
         self.update_rules(now);
         self.run_rules(now);
     }

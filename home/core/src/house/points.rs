@@ -27,6 +27,8 @@ pub(super) struct LivePoint {
     pub(super) has_fresh_report: bool,
     /// True if the device's availability messages say that the point is online.
     is_online: bool,
+    /// The owner's limit on the milliseconds without a fresh report, after which the point is unavailable.
+    silence_max: Option<i64>,
     /// True if the API's event streams were last notified that the point has been silent for too long.
     is_shown_silent: bool,
     /// The house's `revision` at the last change of this point.
@@ -46,9 +48,25 @@ impl LivePoint {
         self.is_online && !self.is_silent(now)
     }
 
-    /// Returns whether the point has gone without a fresh report for longer than its description allows.
+    /// Returns whether commands may be sent to the point.
+    ///
+    /// The owner's limit on silence does not count. A relay that reports only changes would otherwise never get the
+    /// command that makes it report again.
+    pub(super) fn takes_commands(&self, now: Now) -> bool {
+        self.is_online && !self.has_been_silent_for(self.description.expire_after, now)
+    }
+
+    /// Returns whether the point has gone without a fresh report for longer than its description or the owner allows.
     fn is_silent(&self, now: Now) -> bool {
-        let limit = self.description.expire_after;
+        self.has_been_silent_for(self.description.expire_after, now) || self.exceeds_silence_max(now)
+    }
+
+    /// Returns whether the point has gone without a fresh report for longer than the owner allows.
+    pub(super) fn exceeds_silence_max(&self, now: Now) -> bool {
+        self.has_been_silent_for(self.silence_max, now)
+    }
+
+    fn has_been_silent_for(&self, limit: Option<i64>, now: Now) -> bool {
         limit.is_some_and(|limit| self.series.at.is_none_or(|at| now.wall.saturating_sub(at) >= limit))
     }
 
@@ -163,7 +181,12 @@ impl House {
         series.value = series.value.and_then(|value| description.kind.convert(value));
 
         let can_alert = description.alarm_name().is_some() || description.is_battery();
+        let options = self
+            .settings
+            .level3
+            .point_options(&description.device, &description.point);
         self.points[handle.0] = Some(LivePoint {
+            silence_max: options.and_then(|options| options.silence_max),
             description,
             series,
             is_restored: restored,
@@ -178,6 +201,15 @@ impl House {
         // The last value is in the former unit, so it becomes unknown.
         if has_other_unit {
             self.on_replay(handle, None);
+        }
+    }
+
+    /// Gives each point the limit on silence that the settings have for it. `expire_points` notices the effect.
+    pub(super) fn apply_silence_limits(&mut self) {
+        for point in self.points.iter_mut().flatten() {
+            let Description { device, point: point_id, .. } = &point.description;
+            let options = self.settings.level3.point_options(device, point_id);
+            point.silence_max = options.and_then(|options| options.silence_max);
         }
     }
 

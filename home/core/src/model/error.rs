@@ -61,6 +61,9 @@ pub enum Error {
         command: upgrade the {side}"
     )]
     OlderRelease { side: &'static str },
+    /// `side`, which is `module` or `provider`, does not understand the settings of level 3.
+    #[error("the {side} runs a release before 0.1.4, which lacks this feature: upgrade the {side}")]
+    BelowLevel3 { side: &'static str },
 
     #[error("a home may have {CHANNELS_MAX} channels: delete one")]
     TooManyChannels,

@@ -10,14 +10,18 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::channel::Channel;
+use super::level3::{DeviceOptions, PointOptions, set_title};
 use super::place::Place;
-use super::point::PointKind;
+use super::point::{Description, PointKind};
 use super::rule::{Action, PointDescriptions, Rule, Scene};
-use super::settings::null_as_empty;
-use super::{Error, check_text, invalid};
+use super::settings::{Settings, null_as_empty};
+use super::{Error, Named, check_text, invalid};
 
 /// The level of this release. Release 0.1.2 announces no level, and has level 1.
-pub const SETTINGS_LEVEL: u32 = 2;
+pub const SETTINGS_LEVEL: u32 = 3;
+
+/// The level of release 0.1.3, which introduced the extended settings.
+pub const EXTENDED_LEVEL: u32 = 2;
 
 /// Longest time that a device may take to confirm a command, in milliseconds.
 pub const CONFIRM_WITHIN_MAX: i64 = 600_000;
@@ -31,7 +35,7 @@ pub struct ExtendedSettings {
     /// begun independently of each other.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) origin: Option<i64>,
-    /// The rules that level 1 cannot express (see `Rule::is_basic`).
+    /// The rules that level 1 cannot express (see `Rule::level`).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub rules: BTreeMap<String, Rule>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -65,7 +69,7 @@ pub(crate) struct PointOverrides {
     pub(crate) unit: Option<String>,
 }
 
-/// A change of a [`PointOverrides`]. A missing field keeps its value, and an empty field is cleared.
+/// A change of a point's overrides and options. A missing field keeps its value, and an empty field is cleared.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PointOverridesPatch {
@@ -75,6 +79,8 @@ pub(crate) struct PointOverridesPatch {
     pub(crate) kind: FieldPatch<PointKind>,
     #[serde(default, deserialize_with = "null_as_empty")]
     pub(crate) unit: Option<String>,
+    #[serde(default)]
+    pub(crate) silence_max: FieldPatch<i64>,
 }
 
 /// A field of a change request, which distinguishes a missing field (`Unchanged`) from one that is null (`Set(None)`).
@@ -164,75 +170,8 @@ impl ExtendedSettings {
             .collect()
     }
 
-    /// Applies a change to the owner's overrides for a device. `known` gives the points that exist.
-    pub(super) fn patch_overrides(
-        &mut self,
-        device: &str,
-        confirm_within: FieldPatch<i64>,
-        points: BTreeMap<String, PointOverridesPatch>,
-        known: &dyn PointDescriptions,
-    ) -> Result<(), Error> {
-        let mut overrides = self.devices.remove(device).unwrap_or_default();
-        confirm_within.apply(&mut overrides.confirm_within);
-
-        for (point, PointOverridesPatch { name, kind, unit }) in points {
-            let description = known.description(device, &point);
-            let can_change_type = description.as_ref().is_ok_and(|point_description| {
-                !point_description.writable && matches!(point_description.kind, PointKind::Number | PointKind::Text)
-            });
-            if let (Err(error), false) = (description, overrides.points.contains_key(&point)) {
-                return Err(invalid("points", error));
-            }
-            if matches!(kind, FieldPatch::Set(Some(_))) && !can_change_type {
-                let detail = "only a read-only number or text can change its type: omit it";
-                return Err(invalid(&format!("points.{point}.type"), detail));
-            }
-
-            let custom = overrides.points.entry(point).or_default();
-            patch_text(&mut custom.name, name);
-            patch_text(&mut custom.unit, unit);
-            kind.apply(&mut custom.kind);
-        }
-
-        overrides
-            .points
-            .retain(|_, custom| *custom != PointOverrides::default());
-        overrides.check()?;
-        if overrides != DeviceOverrides::default() {
-            self.devices.insert(device.to_owned(), overrides);
-        }
-        Ok(())
-    }
-
-    pub fn set_place(&mut self, place: Place) -> Result<Place, Error> {
-        self.place = place.checked()?;
-        self.check_dependent_rules(|rule| rule.check_references(self))?;
-        Ok(self.place.clone())
-    }
-
-    /// Adds or replaces a scene, and checks the rules that use it. Returns whether the name is new.
-    pub fn put_scene(&mut self, name: &str, scene: Scene, points: &dyn PointDescriptions) -> Result<bool, Error> {
-        scene.check(name, points)?;
-        let is_new = self
-            .scenes
-            .insert(name.to_owned(), Scene { name: None, ..scene })
-            .is_none();
-
-        let uses_scene = |rule: &Rule| rule.then.contains(&Action::Scene(name.to_owned()));
-        // A rule with `keep` retries its commands until they are confirmed, which must be possible with the new scene.
-        let check = |rule: &Rule| rule.check_references(self).and_then(|()| rule.check_keep(self, points));
-        self.check_dependent_rules(|rule| if uses_scene(rule) { check(rule) } else { Ok(()) })?;
-        Ok(is_new)
-    }
-
     pub fn scene(&self, name: &str) -> Result<&Scene, Error> {
         self.scenes.get(name).ok_or(Error::NoScene)
-    }
-
-    pub fn remove_scene(&mut self, name: &str) -> Result<(), Error> {
-        self.scene(name)?;
-        self.scenes.remove(name);
-        self.check_dependent_rules(|rule| rule.check_references(self))
     }
 
     /// Adds or replaces a channel. Returns whether the name is new.
@@ -251,26 +190,6 @@ impl ExtendedSettings {
     pub(super) fn check_channel_count(&self) -> Result<(), Error> {
         if self.channels.len() > CHANNELS_MAX {
             return Err(Error::TooManyChannels);
-        }
-        Ok(())
-    }
-
-    pub fn remove_channel(&mut self, name: &str) -> Result<(), Error> {
-        self.channels.remove(name).ok_or(Error::NoChannel)?;
-        self.check_dependent_rules(|rule| rule.check_references(self))
-    }
-
-    /// Applies `check` to every rule, and fails with a conflict if a change has taken away something that a rule needs.
-    fn check_dependent_rules(&self, check: impl Fn(&Rule) -> Result<(), Error>) -> Result<(), Error> {
-        for (name, rule) in &self.rules {
-            if let Err(error) = check(rule) {
-                let reason = match error {
-                    // The remedy is meant for the rule's author, so it is left out.
-                    Error::UnworkableRule { reason, .. } => reason,
-                    other => other.to_string(),
-                };
-                return Err(Error::InUse { rule: name.clone(), reason });
-            }
         }
         Ok(())
     }
@@ -313,5 +232,142 @@ impl ExtendedSettings {
             overrides.check()?;
         }
         self.place.clone().checked().map(drop)
+    }
+}
+
+impl Settings {
+    /// Applies a change to the owner's overrides and options for a device. `known` gives the points that exist.
+    pub(super) fn patch_overrides(
+        &mut self,
+        device: &str,
+        confirm_within: FieldPatch<i64>,
+        favourite: Option<bool>,
+        points: BTreeMap<String, PointOverridesPatch>,
+        known: &dyn PointDescriptions,
+    ) -> Result<(), Error> {
+        let mut overrides = self.extended.devices.remove(device).unwrap_or_default();
+        let mut options = self.level3.devices.remove(device).unwrap_or_default();
+        confirm_within.apply(&mut overrides.confirm_within);
+        options.favourite = favourite.unwrap_or(options.favourite);
+
+        for (point, patch) in points {
+            let description = known.description(device, &point);
+            let has_settings = overrides.points.contains_key(&point) || options.points.contains_key(&point);
+            if let (Err(error), false) = (&description, has_settings) {
+                return Err(invalid("points", error));
+            }
+            patch.check_against(&point, description.ok())?;
+
+            let point_options = options.points.entry(point.clone()).or_default();
+            patch.silence_max.apply(&mut point_options.silence_max);
+
+            let custom = overrides.points.entry(point).or_default();
+            patch_text(&mut custom.name, patch.name);
+            patch_text(&mut custom.unit, patch.unit);
+            patch.kind.apply(&mut custom.kind);
+        }
+
+        overrides
+            .points
+            .retain(|_, custom| *custom != PointOverrides::default());
+        overrides.check()?;
+        if overrides != DeviceOverrides::default() {
+            self.extended.devices.insert(device.to_owned(), overrides);
+        }
+
+        options.points.retain(|_, point| *point != PointOptions::default());
+        options.check()?;
+        if options != DeviceOptions::default() {
+            self.level3.devices.insert(device.to_owned(), options);
+        }
+        Ok(())
+    }
+
+    pub fn set_place(&mut self, place: Place) -> Result<Place, Error> {
+        self.extended.place = place.checked()?;
+        self.check_dependent_rules(|rule| rule.check_references(&self.extended))?;
+        Ok(self.extended.place.clone())
+    }
+
+    /// Returns the scenes, each with its title.
+    pub fn list_scenes(&self) -> Vec<Named<Scene>> {
+        let with_title = |(name, scene): (&String, &Scene)| Named {
+            name: name.clone(),
+            entry: Scene {
+                title: self.level3.scene_titles.get(name).cloned(),
+                ..scene.clone()
+            },
+        };
+        self.extended.scenes.iter().map(with_title).collect()
+    }
+
+    /// Adds or replaces a scene, and checks the rules that use it. Returns whether the name is new.
+    pub fn put_scene(&mut self, name: &str, scene: Scene, points: &dyn PointDescriptions) -> Result<bool, Error> {
+        scene.check(name, points)?;
+        let is_new = self.insert_scene(name, scene);
+
+        let uses_scene = |rule: &Rule| rule.then.contains(&Action::Scene(name.to_owned()));
+        // A rule with `keep` retries its commands until they are confirmed, which must be possible with the new scene.
+        let check = |rule: &Rule| {
+            rule.check_references(&self.extended)?;
+            rule.check_keep(&self.extended, points)
+        };
+        self.check_dependent_rules(|rule| if uses_scene(rule) { check(rule) } else { Ok(()) })?;
+        Ok(is_new)
+    }
+
+    /// Adds or replaces a scene without validating it. Returns whether the name is new.
+    pub(super) fn insert_scene(&mut self, name: &str, scene: Scene) -> bool {
+        set_title(&mut self.level3.scene_titles, name, scene.title.as_deref());
+
+        let stored = Scene { name: None, title: None, ..scene };
+        self.extended.scenes.insert(name.to_owned(), stored).is_none()
+    }
+
+    pub fn remove_scene(&mut self, name: &str) -> Result<(), Error> {
+        self.extended.scenes.remove(name).ok_or(Error::NoScene)?;
+        self.level3.scene_titles.remove(name);
+        self.check_dependent_rules(|rule| rule.check_references(&self.extended))
+    }
+
+    pub fn remove_channel(&mut self, name: &str) -> Result<(), Error> {
+        self.extended.channels.remove(name).ok_or(Error::NoChannel)?;
+        self.check_dependent_rules(|rule| rule.check_references(&self.extended))
+    }
+
+    /// Applies `check` to every rule, and fails with a conflict if a change has taken away something that a rule needs.
+    fn check_dependent_rules(&self, check: impl Fn(&Rule) -> Result<(), Error>) -> Result<(), Error> {
+        for (name, rule) in self.all_rules() {
+            if let Err(error) = check(rule) {
+                let reason = match error {
+                    // The remedy is meant for the rule's author, so it is left out.
+                    Error::UnworkableRule { reason, .. } => reason,
+                    other => other.to_string(),
+                };
+                return Err(Error::InUse { rule: name.clone(), reason });
+            }
+        }
+        Ok(())
+    }
+}
+
+impl PointOverridesPatch {
+    /// Checks that the change suits the point with the id `point`. The description is `None` if the point is gone.
+    fn check_against(&self, point: &str, description: Option<&Description>) -> Result<(), Error> {
+        let can_change_type = description.is_some_and(|description| {
+            !description.writable && matches!(description.kind, PointKind::Number | PointKind::Text)
+        });
+        if matches!(self.kind, FieldPatch::Set(Some(_))) && !can_change_type {
+            let detail = "only a read-only number or text can change its type: omit it";
+            return Err(invalid(&format!("points.{point}.type"), detail));
+        }
+
+        let never_reports =
+            description.is_some_and(|description| !description.reports || description.kind == PointKind::Action);
+        if matches!(self.silence_max, FieldPatch::Set(Some(_))) && never_reports {
+            let detail = "this point never reports a value: omit it";
+            return Err(invalid(&format!("points.{point}.silence_max"), detail));
+        }
+        Ok(())
     }
 }

@@ -2,8 +2,9 @@
 //! of keys. The module (the process in a household) and the provider (the service for many homes) share it.
 //!
 //! `alert` recognises alarms, low batteries and dead devices, and `channel` defines notifications and where they go.
-//! `extended` has further settings, such as scenes, and `place` has a home's time zone and coordinates. `reconcile`
-//! decides between the module's and the provider's copy of the settings. `summary` condenses readings by the hour.
+//! `extended` and `level3` have the settings that later releases have added, such as scenes, and `place` has a home's
+//! time zone and coordinates. `reconcile` decides between the module's and the provider's copy of the settings.
+//! `summary` condenses readings by the hour.
 //! `history`, `status` and `view` have the API's types for past readings, for rules and channels, and for devices.
 //!
 //! This file has the type for the current time, and the errors and checks that the submodules have in common.
@@ -11,9 +12,11 @@
 pub(crate) mod alert;
 pub mod channel;
 pub mod command;
+pub mod energy;
 mod error;
 pub mod extended;
 pub mod history;
+pub mod level3;
 pub mod place;
 pub mod point;
 pub mod reconcile;

@@ -2,15 +2,16 @@
 //! in the module (the process in the household), and the other at its provider (the service for many homes).
 //!
 //! Each side has a level, which says which settings it understands. A side of level 1 drops the extended settings,
-//! such as the notification channels.
+//! such as the notification channels, and a side of level 1 or 2 drops those of level 3.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display, Formatter};
 
 use serde::{Deserialize, Serialize};
 
-use super::extended::{ExtendedSettings, SETTINGS_LEVEL};
-use super::rule::Rule;
+use super::extended::{EXTENDED_LEVEL, ExtendedSettings, SETTINGS_LEVEL};
+use super::level3::Level3Settings;
+use super::rule::{Rule, Scene};
 use super::settings::{DeviceLabel, Key, OWNER_KEY_NAME, Settings};
 use super::{Error, check_text, invalid};
 
@@ -28,6 +29,8 @@ pub struct ReplacedSettings {
     keys: BTreeMap<String, Key>,
     #[serde(skip_serializing_if = "ExtendedSettings::is_unused")]
     extended: ExtendedSettings,
+    #[serde(skip_serializing_if = "Level3Settings::is_unused")]
+    level3: Level3Settings,
 }
 
 /// Returns the settings that both sides should have: the copy with the later edit, with the module's key named `owner`.
@@ -45,12 +48,13 @@ pub fn reconcile(module: &Settings, provider: &Settings, level: u32) -> Settings
         settings.set_owner(owner.clone());
     }
     settings.inherit_revocations(loser);
-    settings.inherit_extended(loser);
+    settings.inherit_later_levels(loser);
 
     // The result needs a new version if it differs from the winning copy, or if that copy won without being the later
     // one.
     let differs_from_winner = (&settings.keys, &settings.rules) != (&winner.keys, &winner.rules)
-        || (level >= SETTINGS_LEVEL && settings.extended != winner.extended);
+        || (level >= EXTENDED_LEVEL && settings.extended != winner.extended)
+        || (level >= SETTINGS_LEVEL && settings.level3 != winner.level3);
     if differs_from_winner || (loser.yields_to(winner) && winner.version <= loser.version) {
         settings.version = winner.version.max(loser.version).saturating_add(1);
     }
@@ -66,37 +70,64 @@ impl Settings {
         self.is_blank() && !other.is_blank() && self.owner_hash() != other.owner_hash()
     }
 
-    /// Takes over the extended settings of `replaced` that this copy cannot have known, because its side has or had
-    /// level 1.
-    fn inherit_extended(&mut self, replaced: &Self) {
-        // An origin is the version at which the extended settings were first edited. Copies with different origins were
+    /// Takes over the settings of `replaced` that this copy cannot have known, because its side has or had a lower
+    /// level.
+    fn inherit_later_levels(&mut self, replaced: &Self) {
+        // An origin is the version at which a level's settings were first edited. Copies with different origins were
         // begun independently of each other.
-        let own_origin = self.extended.origin;
-        let other_origin = replaced.extended.origin;
-        if other_origin.is_none()
-            || own_origin == other_origin
-            || (own_origin.is_some() && self.owner_hash() != replaced.owner_hash())
-        {
-            return;
+        let has_same_owner = self.owner_hash() == replaced.owner_hash();
+        let is_unknown = |own_origin: Option<i64>, other_origin: Option<i64>| {
+            other_origin.is_some() && own_origin != other_origin && (own_origin.is_none() || has_same_owner)
+        };
+        let lacks_extended = is_unknown(self.extended.origin, replaced.extended.origin);
+        let lacks_level3 = is_unknown(self.level3.origin, replaced.level3.origin);
+
+        if lacks_extended {
+            let own = std::mem::replace(&mut self.extended, replaced.extended.clone());
+            self.extended.origin = own.origin.or(self.extended.origin);
+            self.extended.merge(own);
+        }
+        if lacks_level3 {
+            let own = std::mem::replace(&mut self.level3, replaced.level3.clone());
+            self.level3.origin = own.origin.or(self.level3.origin);
+            self.level3.merge(own);
         }
 
-        let own_extended = std::mem::replace(&mut self.extended, replaced.extended.clone());
-        self.extended.merge(own_extended);
-        self.extended.origin = own_origin.or(other_origin);
+        if lacks_extended || lacks_level3 {
+            self.rename_clashing_rules();
+            self.drop_orphaned_entries();
+        }
+    }
 
-        // A basic rule that has the name of an extended rule is renamed, because names must be unique across both.
-        // The old name is cut to 56 characters, to leave room for the number within the limit of 64.
-        let clashing: Vec<_> = self
-            .rules
-            .extract_if(.., |name, _| self.extended.rules.contains_key(name))
-            .collect();
+    /// Renames each rule that has the name of a rule of a higher level, because names must be unique across all levels.
+    fn rename_clashing_rules(&mut self) {
+        let level3_rules = &self.level3.rules;
+        let mut clashing = Vec::from_iter(self.rules.extract_if(.., |name, _| {
+            self.extended.rules.contains_key(name) || level3_rules.contains_key(name)
+        }));
+        clashing.extend(
+            self.extended
+                .rules
+                .extract_if(.., |name, _| level3_rules.contains_key(name)),
+        );
+
         for (name, rule) in clashing {
+            // The old name is cut to 56 characters, to leave room for the number within the limit of 64.
             let mut names = (2..u32::MAX).map(|number| format!("{name:.56}-{number}"));
             let free_name = names.find(|name| !self.all_rules().contains_key(name));
             if let Some(free_name) = free_name {
-                self.rules.insert(free_name, rule);
+                self.insert_rule(&free_name, rule);
             }
         }
+    }
+
+    /// Removes the entries of level 3 that belong to something that a side of a lower level has deleted.
+    fn drop_orphaned_entries(&mut self) {
+        let rule_names: BTreeSet<String> = self.all_rules().into_keys().cloned().collect();
+        self.level3.rule_titles.retain(|name, _| rule_names.contains(name));
+
+        let scenes = &self.extended.scenes;
+        self.level3.scene_titles.retain(|name, _| scenes.contains_key(name));
     }
 
     /// Returns the entries that would be lost if `next` replaced these settings, or `None` if there are none.
@@ -108,20 +139,31 @@ impl Settings {
             key.name != OWNER_KEY_NAME && !next.keys.contains_key(hash) && !next.revoked.contains(hash)
         });
         let extended = self.extended.lost_to(&next.extended);
+        let level3 = self.level3.lost_to(&next.level3);
 
-        let count = labels.len() + rules.len() + keys.len() + extended.len();
-        (count > 0).then_some(ReplacedSettings { version, labels, rules, keys, extended })
+        let count = labels.len() + rules.len() + keys.len() + extended.len() + level3.len();
+        (count > 0).then_some(ReplacedSettings { version, labels, rules, keys, extended, level3 })
     }
 
     /// Puts replaced entries back, except for keys that have expired or been revoked. The devices that the entries name
     /// need not exist.
     pub fn recover(&mut self, replaced: ReplacedSettings, now: i64) -> Result<(), Error> {
-        let ReplacedSettings { labels, mut rules, keys, mut extended, .. } = replaced;
+        let ReplacedSettings {
+            labels, mut rules, keys, mut extended, mut level3, ..
+        } = replaced;
         rules.append(&mut extended.rules);
+        rules.append(&mut level3.rules);
 
         extended.check_form().map_err(|error| error.in_field("extended"))?;
+        for (name, scene) in std::mem::take(&mut extended.scenes) {
+            let title = scene.title.or_else(|| self.level3.scene_titles.get(&name).cloned());
+            self.insert_scene(&name, Scene { title, ..scene });
+        }
         self.extended.merge(extended);
         self.extended.check_channel_count()?;
+
+        level3.check_form().map_err(|error| error.in_field("level3"))?;
+        self.level3.merge(level3);
 
         for (device, DeviceLabel { name, room }) in labels {
             name.iter()
@@ -139,13 +181,15 @@ impl Settings {
         }
 
         for (name, rule) in rules {
-            let rule = Rule { name: None, ..rule };
+            let title = rule.title.or_else(|| self.level3.rule_titles.get(&name).cloned());
+            let rule = Rule { name: None, title, ..rule };
             let checked = rule
                 .check_form(&name)
                 .and_then(|()| rule.check_references(&self.extended));
             checked.map_err(|error| invalid("rules", format!("{name:.64}: {error}")))?;
             self.insert_rule(&name, rule);
         }
+        self.drop_orphaned_entries();
 
         for (hash, key) in keys {
             if hash.len() != 64 || !hash.bytes().all(|byte| byte.is_ascii_hexdigit()) {
@@ -166,10 +210,11 @@ impl Settings {
 impl Display for ReplacedSettings {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let labels = self.labels.len();
-        let rules = self.rules.len() + self.extended.rules.len();
+        let later_rules = self.extended.rules.len() + self.level3.rules.len();
+        let rules = self.rules.len() + later_rules;
         let keys = self.keys.len();
         write!(f, "names and rooms: {labels}, rules: {rules}, keys: {keys}")?;
-        match self.extended.len() - self.extended.rules.len() {
+        match self.extended.len() + self.level3.len() - later_rules {
             0 => Ok(()),
             others => write!(f, ", others: {others}"),
         }

@@ -2,14 +2,15 @@
 //!
 //! The module (the process in the household) and its provider each have a copy, which their databases store as JSON.
 //! Settings that release 0.1.2 does not know, such as scenes and notification channels, are grouped in the field
-//! `extended`. A *point* is one value of a device.
+//! `extended`, and those that release 0.1.3 does not know in `level3`. A *point* is one value of a device.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::command::Command;
-use super::extended::{ExtendedSettings, FieldPatch, PointOverridesPatch, SETTINGS_LEVEL, patch_text};
+use super::extended::{EXTENDED_LEVEL, ExtendedSettings, FieldPatch, PointOverridesPatch, SETTINGS_LEVEL, patch_text};
+use super::level3::{Level3Settings, set_title};
 use super::rule::{PointDescriptions, Rule};
 use super::{Error, Named, check_id, check_text, invalid, no_device};
 
@@ -29,8 +30,8 @@ pub struct Settings {
     pub version: i64,
     /// The names and rooms that the owner has given to devices, by device id.
     pub labels: BTreeMap<String, DeviceLabel>,
-    /// The basic rules by name, which are the rules that release 0.1.2 understands. All other rules are in `extended`,
-    /// and no name occurs in both places.
+    /// The basic rules by name, which are the rules that release 0.1.2 understands. All other rules are in `extended`
+    /// or `level3`, and no name occurs twice.
     pub rules: BTreeMap<String, Rule>,
     /// The access keys, by the hash of their secret.
     pub keys: BTreeMap<String, Key>,
@@ -39,6 +40,8 @@ pub struct Settings {
     pub revoked: Vec<String>,
     #[serde(default, skip_serializing_if = "ExtendedSettings::is_unused")]
     pub extended: ExtendedSettings,
+    #[serde(default, skip_serializing_if = "Level3Settings::is_unused")]
+    pub level3: Level3Settings,
 }
 
 /// The name and room that the owner has given to a device.
@@ -62,7 +65,10 @@ pub struct DevicePatch {
     /// The time that the device has to confirm a command, in milliseconds.
     #[serde(default)]
     confirm_within: FieldPatch<i64>,
-    /// Changes to the names, types and units of the device's points, by point id.
+    /// True if the overview shall show the device first.
+    #[serde(default)]
+    favourite: Option<bool>,
+    /// Changes to the names, types, units and options of the device's points, by point id.
     #[serde(default)]
     points: BTreeMap<String, PointOverridesPatch>,
 }
@@ -174,16 +180,27 @@ impl Settings {
         keys
     }
 
-    /// Returns the basic and the extended rules.
+    /// Returns the rules of all levels, without their titles.
     pub(crate) fn all_rules(&self) -> BTreeMap<&String, &Rule> {
-        self.rules.iter().chain(&self.extended.rules).collect()
+        let levels = [&self.rules, &self.extended.rules, &self.level3.rules];
+        levels.into_iter().flatten().collect()
     }
 
+    /// Returns the rules, each with its title.
     pub fn list_rules(&self) -> Vec<Named<Rule>> {
-        self.all_rules()
-            .into_iter()
-            .map(|(name, rule)| Named { name: name.clone(), entry: rule.clone() })
-            .collect()
+        let with_title = |(name, rule): (&String, &Rule)| Named {
+            name: name.clone(),
+            entry: Rule {
+                title: self.level3.rule_titles.get(name).cloned(),
+                ..rule.clone()
+            },
+        };
+        self.all_rules().into_iter().map(with_title).collect()
+    }
+
+    /// Returns the name of a rule for messages to people: its title if it has one.
+    pub(crate) fn rule_title<'a>(&'a self, name: &'a str) -> &'a str {
+        self.level3.rule_titles.get(name).map_or(name, String::as_str)
     }
 
     /// Validates a rule, and adds or replaces it. Returns whether its name is new.
@@ -191,7 +208,7 @@ impl Settings {
         // A rule can be paused while its devices are gone, so a change that only pauses it is not checked against the
         // home's points.
         let is_pause = self.all_rules().get(&name.to_owned()).is_some_and(|&old| {
-            rule.paused && Rule { paused: true, ..old.clone() } == Rule { name: None, ..rule.clone() }
+            rule.paused && Rule { paused: true, ..old.clone() } == Rule { name: None, title: None, ..rule.clone() }
         });
         if is_pause {
             rule.check_form(name)?;
@@ -202,34 +219,39 @@ impl Settings {
         Ok(self.insert_rule(name, rule))
     }
 
-    /// Adds or replaces a rule without validating it. Returns whether its name is new.
+    /// Adds or replaces a rule and its title without validating them. Returns whether the rule's name is new.
     pub(crate) fn insert_rule(&mut self, name: &str, rule: Rule) -> bool {
         let is_new = self.remove_rule(name).is_err();
-        let rules = if rule.is_basic() {
-            &mut self.rules
-        } else {
-            &mut self.extended.rules
+        set_title(&mut self.level3.rule_titles, name, rule.title.as_deref());
+
+        let rules = match rule.level() {
+            1 => &mut self.rules,
+            EXTENDED_LEVEL => &mut self.extended.rules,
+            _ => &mut self.level3.rules,
         };
-        rules.insert(name.to_owned(), Rule { name: None, ..rule });
+        rules.insert(name.to_owned(), Rule { name: None, title: None, ..rule });
         is_new
     }
 
     pub fn remove_rule(&mut self, name: &str) -> Result<(), Error> {
+        self.level3.rule_titles.remove(name);
         self.rules
             .remove(name)
             .or_else(|| self.extended.rules.remove(name))
+            .or_else(|| self.level3.rules.remove(name))
             .map(drop)
             .ok_or(Error::NoRule)
     }
 
-    /// Returns the part of the settings to send to a module or provider with the given protocol level. An older level
-    /// does not get the extended settings.
-    pub fn for_level(self, level: u32) -> Self {
-        if level >= SETTINGS_LEVEL {
-            self
-        } else {
-            Self { extended: ExtendedSettings::default(), ..self }
+    /// Returns the part of the settings to send to a module or provider with the given protocol level.
+    pub fn for_level(mut self, level: u32) -> Self {
+        if level < SETTINGS_LEVEL {
+            self.level3 = Level3Settings::default();
         }
+        if level < EXTENDED_LEVEL {
+            self.extended = ExtendedSettings::default();
+        }
+        self
     }
 
     /// Sets `confirm_by` on a command that awaits its result, if the owner has given its device a time to confirm that
@@ -323,8 +345,7 @@ impl Settings {
             patch_text(old, new);
         }
 
-        self.extended
-            .patch_overrides(device, change.confirm_within, change.points, points)?;
+        self.patch_overrides(device, change.confirm_within, change.favourite, change.points, points)?;
 
         if label == DeviceLabel::default() {
             self.labels.remove(device);
@@ -338,10 +359,11 @@ impl Settings {
     pub fn forget_device(&mut self, device: &str) {
         self.labels.remove(device);
         self.extended.devices.remove(device);
+        self.level3.devices.remove(device);
     }
 
     /// Returns whether the settings look unedited: they have no labels, no basic rules, no revoked keys and no key
-    /// other than `owner`. The extended settings are not considered.
+    /// other than `owner`. The settings of later levels are not considered.
     pub fn is_blank(&self) -> bool {
         let has_keys = !self.revoked.is_empty() || self.keys.values().any(|key| key.name != OWNER_KEY_NAME);
         self.labels.is_empty() && self.rules.is_empty() && !has_keys
@@ -357,6 +379,9 @@ impl Settings {
             if !self.extended.is_unused() {
                 // The origin is the version at which the extended settings were first edited.
                 self.extended.origin.get_or_insert(self.version);
+            }
+            if !self.level3.is_unused() {
+                self.level3.origin.get_or_insert(self.version);
             }
             if self.is_blank() {
                 // Blank settings count as unedited, and can lose to the other side's copy whatever their version. A

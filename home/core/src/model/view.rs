@@ -12,6 +12,7 @@ use super::alert::is_dead;
 use super::channel::Alert;
 use super::command::Command;
 use super::extended::PointOverrides;
+use super::level3::PointOptions;
 use super::point::{Description, DeviceGroup, PointKind, PointTraits, Value};
 use super::settings::{Role, Settings};
 
@@ -36,6 +37,8 @@ pub struct Session {
     /// scenes and notification channels.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outdated: Option<&'static str>,
+    /// The highest level of the settings that both module and provider understand.
+    pub level: u32,
 }
 
 /// An item of an event stream: the new state of a device or a command.
@@ -74,6 +77,9 @@ pub struct DeviceView {
     /// Triggers, settings and diagnostic points count as main points only if the device has no others.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dead: bool,
+    /// True if the owner wants the overview to show the device first.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub favourite: bool,
     /// The time that the owner allows the device to confirm a command, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub confirm_within: Option<i64>,
@@ -109,9 +115,17 @@ pub struct PointView {
     /// `Some(false)` if the point does not report its value, and so cannot confirm a command. Otherwise `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reports: Option<bool>,
-    /// The owner's overrides of the point's name, type and unit.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) custom: Option<PointOverrides>,
+    pub(crate) custom: Option<CustomPointSettings>,
+}
+
+/// The owner's settings for a point: the overrides of its name, type and unit, and its options.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct CustomPointSettings {
+    #[serde(flatten)]
+    overrides: PointOverrides,
+    #[serde(flatten)]
+    options: PointOptions,
 }
 
 impl DeviceView {
@@ -126,6 +140,7 @@ impl DeviceView {
             room: label.room,
             group: None,
             dead: false,
+            favourite: settings.level3.is_favourite(id),
             confirm_within: settings.extended.confirm_within(id),
             points: BTreeMap::new(),
         }
@@ -156,11 +171,15 @@ pub type PointState<'a> = (&'a Description, Option<&'a Value>, Option<i64>, bool
 impl PointView {
     fn new((description, value, at, available): PointState<'_>, settings: &Settings) -> Self {
         let &Description { kind, writable, min, max, step, .. } = description;
-        let custom = settings
+        let overrides = settings
             .extended
-            .point_overrides(&description.device, &description.point)
-            .cloned();
-        let PointOverrides { name, unit, .. } = custom.clone().unwrap_or_default();
+            .point_overrides(&description.device, &description.point);
+        let options = settings.level3.point_options(&description.device, &description.point);
+        let custom = CustomPointSettings {
+            overrides: overrides.cloned().unwrap_or_default(),
+            options: options.cloned().unwrap_or_default(),
+        };
+        let PointOverrides { name, unit, .. } = custom.overrides.clone();
 
         Self {
             name: name.unwrap_or_else(|| description.name.clone()),
@@ -177,7 +196,7 @@ impl PointView {
             traits: description.traits.clone(),
             alert: description.alert_for(value),
             reports: (!description.reports).then_some(false),
-            custom,
+            custom: (custom != CustomPointSettings::default()).then_some(custom),
         }
     }
 }

@@ -197,6 +197,7 @@ async fn get_session(caller: Caller) -> RestResult {
         server: "provider",
         uplink,
         outdated,
+        level: caller.home.level.min(model::extended::SETTINGS_LEVEL),
     }))
 }
 

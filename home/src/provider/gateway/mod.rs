@@ -192,6 +192,7 @@ async fn forward(State(gateway): State<Gateway>, request: Request) -> Result<Res
         "scenes" if parts.uri.path().split('/').nth(4).is_some() => Role::Commander,
         "session" | "devices" | "commands" | "stream" | "status" | "skipped" => Role::Commander,
         "homes" | "regions" | "keys" | "rules" | "scenes" | "channels" | "place" | "settings" => Role::Registry,
+        "virtual" | "heartbeat" => Role::Registry,
         "history" | "consumption" => Role::Telemetry,
         _ => return Err(crate::api::web::no_route()),
     };

@@ -53,7 +53,8 @@ impl RuleEntry {
     }
 
     fn send_notification(&mut self, house: &mut House, text: String, channel: Option<&str>, serial: u64, now: Now) {
-        let mut notification = Notification::new(NotificationCause::Message, self.name.clone(), text, now.wall);
+        let title = house.settings.rule_title(&self.name).to_owned();
+        let mut notification = Notification::new(NotificationCause::Message, title, text, now.wall);
         notification.rule = Some(self.name.clone());
         if let Condition::Point(test) = &self.rule.when {
             notification.title = house.device_title(&test.device);
@@ -122,7 +123,7 @@ impl RuleEntry {
 
         house.warnings.push(format!("the rule {} fails: {detail}", self.name));
         let cause = NotificationCause::Alert(Alert::Rule);
-        let title = format!("The rule {} fails", self.name);
+        let title = format!("The rule {} fails", house.settings.rule_title(&self.name));
         let notification = Notification::new(cause, title, detail.to_owned(), now.wall);
         let notification = Notification { rule: Some(self.name.clone()), ..notification };
         house

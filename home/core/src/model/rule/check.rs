@@ -73,6 +73,7 @@ impl Rule {
     /// Checks the properties of the rule that depend neither on devices nor on other settings.
     pub(crate) fn check_form(&self, name: &str) -> Result<(), Error> {
         check_name(name, self.name.as_ref())?;
+        check_text("title", self.title.as_deref().unwrap_or_default())?;
         if self.only_if.len() > CONDITIONS_MAX {
             return Err(invalid("if", format!("use at most {CONDITIONS_MAX} conditions")));
         }
@@ -338,6 +339,7 @@ impl Scene {
 
     pub(crate) fn check_form(&self, name: &str) -> Result<(), Error> {
         check_name(name, self.name.as_ref())?;
+        check_text("title", self.title.as_deref().unwrap_or_default())?;
         if !(1..=TARGETS_MAX).contains(&self.set.len()) {
             return Err(invalid("set", format!("list 1 to {TARGETS_MAX} values")));
         }

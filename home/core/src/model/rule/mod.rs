@@ -6,6 +6,7 @@ mod json;
 
 use serde::{Deserialize, Serialize};
 
+use super::extended::EXTENDED_LEVEL;
 use super::place::{Moment, Window};
 use super::point::{Description, Value};
 use crate::model::Error;
@@ -18,6 +19,9 @@ pub struct Rule {
     /// the name.
     #[serde(default, skip_serializing)]
     pub(crate) name: Option<String>,
+    /// A name for people, in any language. The settings keep it apart from the rule, so that it needs no higher level.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) title: Option<String>,
     pub(crate) when: Condition,
     #[serde(rename = "if", default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) only_if: Vec<Condition>,
@@ -118,6 +122,9 @@ pub struct Scene {
     /// The scene's name, which a request may repeat from its path. It is not stored.
     #[serde(default, skip_serializing)]
     pub(crate) name: Option<String>,
+    /// A name for people, in any language. The settings keep it apart from the scene.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) title: Option<String>,
     pub set: Vec<PointTarget>,
 }
 
@@ -156,13 +163,15 @@ impl Rule {
         }
     }
 
-    /// Returns whether release 0.1.2, which knows only level 1 of the settings format, supports the rule. Such a basic
-    /// rule has one comparison, one command and no options.
-    pub fn is_basic(&self) -> bool {
-        matches!(
+    /// Returns the lowest level of the settings format that can express the rule, apart from its title.
+    ///
+    /// Release 0.1.2 has level 1, whose *basic* rules have one comparison, one command and no options.
+    pub fn level(&self) -> u32 {
+        let is_basic = matches!(
             (&self.when, &*self.then),
             (Condition::Point(PointTest { duration: None, .. }), [Action::Set(_)])
         ) && self.only_if.is_empty()
-            && !(self.keep || self.paused)
+            && !(self.keep || self.paused);
+        if is_basic { 1 } else { EXTENDED_LEVEL }
     }
 }

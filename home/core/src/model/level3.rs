@@ -1,0 +1,153 @@
+//! Defines the settings of a home that need level 3, which release 0.1.4 introduced.
+//!
+//! The module (the process in the household) and its provider (the service for many homes) each announce a level, which
+//! says which settings they understand. An older side refuses a rule, scene or channel that has an unknown field. All
+//! that is new therefore stays in this one section, which is not sent to such a side, even if the API shows it as a
+//! field of an older object.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::energy::EnergySettings;
+use super::rule::Rule;
+use super::{DAY, Error, check_id, check_text, invalid};
+
+/// The shortest time that the owner may give a point as its longest silence, in milliseconds.
+const SILENCE_LIMIT_MIN: i64 = 10_000;
+
+/// The longest time that the owner may give a point as its longest silence, in milliseconds.
+const SILENCE_LIMIT_MAX: i64 = 30 * DAY;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Level3Settings {
+    /// The version of the settings when this section was first edited. Two copies with different origins were begun
+    /// independently of each other.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<i64>,
+    /// The rules that level 2 cannot express.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) rules: BTreeMap<String, Rule>,
+    /// The titles of the rules of all levels, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) rule_titles: BTreeMap<String, String>,
+    /// The titles of the scenes, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) scene_titles: BTreeMap<String, String>,
+    /// The owner's options for devices, by device id.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) devices: BTreeMap<String, DeviceOptions>,
+    #[serde(skip_serializing_if = "EnergySettings::is_empty")]
+    pub energy: EnergySettings,
+}
+
+/// The owner's options for a device.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct DeviceOptions {
+    /// True if the overview shows the device first.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) favourite: bool,
+    /// The options for the device's points (its single values), by point id.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) points: BTreeMap<String, PointOptions>,
+}
+
+/// The owner's options for a point.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PointOptions {
+    /// The milliseconds without a fresh report after which the point is unavailable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) silence_max: Option<i64>,
+}
+
+impl DeviceOptions {
+    pub(super) fn check(&self) -> Result<(), Error> {
+        for (point, options) in &self.points {
+            check_text("points", point)?;
+
+            let allowed_silence = SILENCE_LIMIT_MIN..=SILENCE_LIMIT_MAX;
+            if options.silence_max.is_some_and(|time| !allowed_silence.contains(&time)) {
+                return Err(invalid(
+                    &format!("points.{point}.silence_max"),
+                    format!("use milliseconds, from {SILENCE_LIMIT_MIN} (10 seconds) to 30 days"),
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Level3Settings {
+    pub(crate) fn is_unused(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns the number of entries.
+    pub(crate) fn len(&self) -> usize {
+        self.rules.len() + self.rule_titles.len() + self.scene_titles.len() + self.devices.len() + self.energy.len()
+    }
+
+    pub(crate) fn is_favourite(&self, device: &str) -> bool {
+        self.devices.get(device).is_some_and(|options| options.favourite)
+    }
+
+    pub(crate) fn point_options(&self, device: &str, point: &str) -> Option<&PointOptions> {
+        self.devices.get(device)?.points.get(point)
+    }
+
+    /// Returns the entries of these settings that `next` lacks or has changed.
+    pub(super) fn lost_to(&self, next: &Self) -> Self {
+        Self {
+            origin: None,
+            rules: entries_lost_to(&self.rules, &next.rules),
+            rule_titles: entries_lost_to(&self.rule_titles, &next.rule_titles),
+            scene_titles: entries_lost_to(&self.scene_titles, &next.scene_titles),
+            devices: entries_lost_to(&self.devices, &next.devices),
+            energy: self.energy.lost_to(&next.energy),
+        }
+    }
+
+    /// Adds the entries of other settings, which replace existing entries with the same names.
+    pub(super) fn merge(&mut self, other: Self) {
+        self.rules.extend(other.rules);
+        self.rule_titles.extend(other.rule_titles);
+        self.scene_titles.extend(other.scene_titles);
+        self.devices.extend(other.devices);
+        self.energy.merge(other.energy);
+    }
+
+    /// Validates all entries except the rules. This is for entries that were not added through their own API routes.
+    pub(super) fn check_form(&self) -> Result<(), Error> {
+        for (name, title) in self.rule_titles.iter().chain(&self.scene_titles) {
+            check_id("name", name)?;
+            check_text("title", title)?;
+        }
+
+        for (device, options) in &self.devices {
+            check_text("devices", device)?;
+            options.check()?;
+        }
+
+        self.energy.check_form()
+    }
+}
+
+/// Stores the title of the entry `name` in `titles`. A missing or blank title removes the former one.
+pub(super) fn set_title(titles: &mut BTreeMap<String, String>, name: &str, title: Option<&str>) {
+    match title.map(str::trim).filter(|title| !title.is_empty()) {
+        Some(title) => titles.insert(name.to_owned(), title.to_owned()),
+        None => titles.remove(name),
+    };
+}
+
+/// Returns the entries of `present` that `next` lacks or has changed.
+pub(super) fn entries_lost_to<T: Clone + PartialEq>(
+    present: &BTreeMap<String, T>,
+    next: &BTreeMap<String, T>,
+) -> BTreeMap<String, T> {
+    let mut lost = present.clone();
+    lost.retain(|name, entry| next.get(name) != Some(entry));
+    lost
+}

@@ -1,0 +1,1 @@
+// Acknowledges alarms.

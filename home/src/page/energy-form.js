@@ -1,0 +1,1 @@
+// The form that chooses the meters and the price.

@@ -1,0 +1,2 @@
+// The energy of the whole house.
+export { Energy } from './consumption.js'

@@ -1,0 +1,1 @@
+// The URL that the module calls to show that it is alive.

@@ -1,0 +1,1 @@
+//! Tests the energy of a house, and the corrections of its meters.

@@ -1,0 +1,1 @@
+//! Tests alarms, and what happens when a module falls silent.
