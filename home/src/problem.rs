@@ -75,6 +75,7 @@ fn status_and_title(error: &Error) -> (u16, &'static str) {
         Error::NoPoint(_) => (404, "no such point"),
         Error::NoCommand => (404, "no such command"),
         Error::NoRule => (404, "no such rule"),
+        Error::NoVirtualPoint => (404, "no such virtual point"),
         Error::NoScene => (404, "no such scene"),
         // A channel is a destination for notifications.
         Error::NoChannel => (404, "no such channel"),
@@ -83,7 +84,9 @@ fn status_and_title(error: &Error) -> (u16, &'static str) {
         Error::KeyNameTaken => (409, "name taken"),
         // The owner's key can only be replaced by deleting its file.
         Error::OwnerKeyStays => (409, "the owner's key stays"),
-        Error::InUse { .. } => (409, "in use"),
+        Error::DeviceIsVirtual => (409, "virtual point"),
+        Error::TooManyVirtualPoints { .. } => (409, "too many virtual points"),
+        Error::InUse { .. } | Error::VirtualPointInUse { .. } => (409, "in use"),
         Error::OlderRelease { .. } | Error::BelowLevel3 { .. } => (409, "older release"),
         Error::TooManyChannels => (409, "too many channels"),
         Error::QueueFull => (409, "queue full"),

@@ -100,6 +100,7 @@ pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Se
             put(put_channel::<A>).delete(remove(Settings::remove_channel)),
         )
         .route("/api/place", get(place).put(put_place::<A>))
+        .merge(super::virtual_points::routes::<A, S>())
         .merge(super::energy::settings_routes::<A, S>())
 }
 

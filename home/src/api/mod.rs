@@ -5,6 +5,7 @@ pub(crate) mod automation;
 mod convert;
 pub(crate) mod energy;
 pub(crate) mod grpc;
+mod virtual_points;
 pub(crate) mod web;
 
 /// Returns the hash of the bearer key in an `authorization` header. A missing or malformed header counts as an empty

@@ -18,6 +18,7 @@ mod command;
 mod decode;
 mod delivery;
 mod discovery;
+mod formula;
 mod ids;
 mod limits;
 mod reading;
@@ -39,6 +40,7 @@ use jiff::tz::TimeZone;
 
 use self::color::Color;
 use self::discovery::DiscoveryTopic;
+pub use self::formula::Formula;
 use self::ids::IdOwners;
 use self::limits::{FuelMeter, Limit};
 use self::reading::DeviceMessage;
@@ -78,6 +80,17 @@ pub struct EncodedCommand {
 }
 
 impl EncodedCommand {
+    /// Returns the command for a point that belongs to no device, and so needs no messages.
+    pub(crate) fn without_messages(value: Value) -> Self {
+        Self {
+            messages: Vec::new(),
+            expected: value,
+            turns_on: None,
+            call_id: None,
+            tolerance: 0,
+        }
+    }
+
     /// Returns whether a report shows the wanted value.
     pub(crate) fn is_reached_by(&self, report: &Value) -> bool {
         match (&self.expected, report) {
@@ -164,6 +177,15 @@ impl DeviceTranslator {
     pub(crate) fn set_prefixes(&mut self, prefixes: Vec<String>) {
         self.prefixes = prefixes;
         self.prefixes.retain(|prefix| prefix != discovery::DEFAULT_PREFIX);
+    }
+
+    /// Returns a handle that no device's point gets until it is released. The caller uses it for a point of its own.
+    pub(crate) fn reserve_handle(&mut self) -> PointHandle {
+        self.registry.reserve_handle()
+    }
+
+    pub(crate) fn release_handle(&mut self, handle: PointHandle) {
+        self.registry.release_handle(handle);
     }
 
     /// Sets the Unix time, in milliseconds, that templates see.

@@ -226,6 +226,19 @@ impl PointRegistry {
         handle
     }
 
+    /// Returns a handle that is not in use.
+    pub(super) fn reserve_handle(&mut self) -> PointHandle {
+        self.free_handles.pop().unwrap_or_else(|| {
+            self.points.push(None);
+            PointHandle(self.points.len() - 1)
+        })
+    }
+
+    /// Takes back a reserved handle for which no point was created.
+    pub(super) fn release_handle(&mut self, handle: PointHandle) {
+        self.free_handles.push(handle);
+    }
+
     /// Creates a point, and adds its inputs and availability signals to `replays`.
     fn create_point(
         &mut self,
@@ -233,10 +246,7 @@ impl PointRegistry {
         replays: &mut Vec<Listener>,
         changes: &mut Vec<DeviceChange>,
     ) -> PointHandle {
-        let handle = self.free_handles.pop().unwrap_or_else(|| {
-            self.points.push(None);
-            PointHandle(self.points.len() - 1)
-        });
+        let handle = self.reserve_handle();
         let description = &claim.spec.description;
         self.handles
             .entry(description.device.as_str().into())

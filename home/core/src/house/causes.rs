@@ -87,6 +87,11 @@ impl CauseTracker {
         Some(source)
     }
 
+    /// Records that the rules of `chain` have caused the point's present value through another point.
+    pub(super) fn follow_chain(&mut self, chain: Option<RuleChain>, now: Now) {
+        self.last_commanded = chain.map(|chain| (now.ticks, chain));
+    }
+
     /// Returns whether no awaited command would give the point a value other than `value`.
     pub(super) fn awaits_only(&self, value: &Value) -> bool {
         self.awaited.iter().all(|awaited| awaited.command.is_reached_by(value))

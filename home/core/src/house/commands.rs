@@ -164,6 +164,10 @@ impl House {
     pub(super) fn encode_command(&self, device: &str, point: &str, value: &Value) -> Result<EncodedCommand, Error> {
         let (handle, found) = self.find_point(device, point)?;
         found.description.check_command(value)?;
+        if found.is_virtual {
+            return Ok(EncodedCommand::without_messages(value.clone()));
+        }
+
         self.translator
             .encode(handle, value)
             .map_err(|reason| invalid("value", reason))
@@ -173,6 +177,7 @@ impl House {
     pub(super) fn unreachable_reason(&self, device: &str, point: &str, now: Now) -> Option<&'static str> {
         match self.find_point(device, point) {
             Err(_) => Some("it does not exist"),
+            Ok((_, point)) if point.is_virtual => (!point.is_online).then_some("an input has no current value"),
             Ok(_) if !self.connected => Some(NO_BROKER),
             Ok((_, point)) => (!point.takes_commands(now)).then_some("the device is unavailable"),
         }
@@ -209,7 +214,9 @@ impl House {
     ) -> Result<(), Error> {
         self.translator.set_time(now.wall);
         let encoded = self.encode_command(&command.device, &command.point, &command.value)?;
-        let point_reports = self.find_point(&command.device, &command.point)?.1.description.reports;
+        let (handle, point) = self.find_point(&command.device, &command.point)?;
+        let point_reports = point.description.reports;
+        let is_virtual = point.is_virtual;
 
         let deadline = now.after(command.expires_at.saturating_sub(now.wall));
         if now.until(deadline) <= 0 {
@@ -259,13 +266,17 @@ impl House {
             turns_on,
             origin: origin.clone(),
         });
+        if is_virtual {
+            self.virtual_points.queue_command(handle, command.value.clone());
+        }
         self.open_commands.push(OpenCommand {
             command,
             origin,
             deadline,
             encoded,
             point_reports,
-            published_at: None,
+            // A command for a virtual point has no messages that would have to wait for the commit.
+            published_at: is_virtual.then_some(now.ticks),
             is_reached: false,
             is_lamp_off,
         });

@@ -26,6 +26,7 @@ mod rules;
 mod tests;
 mod unsaved;
 mod views;
+mod virtual_points;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem;
@@ -34,7 +35,7 @@ use std::sync::Arc;
 use crate::devices::{DeviceChange, DeviceTranslator, PointHandle, Publish};
 use crate::model::place::Calendar;
 use crate::model::settings::Settings;
-use crate::model::{Error, Now, no_device};
+use crate::model::{Error, Now, no_device, virtual_point};
 use channels::Channels;
 pub use channels::{ChannelDelivery, DeliveryError};
 use commands::OpenCommand;
@@ -79,6 +80,7 @@ pub struct House {
     open_commands: Vec<OpenCommand>,
     /// The latest command for each point, which a delayed command from the provider must not undo.
     precedence: precedence::CommandPrecedence,
+    virtual_points: virtual_points::VirtualPoints,
     rules: rules::RuleEngine,
     /// News about commands that the rules have not handled yet.
     rule_events: Vec<rules::CommandEvent>,
@@ -162,6 +164,9 @@ impl House {
             let is_description = false;
             house.restore_message(topic, payload, is_description, now);
         }
+
+        let is_edit = false;
+        house.define_virtual_points(is_edit, now);
         house
     }
 
@@ -261,6 +266,7 @@ impl House {
 
         self.translator.start_liveness_check();
         self.rules.wake_all();
+        self.virtual_points.outdate_all();
         for point in self.points.iter_mut().flatten() {
             point.causes.reported_since_reachable = false;
         }
@@ -294,6 +300,12 @@ impl House {
     pub fn forget_device(&mut self, device: &str, now: Now) -> Result<(), Error> {
         if !self.devices.contains_key(device) {
             return Err(no_device(device));
+        }
+        if self
+            .find_point(device, virtual_point::POINT_ID)
+            .is_ok_and(|(_, point)| point.is_virtual)
+        {
+            return Err(Error::DeviceIsVirtual);
         }
         if !self.connected {
             return Err(Error::NoBroker);
@@ -336,6 +348,8 @@ impl House {
         self.configure_translator(now);
         self.apply_silence_limits();
         self.update_rules(now);
+        let is_edit = true;
+        self.define_virtual_points(is_edit, now);
         self.run_rules(now);
     }
 

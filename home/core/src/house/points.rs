@@ -12,6 +12,7 @@ use super::{House, SavedPoint, Series};
 use crate::devices::PointHandle;
 use crate::model::alert::SILENCE_MAX;
 use crate::model::point::{Description, PointKind, Value};
+use crate::model::virtual_point::virtual_name;
 use crate::model::{Error, Now, check_text, no_device, no_point};
 
 /// The time after which an unchanged value is stored again, in milliseconds.
@@ -26,7 +27,9 @@ pub(super) struct LivePoint {
     /// True if the point has had a fresh report since this process started.
     pub(super) has_fresh_report: bool,
     /// True if the device's availability messages say that the point is online.
-    is_online: bool,
+    pub(super) is_online: bool,
+    /// True if the point belongs to no physical device, and so needs no broker.
+    pub(super) is_virtual: bool,
     /// The owner's limit on the milliseconds without a fresh report, after which the point is unavailable.
     silence_max: Option<i64>,
     /// True if the API's event streams were last notified that the point has been silent for too long.
@@ -136,6 +139,24 @@ impl House {
             .ok_or_else(|| no_point(point))
     }
 
+    /// Returns the value of a point, unless the point is *lost*: unavailable, outdated, or cut off with the broker.
+    pub(super) fn current_value(&self, handle: PointHandle, now: Now) -> Option<&Value> {
+        let point = self.point(handle)?;
+        let is_current =
+            point.is_available(now) && (point.is_virtual || (self.connected && !self.is_outdated(point, now)));
+        point.series.value.as_ref().filter(|_| is_current)
+    }
+
+    /// Returns whether a point's value is outdated because the point has long been silent and its device counts as
+    /// dead.
+    fn is_outdated(&self, point: &LivePoint, now: Now) -> bool {
+        point.series.at.is_some_and(|at| now.wall - at >= SILENCE_MAX)
+            && self
+                .devices
+                .get(&point.description.device)
+                .is_some_and(|device| self.is_dead(device, now))
+    }
+
     /// Returns whether a point has reported `false`.
     pub(super) fn is_off(&self, device: &str, point: &str) -> bool {
         self.find_point(device, point)
@@ -158,6 +179,7 @@ impl House {
 
         self.revision += 1;
         self.rules.on_described(&description.device);
+        self.virtual_points.on_described(&description.device);
         let device = self.devices.entry(description.device.clone()).or_default();
         device.points.insert(description.point.clone(), handle);
         device.name = description.device_name.clone().or(device.name.take());
@@ -187,6 +209,7 @@ impl House {
             .point_options(&description.device, &description.point);
         self.points[handle.0] = Some(LivePoint {
             silence_max: options.and_then(|options| options.silence_max),
+            is_virtual: virtual_name(&description.device, &description.point).is_some(),
             description,
             series,
             is_restored: restored,
@@ -225,6 +248,7 @@ impl House {
 
         self.revision += 1;
         self.rules.on_described(&description.device);
+        self.virtual_points.on_described(&description.device);
         if let Some(device) = self.devices.get_mut(&description.device) {
             device.points.remove(&description.point);
             device.changed_revision = self.revision;
@@ -265,6 +289,7 @@ impl House {
                 self.withdraw_extra_time(handle);
             }
             self.rules.wake(handle);
+            self.virtual_points.on_input_changed(handle);
         }
     }
 
@@ -275,6 +300,7 @@ impl House {
         {
             point.series.value = value;
             self.rules.wake(handle);
+            self.virtual_points.on_input_changed(handle);
         }
     }
 
@@ -302,6 +328,7 @@ impl House {
             self.check_alert(handle, now);
         }
         self.pass_report_to_rules(handle, previous.as_ref(), source);
+        self.virtual_points.on_input_reported(handle);
         if was_silent || was_stale {
             self.rules.wake(handle);
         }
@@ -353,9 +380,11 @@ impl House {
                 self.revision += 1;
                 point.changed_revision = self.revision;
                 self.rules.wake(PointHandle(handle));
+                self.virtual_points.on_input_changed(PointHandle(handle));
             }
         }
 
+        self.review_virtual_points(now);
         self.run_rules(now);
         self.scan_alerts(now);
     }

@@ -93,6 +93,7 @@ impl House {
             .skipped()
             .into_iter()
             .map(|(topic, reason)| SkippedMessage { topic, reason })
+            .chain(self.virtual_points.problems())
             .collect()
     }
 

@@ -46,6 +46,8 @@ pub enum Error {
     NoChannel,
     #[error("no key has this name")]
     NoKey,
+    #[error("no virtual point has this name")]
+    NoVirtualPoint,
 
     #[error("another command has the id {0}: choose a new one")]
     CommandIdTaken(String),
@@ -55,6 +57,11 @@ pub enum Error {
     OwnerKeyStays,
     #[error("this would break the rule {rule} ({reason}): change or delete that rule first")]
     InUse { rule: String, reason: String },
+    /// A virtual point cannot be changed or deleted. `user` is a rule, a scene or another virtual point.
+    #[error("this would break the {user} ({reason}): change or delete that first")]
+    VirtualPointInUse { user: String, reason: String },
+    #[error("this device is a virtual point: delete it at /api/virtual")]
+    DeviceIsVirtual,
     /// `side`, which is `module` or `provider`, is too old to support a feature.
     #[error(
         "the {side} runs an older release, which has only names, rooms, keys, and rules with one condition and one \
@@ -67,6 +74,8 @@ pub enum Error {
 
     #[error("a home may have {CHANNELS_MAX} channels: delete one")]
     TooManyChannels,
+    #[error("a home may have {limit} virtual points: delete one")]
+    TooManyVirtualPoints { limit: usize },
     #[error("{OPEN_COMMANDS_MAX} commands await confirmation: try again when some have ended")]
     TooManyCommands,
     #[error("{STREAMS_MAX} streams are open: close one")]

@@ -15,6 +15,7 @@ use super::place::Place;
 use super::point::{Description, PointKind};
 use super::rule::{Action, PointDescriptions, Rule, Scene};
 use super::settings::{Settings, null_as_empty};
+use super::virtual_point::{WithVirtualPoints, virtual_name};
 use super::{Error, Named, check_text, invalid};
 
 /// The level of this release. Release 0.1.2 announces no level, and has level 1.
@@ -303,6 +304,7 @@ impl Settings {
 
     /// Adds or replaces a scene, and checks the rules that use it. Returns whether the name is new.
     pub fn put_scene(&mut self, name: &str, scene: Scene, points: &dyn PointDescriptions) -> Result<bool, Error> {
+        let points = &WithVirtualPoints::new(self, points);
         scene.check(name, points)?;
         let is_new = self.insert_scene(name, scene);
 
@@ -344,7 +346,8 @@ impl Settings {
                     Error::UnworkableRule { reason, .. } => reason,
                     other => other.to_string(),
                 };
-                return Err(Error::InUse { rule: name.clone(), reason });
+                let rule = self.rule_title(name).to_owned();
+                return Err(Error::InUse { rule, reason });
             }
         }
         Ok(())
@@ -355,10 +358,11 @@ impl PointOverridesPatch {
     /// Checks that the change suits the point with the id `point`. The description is `None` if the point is gone.
     fn check_against(&self, point: &str, description: Option<&Description>) -> Result<(), Error> {
         let can_change_type = description.is_some_and(|description| {
-            !description.writable && matches!(description.kind, PointKind::Number | PointKind::Text)
+            let is_virtual = virtual_name(&description.device, &description.point).is_some();
+            !description.writable && !is_virtual && matches!(description.kind, PointKind::Number | PointKind::Text)
         });
         if matches!(self.kind, FieldPatch::Set(Some(_))) && !can_change_type {
-            let detail = "only a read-only number or text can change its type: omit it";
+            let detail = "only a device's read-only number or text can change its type: omit it";
             return Err(invalid(&format!("points.{point}.type"), detail));
         }
 

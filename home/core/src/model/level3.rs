@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::energy::EnergySettings;
 use super::rule::Rule;
+use super::virtual_point::VirtualPoint;
 use super::{DAY, Error, check_id, check_text, invalid};
 
 /// The shortest time that the owner may give a point as its longest silence, in milliseconds.
@@ -35,6 +36,8 @@ pub struct Level3Settings {
     /// The titles of the scenes, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) scene_titles: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) virtual_points: BTreeMap<String, VirtualPoint>,
     /// The owner's options for devices, by device id.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) devices: BTreeMap<String, DeviceOptions>,
@@ -86,7 +89,8 @@ impl Level3Settings {
 
     /// Returns the number of entries.
     pub(crate) fn len(&self) -> usize {
-        self.rules.len() + self.rule_titles.len() + self.scene_titles.len() + self.devices.len() + self.energy.len()
+        let titles = self.rule_titles.len() + self.scene_titles.len();
+        self.rules.len() + titles + self.virtual_points.len() + self.devices.len() + self.energy.len()
     }
 
     pub(crate) fn is_favourite(&self, device: &str) -> bool {
@@ -104,6 +108,7 @@ impl Level3Settings {
             rules: entries_lost_to(&self.rules, &next.rules),
             rule_titles: entries_lost_to(&self.rule_titles, &next.rule_titles),
             scene_titles: entries_lost_to(&self.scene_titles, &next.scene_titles),
+            virtual_points: entries_lost_to(&self.virtual_points, &next.virtual_points),
             devices: entries_lost_to(&self.devices, &next.devices),
             energy: self.energy.lost_to(&next.energy),
         }
@@ -114,6 +119,7 @@ impl Level3Settings {
         self.rules.extend(other.rules);
         self.rule_titles.extend(other.rule_titles);
         self.scene_titles.extend(other.scene_titles);
+        self.virtual_points.extend(other.virtual_points);
         self.devices.extend(other.devices);
         self.energy.merge(other.energy);
     }
@@ -123,6 +129,10 @@ impl Level3Settings {
         for (name, title) in self.rule_titles.iter().chain(&self.scene_titles) {
             check_id("name", name)?;
             check_text("title", title)?;
+        }
+
+        for (name, definition) in &self.virtual_points {
+            definition.check_form(name)?;
         }
 
         for (device, options) in &self.devices {

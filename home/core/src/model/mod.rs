@@ -24,7 +24,9 @@ pub mod rule;
 pub mod settings;
 pub mod status;
 pub mod summary;
+pub(crate) mod unit;
 pub mod view;
+pub mod virtual_point;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

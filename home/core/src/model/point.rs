@@ -40,6 +40,13 @@ pub(crate) fn exact_integer(number: f64) -> Option<i64> {
     (number.fract() == 0.0 && number.abs() < 9e15).then_some(number as i64)
 }
 
+/// Rounds a number to six decimals, which removes the noise that arithmetic in binary leaves in decimal fractions.
+pub(crate) fn round_number(number: f64) -> f64 {
+    let rounded = (number * 1e6).round() / 1e6;
+    // Adding 0 turns a negative zero into a plain one.
+    if rounded.is_finite() { rounded + 0.0 } else { number }
+}
+
 /// Type of a point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

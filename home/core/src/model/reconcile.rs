@@ -164,6 +164,7 @@ impl Settings {
 
         level3.check_form().map_err(|error| error.in_field("level3"))?;
         self.level3.merge(level3);
+        self.level3.check_virtual_point_count()?;
 
         for (device, DeviceLabel { name, room }) in labels {
             name.iter()

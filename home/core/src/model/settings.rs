@@ -12,6 +12,7 @@ use super::command::Command;
 use super::extended::{EXTENDED_LEVEL, ExtendedSettings, FieldPatch, PointOverridesPatch, SETTINGS_LEVEL, patch_text};
 use super::level3::{Level3Settings, set_title};
 use super::rule::{PointDescriptions, Rule};
+use super::virtual_point::WithVirtualPoints;
 use super::{Error, Named, check_id, check_text, invalid, no_device};
 
 /// The name of the key whose secret is in the file `owner-key` in the module's data folder.
@@ -213,7 +214,7 @@ impl Settings {
         if is_pause {
             rule.check_form(name)?;
         } else {
-            rule.check(name, &self.extended, points)?;
+            rule.check(name, &self.extended, &WithVirtualPoints::new(self, points))?;
         }
 
         Ok(self.insert_rule(name, rule))

@@ -15,7 +15,7 @@ mod methods;
 mod patterns;
 mod scan;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
@@ -109,6 +109,22 @@ impl Template {
     /// Returns whether the template uses dates or collections, which the smart home's first release did not support.
     pub(super) fn is_newly_supported(&self) -> bool {
         matches!(&*self.compiled, CompiledTemplate::Program(_, uses) if uses.dates || uses.collections)
+    }
+
+    /// Returns the names that the template reads although neither it nor the environment defines them.
+    pub(super) fn free_variables(&self) -> BTreeSet<String> {
+        let CompiledTemplate::Program(environment, _) = &*self.compiled else {
+            return BTreeSet::from(["value_json".to_owned()]);
+        };
+        let Ok(template) = environment.get_template(TEMPLATE_NAME) else {
+            return BTreeSet::new();
+        };
+
+        let include_attributes = false;
+        let names = template.undeclared_variables(include_attributes).into_iter();
+        names
+            .filter(|name| environment.globals().all(|(global, _)| global != name))
+            .collect()
     }
 
     pub(super) fn is_stopped(&self) -> bool {

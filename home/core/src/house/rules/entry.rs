@@ -12,7 +12,6 @@ use crate::house::causes::RuleChain;
 use crate::house::{House, LivePoint};
 use crate::model::Error;
 use crate::model::Now;
-use crate::model::alert::SILENCE_MAX;
 use crate::model::point::{PointKind, Value};
 use crate::model::rule::{Action, Condition, Rule};
 
@@ -214,16 +213,12 @@ impl House {
     pub(super) fn evaluate_condition(&self, condition: &Condition, now: Now) -> Truth {
         match condition {
             Condition::Point(test) => {
-                let Ok((_, point)) = self.find_point(&test.device, &test.point) else {
+                let Ok((handle, point)) = self.find_point(&test.device, &test.point) else {
                     return Truth::Unknown;
                 };
                 match &point.series.value {
                     Some(value) if !test.holds(value) => Truth::False,
-                    // `connected` refers to the MQTT broker. A value is outdated if its point has long been silent
-                    // and its device counts as dead.
-                    Some(_) if self.connected && point.is_available(now) && !self.is_outdated(point, now) => {
-                        Truth::True
-                    }
+                    Some(_) if self.current_value(handle, now).is_some() => Truth::True,
                     _ => Truth::Unknown,
                 }
             }
@@ -238,16 +233,6 @@ impl House {
         let Condition::Point(test) = condition else { return None };
         let (_, point) = self.find_point(&test.device, &test.point).ok()?;
         point.description.traits.class.as_deref()
-    }
-
-    /// Returns whether a point's value is outdated because the point has long been silent and its device counts as
-    /// dead.
-    fn is_outdated(&self, point: &LivePoint, now: Now) -> bool {
-        point.series.at.is_some_and(|at| now.wall - at >= SILENCE_MAX)
-            && self
-                .devices
-                .get(&point.description.device)
-                .is_some_and(|device| self.is_dead(device, now))
     }
 
     /// Returns the time at which a condition's time window began, or `None` if the window is closed or the condition is

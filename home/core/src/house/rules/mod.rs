@@ -39,6 +39,9 @@ const STATE_PREFIX: &str = "rule/";
 /// The change in the offset between the wall clock and the ticks that counts as a clock step, in milliseconds.
 const CLOCK_STEP_MIN: i64 = 500;
 
+/// The most rounds in which rules and virtual points may wake each other within one call to the house.
+const ROUNDS_MAX: usize = 100;
+
 /// The run of a rule that has issued a command.
 #[derive(Clone)]
 pub(super) struct CommandOrigin {
@@ -366,9 +369,19 @@ impl House {
     }
 
     /// Evaluates the rules that have been woken, and lets them act.
+    ///
+    /// Virtual points take effect at once, so a rule that sets one may wake further rules. Rules that wake each other
+    /// for ever are stopped as a loop, and `ROUNDS_MAX` only keeps a long cascade from delaying everything else.
     pub(super) fn run_rules(&mut self, now: Now) {
-        self.index_rules();
-        if !self.rules.awake.is_empty() || !self.rule_events.is_empty() {
+        for round in 0.. {
+            if self.virtual_points.has_work() {
+                self.update_virtual_values(now);
+            }
+
+            self.index_rules();
+            if round == ROUNDS_MAX || (self.rules.awake.is_empty() && self.rule_events.is_empty()) {
+                return;
+            }
             self.with_rules(|rules, house| rules.run(house, now));
         }
     }
@@ -399,7 +412,7 @@ impl House {
 
     /// Returns the milliseconds until a rule has something to do.
     pub(super) fn time_to_next_timer(&self, now: Now) -> i64 {
-        let is_idle = self.rules.awake.is_empty() && self.rule_events.is_empty();
+        let is_idle = self.rules.awake.is_empty() && self.rule_events.is_empty() && !self.virtual_points.has_work();
         if is_idle {
             self.rules.next_due_at.saturating_sub(now.ticks)
         } else {

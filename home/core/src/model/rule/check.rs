@@ -174,14 +174,23 @@ impl Rule {
     ) -> Result<(), Error> {
         self.check_form(name)?;
         self.check_references(settings)?;
-        self.check_points(points)?;
+        self.check_points_where(|_| true, points)?;
         self.check_keep(settings, points)
     }
 
-    /// Checks the points that the rule names directly, rather than through a scene.
-    fn check_points(&self, points: &dyn PointDescriptions) -> Result<(), Error> {
+    /// Checks the rule's use of one device, whatever has become of its other devices.
+    pub(crate) fn check_use_of(&self, device: &str, points: &dyn PointDescriptions) -> Result<(), Error> {
+        self.check_points_where(|other| other == device, points)
+    }
+
+    /// Checks those points that the rule names directly, rather than through a scene, and whose device `is_chosen`.
+    fn check_points_where(
+        &self,
+        is_chosen: impl Fn(&str) -> bool,
+        points: &dyn PointDescriptions,
+    ) -> Result<(), Error> {
         let check_condition = |condition: &Condition| match condition {
-            Condition::Point(test) => {
+            Condition::Point(test) if is_chosen(&test.device) => {
                 let is_trigger = std::ptr::eq(condition, &raw const self.when);
                 test.check(is_trigger, points)
             }
@@ -189,6 +198,7 @@ impl Rule {
         };
 
         self.check_parts(check_condition, |action| match action {
+            _ if action.point().is_some_and(|(device, _)| !is_chosen(device)) => Ok(()),
             Action::Set(PointTarget { device, point, value }) => points.check_command(device, point, value),
             Action::Toggle { device, point } => {
                 let description = points.description(device, point)?;

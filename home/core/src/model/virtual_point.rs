@@ -1,0 +1,287 @@
+//! Defines virtual points: values of a home that belong to no physical device.
+//!
+//! A *stored* point is a switch, number or mode that people and rules set. A *computed* point gets its value from other
+//! points, its *inputs*. Each virtual point appears as the device `virtual:NAME` with the one point `value`, so that
+//! keys, rooms, rules and history treat it like any other. `house::virtual_points` runs them.
+
+mod settings;
+
+use serde::{Deserialize, Serialize};
+
+use super::point::{CounterKind, Description, PointKind, PointTraits, Value};
+use super::view::serialize_number;
+use super::{Error, check_name, check_text, invalid};
+pub(crate) use settings::WithVirtualPoints;
+
+/// The start of the device id of every virtual point.
+const DEVICE_PREFIX: &str = "virtual:";
+
+/// The id of a virtual point within its device.
+pub(crate) const POINT_ID: &str = "value";
+
+/// The names by which a template refers to the inputs, in their order. Their number is the limit on inputs.
+pub(crate) const INPUT_NAMES: [&str; 20] = [
+    "a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o", "p", "q", "r", "s", "t",
+];
+
+/// The maximum number of options of a mode.
+const OPTIONS_MAX: usize = 50;
+
+/// The unit of the input from which energy is computed.
+pub(crate) const POWER_UNIT: &str = "W";
+
+/// The unit of computed energy.
+const ENERGY_UNIT: &str = "kWh";
+
+/// The owner's definition of a virtual point. It is computed if it has `compute` or `template`, and otherwise stored.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VirtualPoint {
+    /// The point's name, which a request may repeat from its path. It is not stored.
+    #[serde(default, skip_serializing)]
+    name: Option<String>,
+    /// A name for people, in any language.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    title: Option<String>,
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    kind: Option<PointKind>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unit: Option<String>,
+    /// The point's function, such as `window` or `humidity`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    class: Option<String>,
+
+    /// The values of a mode.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    options: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
+    min: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
+    max: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
+    step: Option<f64>,
+    /// The value of a stored point until somebody sets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    initial: Option<Value>,
+
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) compute: Option<Computation>,
+    /// A Jinja template that prints the value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) template: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) inputs: Vec<ComputationInput>,
+}
+
+/// A built-in way to compute a value from inputs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Computation {
+    /// The first input minus the second.
+    Difference,
+    Sum,
+    Mean,
+    Min,
+    Max,
+    Any,
+    All,
+    /// The integral of one power over time.
+    Energy,
+}
+
+/// A point from which a virtual point is computed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ComputationInput {
+    pub(crate) device: String,
+    pub(crate) point: String,
+    /// The unit in which the computation gets the input's number. It is recorded when the virtual point is saved, so
+    /// that a device that later reports in another unit does not silently change the result.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unit: Option<String>,
+}
+
+/// Returns the device id of the virtual point `name`.
+pub(crate) fn device_id(name: &str) -> String {
+    format!("{DEVICE_PREFIX}{name}")
+}
+
+/// Returns the name of the virtual point that has these ids, if they have the form of one.
+pub(crate) fn virtual_name<'a>(device: &'a str, point: &str) -> Option<&'a str> {
+    device.strip_prefix(DEVICE_PREFIX).filter(|_| point == POINT_ID)
+}
+
+impl Computation {
+    /// Returns the type of the inputs, which is also the type of the result.
+    fn kind(self) -> PointKind {
+        match self {
+            Self::Any | Self::All => PointKind::Bool,
+            _ => PointKind::Number,
+        }
+    }
+}
+
+impl VirtualPoint {
+    pub(crate) fn is_stored(&self) -> bool {
+        self.compute.is_none() && self.template.is_none()
+    }
+
+    pub(crate) fn kind(&self) -> PointKind {
+        let computed_kind = self.compute.map(Computation::kind);
+        computed_kind.or(self.kind).unwrap_or(PointKind::Number)
+    }
+
+    /// Returns the template and the number of its inputs, if the point has a template.
+    pub fn template(&self) -> Option<(&str, usize)> {
+        Some((self.template.as_deref()?, self.inputs.len()))
+    }
+
+    /// Returns the value of a stored point that nobody has set.
+    pub(crate) fn initial_value(&self) -> Value {
+        self.initial.clone().unwrap_or_else(|| match self.kind() {
+            PointKind::Bool => Value::Bool(false),
+            PointKind::Number => {
+                let number = 0.0_f64.max(self.min.unwrap_or(0.0));
+                Value::Number(number.min(self.max.unwrap_or(number)))
+            }
+            _ => Value::Text(self.options.first().cloned().unwrap_or_default()),
+        })
+    }
+
+    /// Describes the point as a device would.
+    pub(crate) fn description(&self, name: &str) -> Description {
+        let component = match (self.is_stored(), self.kind()) {
+            (true, PointKind::Bool) => "switch",
+            (true, PointKind::Number) => "number",
+            (true, _) if self.options.is_empty() => "text",
+            (true, _) => "select",
+            (false, PointKind::Bool) => "binary_sensor",
+            (false, _) => "sensor",
+        };
+        let title = self.title.clone().unwrap_or_else(|| name.to_owned());
+
+        Description {
+            device: device_id(name),
+            device_name: Some(title.clone()),
+            point: POINT_ID.to_owned(),
+            name: title,
+            kind: self.kind(),
+            writable: self.is_stored(),
+            reports: true,
+            unit: self.unit.clone(),
+            min: self.min,
+            max: self.max,
+            step: self.step,
+            options: self.options.clone(),
+            traits: PointTraits {
+                component: Some(component.to_owned()),
+                class: self.class.clone(),
+                counter: (self.compute == Some(Computation::Energy)).then_some(CounterKind::Increasing),
+                ..PointTraits::default()
+            },
+            group: None,
+            expire_after: None,
+            off_delay: None,
+        }
+    }
+
+    /// Checks the properties of the definition that do not depend on other points.
+    pub(crate) fn check_form(&self, name: &str) -> Result<(), Error> {
+        check_name(name, self.name.as_ref())?;
+        for (field, text) in [("title", &self.title), ("unit", &self.unit), ("class", &self.class)] {
+            check_text(field, text.as_deref().unwrap_or_default())?;
+        }
+
+        if matches!(self.kind, Some(PointKind::Event | PointKind::Action)) {
+            return Err(invalid("type", "use `bool`, `number` or `text`"));
+        }
+        if self.unit.is_some() && self.kind() != PointKind::Number {
+            return Err(invalid("unit", "only a number has a unit: omit it"));
+        }
+
+        if self.is_stored() {
+            self.check_stored_form(name)
+        } else {
+            self.check_computed_form()
+        }
+    }
+
+    fn check_stored_form(&self, name: &str) -> Result<(), Error> {
+        if !self.inputs.is_empty() {
+            return Err(invalid("inputs", "they need `compute` or `template`"));
+        }
+        if self.kind.is_none() {
+            let remedy = "use `bool`, `number` or `text` for a point that is set, or give `compute` or `template`";
+            return Err(invalid("type", remedy));
+        }
+
+        for (field, number) in [("min", self.min), ("max", self.max), ("step", self.step)] {
+            if number.is_some() && self.kind() != PointKind::Number {
+                return Err(invalid(field, "only a number takes it: omit it"));
+            }
+        }
+        if self.min.zip(self.max).is_some_and(|(min, max)| min >= max) {
+            return Err(invalid("max", "use a number above `min`"));
+        }
+        if self.step.is_some_and(|step| step <= 0.0) {
+            return Err(invalid("step", "use a number above 0"));
+        }
+
+        if !self.options.is_empty() && self.kind() != PointKind::Text {
+            return Err(invalid("options", "only the type `text` takes them: omit them"));
+        }
+        if self.options.len() > OPTIONS_MAX {
+            return Err(invalid("options", format!("list at most {OPTIONS_MAX}")));
+        }
+        for (index, option) in self.options.iter().enumerate() {
+            check_text("options", option)?;
+            if option.trim().is_empty() || self.options[..index].contains(option) {
+                return Err(invalid("options", "list each option once, and no empty one"));
+            }
+        }
+
+        self.description(name)
+            .check(&self.initial_value())
+            .map_err(|reason| invalid("initial", reason))
+    }
+
+    fn check_computed_form(&self) -> Result<(), Error> {
+        if self.compute.is_some() && self.template.is_some() {
+            return Err(invalid("template", "use either `compute` or `template`"));
+        }
+        if self.kind.is_some_and(|kind| kind != self.kind()) {
+            return Err(invalid("type", "`compute` determines the type: omit it"));
+        }
+
+        let stored_fields = [
+            ("options", !self.options.is_empty()),
+            ("min", self.min.is_some()),
+            ("max", self.max.is_some()),
+            ("step", self.step.is_some()),
+            ("initial", self.initial.is_some()),
+        ];
+        if let Some((field, _)) = stored_fields.into_iter().find(|&(_, is_present)| is_present) {
+            return Err(invalid(field, "a computed point cannot be set: omit it"));
+        }
+
+        match (self.compute, self.inputs.len()) {
+            (Some(Computation::Difference), 2) | (Some(Computation::Energy), 1) => {}
+            (Some(Computation::Difference), _) => return Err(invalid("inputs", "a difference takes two points")),
+            (Some(Computation::Energy), _) => return Err(invalid("inputs", "energy takes one power")),
+            (_, count) if (1..=INPUT_NAMES.len()).contains(&count) => {}
+            _ => return Err(invalid("inputs", format!("list 1 to {} points", INPUT_NAMES.len()))),
+        }
+
+        let has_other_unit = self.unit.as_ref().is_some_and(|unit| unit != ENERGY_UNIT);
+        if self.compute == Some(Computation::Energy) && has_other_unit {
+            return Err(invalid("unit", format!("energy is in {ENERGY_UNIT}: omit it")));
+        }
+
+        for (index, ComputationInput { device, point, unit }) in self.inputs.iter().enumerate() {
+            for text in [device, point].into_iter().chain(unit) {
+                check_text(&format!("inputs[{index}]"), text)?;
+            }
+        }
+        Ok(())
+    }
+}

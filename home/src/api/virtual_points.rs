@@ -1,0 +1,53 @@
+//! The REST routes for a home's virtual points: values that people and rules set, or that are computed from others.
+//!
+//! The routes are the same at a module, which runs one household, and at a provider, which gives many homes access from
+//! outside.
+
+use axum::Router;
+use axum::extract::FromRequestParts;
+use axum::routing::{get, put};
+use gossip_node::http::{Body, Segment};
+use home_core::devices::Formula;
+use home_core::model::invalid;
+use home_core::model::settings::{Role, Settings};
+use home_core::model::virtual_point::VirtualPoint;
+
+use super::automation::{HomeAccess, require_owner_body};
+use super::web::{DeferredExtraction, RestResult, json_response, no_content_response, put_response};
+
+pub(super) fn routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
+    let list = async |caller: A| json_response(caller.read_settings(Role::Member, Settings::list_virtual_points));
+
+    Router::new()
+        .route("/api/virtual", get(list))
+        .route("/api/virtual/{name}", put(put_point::<A>).delete(delete_point::<A>))
+}
+
+async fn put_point<A: HomeAccess>(
+    caller: A,
+    Segment(name): Segment,
+    body: DeferredExtraction<Body<VirtualPoint>>,
+) -> RestResult {
+    let definition = require_owner_body(&caller, body)?;
+    if let Some((source, input_count @ 1..)) = definition.template() {
+        Formula::compile(source, input_count).map_err(|reason| invalid("template", reason))?;
+    }
+
+    let is_extended = true;
+    caller
+        .edit_settings(is_extended, move |settings, points| {
+            settings.put_virtual_point(&name, definition.clone(), points)
+        })
+        .await
+        .map(put_response)
+}
+
+async fn delete_point<A: HomeAccess>(caller: A, Segment(name): Segment) -> RestResult {
+    let is_extended = false;
+    caller
+        .edit_settings(is_extended, move |settings, points| {
+            settings.remove_virtual_point(&name, points)
+        })
+        .await
+        .map(no_content_response)
+}
