@@ -431,7 +431,7 @@ impl Driver {
         }
 
         let stored = self.store.command(id).map_err(read_failure)?;
-        Ok(stored.map(|command| self.house.settings().with_confirm_by(command)))
+        Ok(stored.map(|command| self.house.settings().complete_command(command)))
     }
 
     /// Handles a request for a command (an *order*). Returns the command, and whether this request created it.

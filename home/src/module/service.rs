@@ -267,10 +267,10 @@ impl Caller {
                 .store
                 .recent_commands(key.devices.as_ref())
                 .map_err(read_failure)?;
-            // `with_confirm_by` adds the later deadline of a device that the owner has given more time to confirm.
+            // `complete_command` adds the later deadline of a device that the owner has given more time to confirm.
             Ok(stored
                 .into_iter()
-                .map(|stored| driver.house.settings().with_confirm_by(stored))
+                .map(|stored| driver.house.settings().complete_command(stored))
                 .map(|stored| driver.house.unsaved_command(&stored.id).cloned().unwrap_or(stored))
                 .collect())
         })

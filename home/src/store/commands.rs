@@ -88,6 +88,7 @@ fn read_command(row: &Row<'_>) -> Result<Command> {
         at: row.get(4)?,
         expires_at: row.get(5)?,
         confirm_by: None,
+        by_title: None,
         state: column::get(row, 6)?,
         by: row.get(7)?,
         reason: row.get(8)?,

@@ -83,3 +83,30 @@ fn parse_output(output: &str, kind: PointKind) -> Option<Value> {
     };
     kind.admits(&value).then_some(value)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::Formula;
+
+    #[test]
+    fn a_formula_may_use_only_its_inputs_and_the_functions_of_templates() {
+        for source in [
+            "{{ (a + b) | round(1) }}",
+            "{% set c = a * 2 %}{{ min(c, b) }}",
+            "{% for value in values %}{{ value }}{{ loop.index }}{% endfor %}",
+            "{{ a > 3 and now().hour < 7 }}",
+        ] {
+            assert_eq!(Formula::compile(source, 2).err(), None, "{source}");
+        }
+
+        for (source, reason) in [
+            ("{{ a - c }}", "it uses `c`"),
+            ("{{ value_json.x }}", "it uses `value_json`"),
+            ("a - b", "between {{ and }}"),
+            ("{{ a - }}", "syntax error"),
+        ] {
+            let error = Formula::compile(source, 2).err().unwrap();
+            assert!(error.contains(reason), "{source}: {error}");
+        }
+    }
+}

@@ -13,9 +13,7 @@ use super::precedence::IssueTime;
 use super::rules::{CommandEvent, CommandOrigin};
 use super::{House, LivePoint, OutgoingMessage};
 use crate::devices::{EncodedCommand, PointHandle};
-use crate::model::command::{
-    Command, CommandState, LIFETIME_MAX, OPEN_COMMANDS_MAX, Order, RemoteCommand, describe_sender,
-};
+use crate::model::command::{Command, CommandState, LIFETIME_MAX, OPEN_COMMANDS_MAX, Order, RemoteCommand};
 use crate::model::point::Value;
 use crate::model::settings::Key;
 use crate::model::{Error, Now, check_id, invalid, no_device};
@@ -191,7 +189,13 @@ impl House {
             .map(|open| &open.command)
             .rfind(|command| command.device == device && command.point == point);
         open.map(|command| &command.value)
-            .or(self.find_point(device, point).ok()?.1.series.value.as_ref())
+            .or_else(|| self.last_value(device, point))
+    }
+
+    /// Returns whether a command for a point awaits its result.
+    pub(super) fn has_open_command(&self, device: &str, point: &str) -> bool {
+        let mut commands = self.open_commands.iter().map(|open| &open.command);
+        commands.any(|command| command.device == device && command.point == point)
     }
 
     /// Accepts a new command, or ends it at once as expired or refused. After an error, nothing about it is recorded.
@@ -230,7 +234,10 @@ impl House {
             .precedence
             .overruled_by(&command, encoded.turns_on.as_deref(), time)
         {
-            let reason = format!("{} has sent a later command for this point", describe_sender(by));
+            let reason = format!(
+                "{} has sent a later command for this point",
+                self.settings.describe_sender(by)
+            );
             self.finish_command(command, origin, CommandOutcome::Refused(&reason));
             return Ok(());
         }
@@ -249,7 +256,7 @@ impl House {
             return Ok(());
         }
 
-        let command = self.settings.with_confirm_by(command);
+        let command = self.settings.complete_command(command);
         let turns_on = encoded.turns_on.clone();
         let is_lamp_off = turns_on.as_ref().is_some_and(|lamp| self.is_off(&command.device, lamp));
         // The origin's `chain` names the rules that have led to this command.
@@ -299,7 +306,7 @@ impl House {
             CommandOutcome::Refused(reason) => (CommandState::Refused, Some(reason), None),
         };
         let reason = reason.map(str::to_owned);
-        let command = Command { state, reason, confirm_by: None, ..command };
+        let command = self.settings.complete_command(Command { state, reason, ..command });
 
         if let Some(origin) = origin {
             self.rule_events

@@ -82,6 +82,8 @@ pub struct House {
     precedence: precedence::CommandPrecedence,
     virtual_points: virtual_points::VirtualPoints,
     rules: rules::RuleEngine,
+    /// The earlier values of the points that rules with `restore` have set.
+    holds: rules::HoldLedger,
     /// News about commands that the rules have not handled yet.
     rule_events: Vec<rules::CommandEvent>,
     /// The serial number of the latest run of any rule.
@@ -266,6 +268,7 @@ impl House {
 
         self.translator.start_liveness_check();
         self.rules.wake_all();
+        self.holds.wake();
         self.virtual_points.outdate_all();
         for point in self.points.iter_mut().flatten() {
             point.causes.reported_since_reachable = false;

@@ -139,6 +139,29 @@ impl House {
             .ok_or_else(|| no_point(point))
     }
 
+    /// Returns the last value of a point, whether or not the point is available.
+    pub(super) fn last_value(&self, device: &str, point: &str) -> Option<&Value> {
+        self.find_point(device, point).ok()?.1.series.value.as_ref()
+    }
+
+    /// Returns the Unix times at which a point may lose its current value if its device stays silent.
+    pub(super) fn silence_deadlines(&self, point: &LivePoint) -> impl Iterator<Item = i64> + use<> {
+        let device = self.devices.get(&point.description.device).into_iter();
+        let device_reports = device
+            .flat_map(|device| self.points_of(device))
+            .map(|other| other.series.at);
+
+        let silences = [
+            (point.series.at, point.description.expire_after),
+            (point.series.at, point.silence_max),
+            (point.series.at, Some(SILENCE_MAX)),
+            (device_reports.max().flatten(), Some(SILENCE_MAX)),
+        ];
+        silences
+            .into_iter()
+            .filter_map(|(last_report, limit)| Some(last_report?.saturating_add(limit?)))
+    }
+
     /// Returns the value of a point, unless the point is *lost*: unavailable, outdated, or cut off with the broker.
     pub(super) fn current_value(&self, handle: PointHandle, now: Now) -> Option<&Value> {
         let point = self.point(handle)?;
@@ -277,6 +300,13 @@ impl House {
             .insert(id, SavedPoint { device, point, series: series.clone() });
     }
 
+    /// Wakes everything that uses a point whose value or availability has changed without a fresh report.
+    fn on_quiet_change(&mut self, handle: PointHandle) {
+        self.rules.wake(handle);
+        self.virtual_points.on_input_changed(handle);
+        self.holds.wake();
+    }
+
     pub(super) fn set_online(&mut self, handle: PointHandle, online: bool) {
         if self.point(handle).is_some_and(|point| point.is_online != online)
             && let Some(point) = self.point_mut(handle)
@@ -288,8 +318,7 @@ impl House {
                 // time that a slow device has for confirming.
                 self.withdraw_extra_time(handle);
             }
-            self.rules.wake(handle);
-            self.virtual_points.on_input_changed(handle);
+            self.on_quiet_change(handle);
         }
     }
 
@@ -299,8 +328,7 @@ impl House {
             && let Some(point) = self.point_mut_unsaved(handle)
         {
             point.series.value = value;
-            self.rules.wake(handle);
-            self.virtual_points.on_input_changed(handle);
+            self.on_quiet_change(handle);
         }
     }
 

@@ -34,12 +34,9 @@ pub(crate) fn rule_sender(rule: &str) -> String {
     format!("{RULE_SENDER_PREFIX}{rule}")
 }
 
-/// Returns the words by which a message names the sender in `Command::by`.
-pub(crate) fn describe_sender(by: &str) -> String {
-    match by.strip_prefix(RULE_SENDER_PREFIX) {
-        Some(rule) => format!("the rule {rule}"),
-        None => by.to_owned(),
-    }
+/// Returns the name of the rule that a value of `Command::by` stands for, if it is a rule's.
+pub(crate) fn sending_rule(by: &str) -> Option<&str> {
+    by.strip_prefix(RULE_SENDER_PREFIX)
 }
 
 /// A request for a command, as the caller sends it.
@@ -85,6 +82,7 @@ impl Order {
             confirm_by: None,
             state,
             by,
+            by_title: None,
             reason: None,
         }
     }
@@ -182,6 +180,9 @@ pub struct Command {
     pub state: CommandState,
     /// The sender of the command: the name of a key, or `rule:NAME`.
     pub by: String,
+    /// The title of the rule in `by`, if it has one. It is not stored, but taken from the present settings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub by_title: Option<String>,
     /// Explains a state that is neither open nor `Confirmed`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,

@@ -218,17 +218,28 @@ impl Calendar {
     ///
     /// Consecutive whole days form one period. A window that is always open has the start 0.
     pub(crate) fn window_start_at(&self, window: &Window, time: i64) -> Option<i64> {
-        let mut periods = self
-            .dates_from(time - 2 * DAY)
-            .take(4)
-            .filter_map(|date| self.period(window, date));
-        let (start, _) = periods.find(|&(start, end)| (start..end).contains(&time))?;
+        let (start, _) = self.period_at(window, time)?;
         // A window without times consists of whole days, so its period may have begun on the day before.
         match (window.after.or(window.before), &window.days) {
             (None, Some(days)) if days.len() < 7 => self.window_start_at(window, start - 1).or(Some(start)),
             (None, _) => Some(0),
             _ => Some(start),
         }
+    }
+
+    /// Returns the end of the window's period that contains `time`, or `None` if the window is closed then. Another
+    /// period may begin at that very moment.
+    pub(crate) fn window_end_at(&self, window: &Window, time: i64) -> Option<i64> {
+        self.period_at(window, time).map(|(_, end)| end)
+    }
+
+    /// Returns the start and the end of the window's period that contains `time`.
+    fn period_at(&self, window: &Window, time: i64) -> Option<(i64, i64)> {
+        let mut periods = self
+            .dates_from(time - 2 * DAY)
+            .take(4)
+            .filter_map(|date| self.period(window, date));
+        periods.find(|&(start, end)| (start..end).contains(&time))
     }
 
     /// Returns `SEARCH_DAYS_MAX` consecutive local dates, beginning with the date of `time`.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::command::Command;
+use super::command::{Command, sending_rule};
 use super::extended::{EXTENDED_LEVEL, ExtendedSettings, FieldPatch, PointOverridesPatch, SETTINGS_LEVEL, patch_text};
 use super::level3::{Level3Settings, set_title};
 use super::rule::{PointDescriptions, Rule};
@@ -204,6 +204,14 @@ impl Settings {
         self.level3.rule_titles.get(name).map_or(name, String::as_str)
     }
 
+    /// Returns the words by which a message names the sender in `Command::by`.
+    pub(crate) fn describe_sender(&self, by: &str) -> String {
+        match sending_rule(by) {
+            Some(rule) => format!("the rule {}", self.rule_title(rule)),
+            None => by.to_owned(),
+        }
+    }
+
     /// Validates a rule, and adds or replaces it. Returns whether its name is new.
     pub fn put_rule(&mut self, name: &str, rule: Rule, points: &dyn PointDescriptions) -> Result<bool, Error> {
         // A rule can be paused while its devices are gone, so a change that only pauses it is not checked against the
@@ -255,15 +263,19 @@ impl Settings {
         self
     }
 
-    /// Sets `confirm_by` on a command that awaits its result, if the owner has given its device a time to confirm that
-    /// ends after the command's deadline. Otherwise clears the field.
-    pub fn with_confirm_by(&self, command: Command) -> Command {
+    /// Sets the fields of a command that follow from the settings: `by_title` and `confirm_by`.
+    ///
+    /// A command has `confirm_by` while it awaits its result, if the owner has given its device a time to confirm that
+    /// ends after the command's deadline.
+    pub fn complete_command(&self, command: Command) -> Command {
+        let by_title = sending_rule(&command.by).and_then(|rule| self.level3.rule_titles.get(rule));
         let end = self
             .extended
             .confirm_within(&command.device)
             .map(|time| command.at.saturating_add(time));
         Command {
             confirm_by: end.filter(|&end| end > command.expires_at && command.state.is_open()),
+            by_title: by_title.cloned(),
             ..command
         }
     }

@@ -110,7 +110,7 @@ impl Caller {
         let command = command
             .filter(|command| self.key.can_see(&command.device))
             .ok_or(model::Error::NoCommand)?;
-        Ok(self.settings.with_confirm_by(command))
+        Ok(self.settings.complete_command(command))
     }
 
     /// Validates a request for a command (an *order*), saves it under `id`, and forwards it to the module. Returns the
@@ -125,7 +125,7 @@ impl Caller {
 
         if let Some(known) = database.command(home, &id, clock::now().wall).await? {
             order.check_repeat(&known)?;
-            return Ok((self.settings.with_confirm_by(known), false));
+            return Ok((self.settings.complete_command(known), false));
         }
 
         order.check_expiry(clock::now().wall)?;
@@ -149,7 +149,7 @@ impl Caller {
         let issuer = self.key.name.clone();
         let command = order.clone().into_command(id, CommandState::Accepted, issuer, now);
         // This adds the time by which the device must confirm, if the owner allows it longer than the deadline.
-        let command = self.settings.with_confirm_by(command);
+        let command = self.settings.complete_command(command);
         // Both times are on the module's monotonic clock. `deadline` takes the milliseconds from now.
         let deadline = presence.deadline(command.expires_at.saturating_sub(now));
         let issued = presence.deadline(0);
@@ -167,7 +167,7 @@ impl Caller {
                 .await?
                 .ok_or(model::Error::NoCommand)?;
             order.check_repeat(&known)?;
-            return Ok((self.settings.with_confirm_by(known), false));
+            return Ok((self.settings.complete_command(known), false));
         }
 
         // The notice goes first, so that streams show `accepted` before the module's result.
@@ -233,7 +233,7 @@ async fn list_commands(Caller { context, home, key, settings, .. }: Caller) -> R
         .into_iter()
         .filter(|command| key.can_see(&command.device))
         .take(RECENT_COMMANDS_MAX)
-        .map(|command| settings.with_confirm_by(command))
+        .map(|command| settings.complete_command(command))
         .collect();
     json_response(Ok(visible))
 }

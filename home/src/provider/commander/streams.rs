@@ -242,7 +242,7 @@ impl UpdateStream {
         }
         // `confirm_by` is the later deadline for the confirmation, if the owner has given the device extra time.
         self.queued_updates.push_back(StreamUpdate::Command(
-            self.caller.settings.with_confirm_by(command.clone()),
+            self.caller.settings.complete_command(command.clone()),
         ));
     }
 

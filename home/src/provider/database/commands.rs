@@ -152,6 +152,7 @@ impl Database {
                 at: row.int(4),
                 expires_at: row.int(5),
                 confirm_by: None,
+                by_title: None,
                 state,
                 by: row.text(7),
                 reason: reason.map(str::to_owned),
@@ -174,6 +175,7 @@ fn command_cells(home: &str, command: &Command, now: i64) -> Vec<SqlCell> {
         confirm_by,
         state,
         by,
+        by_title: _,
         reason,
     } = command;
     // `confirm_by` is the time until which a slow device may confirm the command.

@@ -12,7 +12,7 @@ use std::mem;
 
 use serde::{Deserialize, Serialize};
 
-use super::actions::HAD_VALUE_DETAIL;
+use super::actions::{HAD_VALUE_DETAIL, RunContext};
 use super::entry::RuleEntry;
 use super::reached::ReachedGoal;
 use super::triggers::RUN_INTERVAL_MIN;
@@ -20,7 +20,7 @@ use crate::house::causes::ChangeSource;
 use crate::house::commands::UnconfirmedReason;
 use crate::house::{House, LivePoint};
 use crate::model::Now;
-use crate::model::command::{Command, CommandState, describe_sender};
+use crate::model::command::{Command, CommandState};
 use crate::model::point::Value;
 use crate::model::rule::{Action, Comparison, PointTarget};
 use crate::model::status::RunOutcome;
@@ -33,10 +33,19 @@ const RETRY_DELAY_MAX: i64 = 300_000;
 
 /// The number of unconfirmed tries after which a goal counts as reached if the point already has the value. Many
 /// devices report only changes, and so never confirm such a command.
-const SILENT_TRIES_MAX: u32 = 3;
+pub(super) const SILENT_TRIES_MAX: u32 = 3;
 
 /// The time for which a rule may be unable to work before that is reported as a failure, in milliseconds.
-const TROUBLE_GRACE_PERIOD: i64 = 60_000;
+pub(super) const TROUBLE_GRACE_PERIOD: i64 = 60_000;
+
+/// The interval at which a goal checks whether another command for its point has ended, in milliseconds.
+const OPEN_COMMAND_POLL_INTERVAL: i64 = 1000;
+
+/// Returns the pause in milliseconds after the given number of failed tries.
+pub(super) fn retry_delay(tries: u32) -> i64 {
+    let doublings = tries.saturating_sub(1).min(16);
+    (RETRY_DELAY_MIN << doublings).min(RETRY_DELAY_MAX)
+}
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Goal {
@@ -162,7 +171,7 @@ impl RuleEntry {
         }
 
         // The timer runs until the rule's `when` has held for its required duration.
-        if self.goals().is_empty() && self.timer.is_none_or(|end| end <= now.ticks) {
+        if self.goals().is_empty() && self.progress.running_timer(now).is_none() {
             self.chain.clear();
         }
         self.watch_trouble(house, now);
@@ -175,13 +184,24 @@ impl RuleEntry {
             goal.problem = Some(reason.to_owned());
         } else if let Some(later) = goal.retry.max(earliest).filter(|&time| time > now.ticks) {
             self.wake_at(later);
+        } else if self.rule.restore && house.is_earlier_value_unsettled(&goal.target) {
+            self.wake_at(now.ticks + OPEN_COMMAND_POLL_INTERVAL);
         } else {
             goal.tries = goal.tries.saturating_add(1);
             goal.is_open = true;
             goal.retry = None;
             self.last_run_at = Some(now.ticks);
             self.is_dirty = true;
-            self.run_action(house, Action::Set(goal.target.clone()), serial, now.wall, now);
+
+            if self.rule.restore {
+                house.remember_earlier_values(&goal.target);
+            }
+            self.run_action(
+                house,
+                Action::Set(goal.target.clone()),
+                RunContext::of_episode(serial, now),
+                now,
+            );
         }
     }
 
@@ -234,10 +254,8 @@ impl RuleEntry {
             episode.reached.push(ReachedGoal::new(target));
             self.conclude_goal(house, serial, &goal, RunOutcome::Done, HAD_VALUE_DETAIL);
         } else {
-            let doublings = goal.tries.saturating_sub(1).min(16);
-            let pause = (RETRY_DELAY_MIN << doublings).min(RETRY_DELAY_MAX);
             goal.is_open = false;
-            goal.retry = Some(now.ticks + pause);
+            goal.retry = Some(now.ticks + retry_delay(goal.tries));
             goal.problem = command
                 .reason
                 .clone()
@@ -278,7 +296,7 @@ impl RuleEntry {
         let serial = episode.serial;
         let dropped_goals = Vec::from_iter(episode.goals.extract_if(.., |goal| is_contradicted(&goal.target)));
         for goal in &dropped_goals {
-            let reason = format!("{} set it otherwise", describe_sender(&command.by));
+            let reason = format!("{} set it otherwise", house.settings.describe_sender(&command.by));
             self.conclude_goal(house, serial, goal, RunOutcome::Overridden, &reason);
         }
         dropped_reached || !dropped_goals.is_empty()
@@ -312,11 +330,10 @@ impl RuleEntry {
         let episode = self.progress.episode.as_ref();
 
         // A rule with `above` or `below`, such as a thermostat, needs its sensor even after it has reached its goals,
-        // because without the sensor nothing ends what the rule has begun.
+        // because without the sensor nothing ends what the rule has begun. So does a rule with `restore`.
         let has_limit = || {
-            self.rule
-                .point_tests()
-                .any(|(_, test)| !matches!(test.comparison, Comparison::Is(_)))
+            let mut comparisons = self.rule.point_tests().map(|(_, test)| &test.comparison);
+            self.rule.restore || comparisons.any(|it| matches!(it, Comparison::Above(_) | Comparison::Below(_)))
         };
         let is_blind = !self.conditions_hold
             && episode.is_some_and(|episode| !episode.goals.is_empty() || (!episode.reached.is_empty() && has_limit()));
@@ -333,11 +350,19 @@ impl RuleEntry {
             ))
         };
 
+        let unrestored = || {
+            house.holds.restorations_of(&self.name).find_map(|(hold, restoration)| {
+                let title = house.point_title(&hold.device, &hold.point);
+                Some(format!("it cannot restore {title}: {}", restoration.problem.as_ref()?))
+            })
+        };
+
         self.defect
             .clone()
             .or_else(obstacle)
             .or_else(|| self.goals().iter().find_map(explain))
             .or_else(astray)
+            .or_else(unrestored)
     }
 
     /// Reports the rule as failing once it has been in trouble for `TROUBLE_GRACE_PERIOD`, and clears the failure when
@@ -356,7 +381,7 @@ impl RuleEntry {
         }
 
         // A time window may end while a device is away, so the rule is evaluated again from time to time.
-        let awaits_time_condition = self.progress.next.is_some();
+        let awaits_time_condition = self.progress.next_time().is_some();
         if awaits_time_condition {
             self.wake_at(now.ticks + RETRY_DELAY_MAX);
         }
@@ -380,10 +405,7 @@ impl House {
 
     /// Returns whether a point's last value is the value that a command for the target would give it.
     pub(super) fn has_value(&self, target @ PointTarget { device, point, value }: &PointTarget) -> bool {
-        let present = self
-            .find_point(device, point)
-            .ok()
-            .and_then(|(_, point)| point.series.value.as_ref());
+        let present = self.last_value(device, point);
         let encoded = self.encode_command(device, point, value).ok();
         let is_reached = encoded
             .zip(present)

@@ -5,16 +5,20 @@
 //!
 //! A point is one value of a device. A goal is a value that a rule with `keep` tries to set until the device confirms
 //! it, and ticks are milliseconds on the monotonic clock. A report is *fresh* if the device has just sent it, and
-//! *replayed* otherwise, like a retained MQTT message. A rule's `when` is the condition that triggers it.
+//! *replayed* otherwise, like a retained MQTT message. A rule's `when` lists the conditions that trigger it.
 //!
 //! The module `reached` watches the goals that have been reached, and `units` stops a rule if a point that it uses
-//! changes its unit.
+//! changes its unit. `holds` and `restoring` undo what a rule with `restore` has done.
 
 mod actions;
+mod conditions;
 mod entry;
+mod episodes;
 mod goals;
+mod holds;
 mod progress;
 mod reached;
+mod restoring;
 mod status;
 mod triggers;
 mod units;
@@ -32,6 +36,7 @@ use crate::model::point::{Description, Value};
 use crate::model::rule::{Action, PointDescriptions};
 use crate::model::{Error, Now};
 use entry::RuleEntry;
+pub(super) use holds::HoldLedger;
 
 /// The prefix of the name under which a rule's progress is saved in the database.
 const STATE_PREFIX: &str = "rule/";
@@ -50,6 +55,19 @@ pub(super) struct CommandOrigin {
     serial: u64,
     /// The names of the rules that have led to the command, ending with `rule`.
     pub(super) chain: RuleChain,
+    purpose: CommandPurpose,
+}
+
+/// The reason for which a rule issues a command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CommandPurpose {
+    Ordinary,
+    /// The rule acts because a point is lost.
+    Safeguard,
+    /// The rule has `restore`, so the command will be undone.
+    Temporary,
+    /// The command undoes a temporary one.
+    Restoration,
 }
 
 /// News about a command.
@@ -68,8 +86,8 @@ pub(super) enum CommandEvent {
 /// The way in which a rule uses a point.
 #[derive(Clone, Copy)]
 enum PointUse {
-    /// The condition at this position tests the point. Position 0 is `when`.
-    Condition(usize),
+    /// The test with this number in `Rule::point_tests` tests the point.
+    Test(usize),
     /// A goal of the rule sets the point.
     Goal,
 }
@@ -161,8 +179,8 @@ impl RuleEngine {
                     self.point_users[handle.0].push((index, point_use));
                 }
             };
-            for (position, test) in entry.rule.point_tests() {
-                add_user(&test.device, &test.point, PointUse::Condition(position));
+            for (number, (_, test)) in entry.rule.point_tests().enumerate() {
+                add_user(&test.device, &test.point, PointUse::Test(number));
             }
 
             if entry.rule.keep {
@@ -186,12 +204,25 @@ impl RuleEngine {
             match event {
                 CommandEvent::Issued { command, turns_on, origin } => {
                     // A command that comes from no rule counts as later than every run.
-                    let serial = origin.map_or(u64::MAX, |origin| origin.serial);
+                    let (serial, purpose) = origin.map_or((u64::MAX, CommandPurpose::Ordinary), |origin| {
+                        (origin.serial, origin.purpose)
+                    });
+                    if matches!(purpose, CommandPurpose::Ordinary | CommandPurpose::Safeguard) {
+                        house.override_claims(&command, turns_on.as_ref(), serial);
+                    }
+
                     for (index, entry) in self.entries.iter_mut().enumerate() {
-                        if entry.yield_to_command(house, &command, turns_on.as_ref(), serial) {
+                        let has_yielded = entry.yield_to_command(house, &command, turns_on.as_ref(), serial);
+                        let has_ended =
+                            purpose == CommandPurpose::Safeguard && entry.yield_to_safeguard(house, &command, now);
+                        if has_yielded || has_ended {
                             self.awake.insert(index);
                         }
                     }
+                }
+                CommandEvent::Ended(command, origin, _) if origin.purpose == CommandPurpose::Restoration => {
+                    house.on_restoration_try_ended(&command, now);
+                    self.awake.extend(self.position(&origin.rule));
                 }
                 CommandEvent::Ended(command, origin, reason) => {
                     if let Some(index) = self.position(&origin.rule) {
@@ -203,7 +234,8 @@ impl RuleEngine {
         }
     }
 
-    /// Evaluates the rules that are awake, until none is awake any more.
+    /// Evaluates the rules that are awake, until none is awake any more. Earlier values are restored last, so that a
+    /// rule that wants something else for the same point goes first.
     fn run(&mut self, house: &mut House, now: Now) {
         self.dispatch_events(house, now);
 
@@ -237,9 +269,16 @@ impl RuleEngine {
                 self.next_due_at = self.next_due_at.min(entry.due_at);
                 if mem::take(&mut entry.is_dirty) {
                     self.dirty.insert(index);
+                    if entry.rule.restore {
+                        house.holds.wake();
+                    }
                 }
                 self.dispatch_events(house, now);
             }
+        }
+
+        if house.holds.due_at <= now.ticks {
+            self.review_holds(house, now);
         }
     }
 }
@@ -263,6 +302,7 @@ impl House {
     pub(super) fn load_rules(&mut self, states: &BTreeMap<String, String>, now: Now) {
         let settings = std::sync::Arc::clone(&self.settings);
         let rules = settings.all_rules();
+        self.holds = HoldLedger::load(states);
 
         for (key, json) in states {
             let Some(name) = key.strip_prefix(STATE_PREFIX) else {
@@ -299,6 +339,7 @@ impl House {
     pub(super) fn update_rules(&mut self, now: Now) {
         self.calendar = self.settings.extended.place.calendar();
         self.rules.save(&mut self.unsaved);
+        self.holds.wake();
 
         let rules = self.settings.all_rules();
         let mut entries = mem::take(&mut self.rules.entries);
@@ -341,6 +382,8 @@ impl House {
         previous: Option<&Value>,
         source: Option<ChangeSource>,
     ) {
+        self.pass_report_to_holds(handle, source);
+
         self.index_rules();
         let RuleEngine { entries, point_users: users, awake, .. } = &mut self.rules;
         let (Some(users), Some(Some(point))) = (users.get(handle.0), self.points.get(handle.0)) else {
@@ -349,7 +392,7 @@ impl House {
 
         for &(index, point_use) in users {
             let must_evaluate = match point_use {
-                PointUse::Condition(position) => entries[index].on_report(position, handle, point, previous),
+                PointUse::Test(number) => entries[index].on_report(number, handle, point, previous),
                 PointUse::Goal => entries[index].on_goal_report(point, source),
             };
             if must_evaluate {
@@ -362,8 +405,8 @@ impl House {
     pub(super) fn arm_rules(&mut self, handle: PointHandle, previous: Option<&Value>, value: &Value) {
         self.index_rules();
         for &(index, point_use) in self.rules.point_users.get(handle.0).into_iter().flatten() {
-            if matches!(point_use, PointUse::Condition(0)) {
-                self.rules.entries[index].arm(previous, value);
+            if let PointUse::Test(number) = point_use {
+                self.rules.entries[index].arm(number, previous, value);
             }
         }
     }
@@ -379,7 +422,8 @@ impl House {
             }
 
             self.index_rules();
-            if round == ROUNDS_MAX || (self.rules.awake.is_empty() && self.rule_events.is_empty()) {
+            let is_idle = self.rules.awake.is_empty() && self.rule_events.is_empty() && self.holds.due_at > now.ticks;
+            if is_idle || round == ROUNDS_MAX {
                 return;
             }
             self.with_rules(|rules, house| rules.run(house, now));
@@ -393,6 +437,7 @@ impl House {
             rules.clock_offset = now.wall - now.ticks;
             rules.entries.iter_mut().for_each(|entry| entry.on_clock_step(now));
             rules.wake_all();
+            self.holds.wake();
         }
 
         if now.ticks >= rules.next_due_at {
@@ -414,7 +459,11 @@ impl House {
     pub(super) fn time_to_next_timer(&self, now: Now) -> i64 {
         let is_idle = self.rules.awake.is_empty() && self.rule_events.is_empty() && !self.virtual_points.has_work();
         if is_idle {
-            self.rules.next_due_at.saturating_sub(now.ticks)
+            self.rules
+                .next_due_at
+                .min(self.holds.due_at)
+                .saturating_sub(now.ticks)
+                .max(0)
         } else {
             0
         }

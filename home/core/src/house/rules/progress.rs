@@ -2,7 +2,7 @@
 //!
 //! Progress is committed in the same transaction as the rule's commands. Its times are Unix milliseconds.
 //!
-//! `when` is a rule's trigger. A rule with `keep` has *goals*: values that it sets until the devices confirm them.
+//! `when` lists a rule's triggers. A rule with `keep` has *goals*: values that it sets until the devices confirm them.
 
 use std::collections::VecDeque;
 
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::goals::Goal;
 use super::reached::ReachedGoal;
 use super::units::RuleQuantity;
+use crate::model::Now;
 use crate::model::status::{RuleRun, RunOutcome};
 
 /// The number of recent runs that are remembered for each rule.
@@ -22,12 +23,14 @@ pub(super) struct RuleProgress {
     /// Identifies the version of the rule that this progress belongs to. The first hash covers `when`, `keep` and
     /// `paused`, and the second covers the whole rule with its scenes.
     pub(super) hashes: [String; 2],
-    /// The time at which `when` will have held for its duration.
-    pub(super) timer: Option<i64>,
-    /// The next time at which one of the rule's conditions on the time becomes true.
-    pub(super) next: Option<i64>,
-    /// The latest scheduled times at which the rule ran. They prevent a second run if the clock steps back.
-    pub(super) served: VecDeque<i64>,
+    #[serde(flatten)]
+    first_trigger: TriggerState,
+    /// The states of the triggers after the first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    further_triggers: Vec<TriggerState>,
+    /// The time of the last run, if the rule has a `min_interval`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) last_run: Option<i64>,
     pub(super) episode: Option<Episode>,
     /// The names of the rules in the loop in which this rule was stopped, if it was.
     pub(super) loop_of: Vec<String>,
@@ -43,6 +46,49 @@ pub(super) struct RuleProgress {
     pub(super) runs: VecDeque<RunRecord>,
 }
 
+/// The state of one trigger of a rule. Only a part of it is saved.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct TriggerState {
+    /// The time at which the trigger will have held for its duration.
+    pub(super) timer: Option<i64>,
+    /// The next time at which the trigger becomes true, if it is a condition on the time. For a rule with `keep`, the
+    /// further conditions count too.
+    pub(super) next: Option<i64>,
+    /// The latest scheduled times at which the rule ran. They prevent a second run if the clock steps back.
+    pub(super) served: VecDeque<i64>,
+    /// Whether the trigger held when that was last known, if it is "any of" or tests for a loss.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) has_held: Option<bool>,
+
+    /// The time of `timer` on the monotonic clock.
+    #[serde(skip)]
+    pub(super) timer_ticks: Option<i64>,
+    /// True if the timer was started in this process. An older timer follows the wall clock, which NTP may still
+    /// correct.
+    #[serde(skip)]
+    pub(super) is_timer_exact: bool,
+    /// True if `next` was computed with the present clock and place.
+    #[serde(skip)]
+    pub(super) is_scheduled: bool,
+    /// True if a replayed value has made the trigger true. The next fresh report decides whether the rule runs.
+    #[serde(skip)]
+    pub(super) is_armed: bool,
+    /// True if a report has made the trigger true, and the rule has not been evaluated since.
+    #[serde(skip)]
+    pub(super) is_triggered: bool,
+}
+
+impl TriggerState {
+    /// Forgets everything except the times that have been served.
+    pub(super) fn reset(&mut self) {
+        *self = Self {
+            served: std::mem::take(&mut self.served),
+            ..Self::default()
+        };
+    }
+}
+
 /// A period throughout which the conditions of a rule with `keep` hold.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Episode {
@@ -51,6 +97,9 @@ pub(super) struct Episode {
     /// The latest start among the rule's open time windows. A different start shows that a window has ended in between,
     /// for example while the process was down.
     pub(super) period: Option<i64>,
+    /// True if the rule's `when` holds because a point is lost.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_by_loss: bool,
     /// The values that are not confirmed yet.
     pub(super) goals: Vec<Goal>,
     /// The confirmed values that nobody has changed since.
@@ -84,6 +133,39 @@ impl RunRecord {
 }
 
 impl RuleProgress {
+    /// Makes room for the states of `count` triggers.
+    pub(super) fn set_trigger_count(&mut self, count: usize) {
+        self.further_triggers
+            .resize_with(count.saturating_sub(1), TriggerState::default);
+    }
+
+    pub(super) fn triggers(&self) -> impl Iterator<Item = &TriggerState> {
+        std::iter::once(&self.first_trigger).chain(&self.further_triggers)
+    }
+
+    pub(super) fn triggers_mut(&mut self) -> impl Iterator<Item = &mut TriggerState> {
+        std::iter::once(&mut self.first_trigger).chain(&mut self.further_triggers)
+    }
+
+    /// Returns the state of the trigger at `position` in `when`.
+    pub(super) fn trigger(&mut self, position: usize) -> &mut TriggerState {
+        match position.checked_sub(1) {
+            None => &mut self.first_trigger,
+            Some(index) => &mut self.further_triggers[index],
+        }
+    }
+
+    /// Returns the earliest next time among the triggers.
+    pub(super) fn next_time(&self) -> Option<i64> {
+        self.triggers().filter_map(|trigger| trigger.next).min()
+    }
+
+    /// Returns the time on the monotonic clock at which the first of the running timers ends.
+    pub(super) fn running_timer(&self, now: Now) -> Option<i64> {
+        let ends = self.triggers().filter_map(|trigger| trigger.timer_ticks);
+        ends.filter(|&end| end > now.ticks).min()
+    }
+
     /// Records the start of a run that has the given number of actions.
     pub(super) fn begin_run(&mut self, serial: u64, actions: usize, at: i64) {
         self.push_record(RunRecord {

@@ -1,26 +1,29 @@
 //! Builds the status of each automation rule for the API: what the rule is doing, or why it does not act.
 //!
 //! A *point* is one value of a device. A rule with `keep` has *goals*, values that it sets until the devices confirm
-//! them, during an *episode*, a period throughout which its conditions hold. `progress.next` is the next Unix time at
-//! which a condition on the time becomes true, and *ticks* are milliseconds on the monotonic clock.
+//! them, during an *episode*, a period throughout which its conditions hold. A rule with `restore` has *claims*
+//! on its points until it gives them back. *Ticks* are milliseconds on the monotonic clock.
 //!
 //! The *module* is the process in a household. `progress.loop_of` names the rules of the loop in which a rule was
 //! stopped.
 
 use std::collections::BTreeMap;
 
-use super::entry::{RuleEntry, Truth, VALID_CLOCK_MIN};
+use super::conditions::{Truth, VALID_CLOCK_MIN};
+use super::entry::RuleEntry;
 use super::progress::{RUNS_MAX, RunRecord};
 use crate::house::House;
 use crate::model::place::Calendar;
 use crate::model::point::{PointKind, Value};
 use crate::model::rule::{Action, Comparison, Condition, PointDescriptions as _, PointTest};
+use crate::model::settings::Settings;
 use crate::model::status::{RuleState, RuleStatus, RunOutcome};
 use crate::model::{Error, Now};
 
 /// Returns the message for rules that were stopped because they trigger each other or themselves.
-pub(super) fn loop_message(names: &[String]) -> String {
-    match names {
+pub(super) fn loop_message(names: &[String], settings: &Settings) -> String {
+    let names = Vec::from_iter(names.iter().map(|name| settings.rule_title(name)));
+    match &*names {
         [first @ .., last] if !first.is_empty() => {
             format!(
                 "the rules {:.1000} and {last} trigger each other, and were stopped: change one",
@@ -32,6 +35,17 @@ pub(super) fn loop_message(names: &[String]) -> String {
             names.concat()
         ),
     }
+}
+
+/// Joins the reasons why the alternatives of "any of" do not hold. Only the first few are spelled out.
+fn join_reasons(mut reasons: Vec<String>) -> String {
+    const REASONS_MAX: usize = 3;
+
+    if reasons.len() > REASONS_MAX {
+        reasons.truncate(REASONS_MAX - 1);
+        reasons.push("no other alternative holds".to_owned());
+    }
+    reasons.join(", and ")
 }
 
 /// Returns the words that describe the values `false` and `true` of a point with the given class.
@@ -46,18 +60,20 @@ fn bool_labels(class: Option<&str>) -> [&'static str; 2] {
 impl RuleEntry {
     /// Returns the rule's status, with at most `runs` of its latest runs.
     fn status(&self, house: &House, runs: usize, now: Now) -> RuleStatus {
-        // `retry` is the next try of a goal, and `timer` the time at which the condition will have held for long
-        // enough.
-        let wake_times = self
-            .goals()
-            .iter()
-            .filter_map(|goal| goal.retry)
-            .chain(self.timer)
+        let goal_retries = self.goals().iter().filter_map(|goal| goal.retry);
+        let restoration_retries = house
+            .holds
+            .restorations_of(&self.name)
+            .filter_map(|(_, it)| it.retry_at);
+        let wake_times = goal_retries
+            .chain(restoration_retries)
+            .chain(self.progress.running_timer(now))
             .filter(|&ticks| ticks > now.ticks);
         let next = wake_times
             .min()
             .map(|ticks| now.wall + ticks - now.ticks)
-            .or(self.progress.next);
+            .or(self.lingers_until(house))
+            .or(self.progress.next_time());
         let (state, detail) = self.state(house, now);
         RuleStatus {
             state,
@@ -65,6 +81,11 @@ impl RuleEntry {
             next,
             runs: self.progress.runs.iter().take(runs).map(RunRecord::view).collect(),
         }
+    }
+
+    /// Returns the Unix time at which the rule will restore earlier values, if it is waiting to do so.
+    fn lingers_until(&self, house: &House) -> Option<i64> {
+        house.holds.claims_of(&self.name).find_map(|claim| claim.ends_at)
     }
 
     /// Returns the rule's state, and an explanation for the user.
@@ -85,7 +106,10 @@ impl RuleEntry {
         let (state, text) = if self.rule.paused {
             (RuleState::Paused, "it is paused")
         } else if !self.progress.loop_of.is_empty() {
-            return (RuleState::Stopped, loop_message(&self.progress.loop_of));
+            return (
+                RuleState::Stopped,
+                loop_message(&self.progress.loop_of, &house.settings),
+            );
         } else if let Some(change) = &self.changed_unit {
             // A point's unit is no longer that of the rule's number for it.
             return (RuleState::Stopped, change.clone());
@@ -93,14 +117,27 @@ impl RuleEntry {
             return (RuleState::Failing, trouble);
         } else if result == Some(RunOutcome::Running) {
             (RuleState::Acting, "it waits for its devices to confirm")
-        } else if self.timer.is_some_and(|end| end > now.ticks) {
+        } else if house.holds.restorations_of(&self.name).next().is_some() {
+            (RuleState::Acting, "it restores the earlier values")
+        } else if self.lingers_until(house).is_some() {
+            (
+                RuleState::Waiting,
+                "its conditions have ended, and it waits to restore the earlier values",
+            )
+        } else if self.progress.running_timer(now).is_some() {
             (RuleState::Waiting, "its condition has not held for long enough")
         } else if self.progress.is_failing && result >= Some(RunOutcome::Failed) {
             // The outcomes from `Failed` on are `Failed`, `Missed` and `Stopped`.
             return (RuleState::Failing, detail.unwrap_or_default());
-        } else if !self.rule.keep && self.progress.next.is_some() && now.wall >= VALID_CLOCK_MIN {
+        } else if self.rule.when.len() > 1 {
+            let obstacle = house.explain_unmet_condition(self.rule.only_if.iter(), now);
+            return (
+                RuleState::Idle,
+                obstacle.unwrap_or_else(|| "it waits for one of its triggers".to_owned()),
+            );
+        } else if !self.rule.keep && self.progress.next_time().is_some() && now.wall >= VALID_CLOCK_MIN {
             (RuleState::Waiting, "it waits for its time")
-        } else if matches!(&self.rule.when, Condition::Point(test) if is_event(test)) {
+        } else if matches!(&*self.rule.when, [Condition::Point(test)] if is_event(test)) {
             let obstacle = house.explain_unmet_condition(self.rule.only_if.iter(), now);
             return (
                 RuleState::Idle,
@@ -132,6 +169,11 @@ impl RuleEntry {
                 RuleState::Idle,
                 format!("{title} was set otherwise after the rule had acted, which stands"),
             );
+        } else if house.holds.claims_of(&self.name).next().is_some() {
+            (
+                RuleState::Done,
+                "it has acted, and restores the earlier values when its conditions end",
+            )
         } else {
             (
                 RuleState::Done,
@@ -197,6 +239,15 @@ impl House {
             .filter(|&(_, truth)| truth != Truth::True)
             .min_by_key(|&(_, truth)| truth)?;
 
+        if let Condition::Any(any) = condition {
+            let decisive = any
+                .alternatives
+                .iter()
+                .filter(|it| self.evaluate_condition(it, now) == truth);
+            let reasons = decisive.filter_map(|it| self.explain_unmet_condition(std::slice::from_ref(it).iter(), now));
+            return Some(join_reasons(Vec::from_iter(reasons)));
+        }
+
         let Condition::Point(PointTest { device, point, comparison, .. }) = condition else {
             let text = match truth {
                 Truth::False => "it is outside its times or days",
@@ -208,6 +259,9 @@ impl House {
 
         let title = self.point_title(device, point);
         Some(match (self.unreachable_reason(device, point, now), truth, comparison) {
+            (_, Truth::False, Comparison::Lost(true)) => format!("{title} is not lost"),
+            (_, Truth::False, Comparison::Lost(false)) => format!("{title} is lost"),
+            (.., Comparison::Lost(_)) => format!("the module has just started, and waits for {title}"),
             (Some(absence), ..) => format!("{title}: {absence}"),
             (_, Truth::Unknown, _) => format!("{title} has no current value"),
             (.., Comparison::Above(limit)) => format!("{title} is not above {limit}"),

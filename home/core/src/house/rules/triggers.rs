@@ -1,41 +1,42 @@
-//! Decides when an automation rule runs: on a report, after a duration, at a time of day, or while its conditions hold.
+//! Decides when an automation rule runs: on a report, on a change of state, after a duration, or at a time of day.
 //!
-//! The last case is that of a rule with `keep`. A period throughout which its conditions hold is an episode, and the
-//! values that it sets are its goals. Rules run in the module, the process in the household.
+//! Each trigger of a rule has its own state, and is addressed by its `position` in the rule's `when`. A rule with `keep`
+//! has one trigger, whose timer runs here, but `episodes` decides when it acts. Rules run in the module, the process in
+//! the household.
 //!
-//! A *point* is one value of a device, and a *chain* lists the rules that have led to a change. `progress.next` is the
-//! next Unix time at which a condition on the time becomes true, and `progress.served` holds the latest such times at
-//! which the rule ran. *Ticks* are milliseconds on the monotonic clock. `is_dirty` means that `progress` must be saved,
-//! and `is_armed` that the next fresh report decides whether the rule runs.
+//! A *point* is one value of a device, and a *chain* lists the rules that have led to a change. A trigger is *derived*
+//! if it is "any of" or tests for the loss of a point. *Ticks* are milliseconds on the monotonic clock. `is_dirty` means
+//! that `progress` must be saved.
 
 use std::mem;
 
-use super::entry::{RuleEntry, Truth, VALID_CLOCK_MIN};
-use super::goals::Goal;
-use super::progress::{Episode, RUNS_MAX};
+use super::actions::RunContext;
+use super::conditions::{Truth, VALID_CLOCK_MIN};
+use super::entry::RuleEntry;
+use super::progress::RUNS_MAX;
 use super::status::loop_message;
 use crate::house::House;
 use crate::house::causes::RuleChain;
 use crate::model::Now;
 use crate::model::command::DEFAULT_LIFETIME;
-use crate::model::rule::{Action, PointTest};
+use crate::model::rule::Condition;
 use crate::model::status::RunOutcome;
 
-/// The shortest time between two runs of a rule, in milliseconds.
+/// The shortest time between two runs of a rule without `min_interval`, in milliseconds.
 pub(super) const RUN_INTERVAL_MIN: i64 = 1000;
 
 /// The time after a start of the module for which a rule waits for its devices to reconnect, in milliseconds.
-const RECONNECT_WAIT: i64 = 5000;
+pub(super) const RECONNECT_WAIT: i64 = 5000;
 
 /// The shortest `for` duration with which rules that trigger each other count as an intended cycle, such as that of a
 /// pump, in milliseconds.
 const CYCLE_DURATION_MIN: i64 = 10_000;
 
 /// The number of rounds that a loop of rules may make before it is stopped.
-const LOOP_ROUNDS_MAX: usize = 2;
+pub(super) const LOOP_ROUNDS_MAX: usize = 2;
 
 /// The result of evaluating a rule. The error holds the names of the rules in a loop that was detected.
-type EvaluationResult = Result<(), RuleChain>;
+pub(super) type EvaluationResult = Result<(), RuleChain>;
 
 impl RuleEntry {
     /// Evaluates a rule that has been woken: runs it if it is due, and sets the time at which to wake it next.
@@ -45,85 +46,139 @@ impl RuleEntry {
             return Ok(());
         }
 
-        // The rule takes over the chain of the point that has just made one of its conditions true, unless `when` must
-        // hold for `CYCLE_DURATION_MIN` or longer.
-        if let Some(handle) = self.causing_point.take() {
+        // The rule takes over the chain of the point that has just changed one of its conditions, unless the trigger
+        // must hold for `CYCLE_DURATION_MIN` or longer.
+        if let Some((handle, position)) = self.causing_point.take() {
+            let trigger = self.rule.when.get(position).or(self.rule.when.first());
             let chain = house
                 .chain_of(handle, now)
-                .filter(|_| self.rule.duration() < Some(CYCLE_DURATION_MIN));
+                .filter(|_| trigger.and_then(Condition::duration) < Some(CYCLE_DURATION_MIN));
             self.chain = chain.cloned().unwrap_or_default();
         }
 
-        let is_triggered = mem::take(&mut self.is_triggered);
-        self.update_timer(house, is_triggered, now);
-        let decision = if self.rule.keep {
-            self.update_episode(house, now)
-        } else if is_triggered && self.rule.duration().is_none() {
-            self.run_once(house, now.wall, now)
-        } else {
-            self.run_if_due(house, now)
-        };
-
-        self.schedule_next_time(house, now);
-        decision
-    }
-
-    /// Starts, cancels or restores the timer of a rule whose `when` must hold for a duration.
-    fn update_timer(&mut self, house: &House, is_triggered: bool, now: Now) {
-        let Some(duration) = self.rule.duration() else { return };
-        let truth = house.evaluate_condition(&self.rule.when, now);
-        let saved_end = self.progress.timer;
-
-        if truth == Truth::False {
-            self.timer = None;
-            self.progress.timer = None;
-        } else if is_triggered || (self.rule.keep && truth == Truth::True && saved_end.is_none()) {
-            self.timer = Some(now.ticks + duration);
-            self.progress.timer = Some(now.wall + duration);
-            // Unlike a restored timer, this one does not depend on the wall clock, which may still be corrected.
-            self.is_timer_exact = true;
-        } else if self.timer.is_none() {
-            // The timer is restored after a restart. It is capped at the duration, because the clock may have been set
-            // back.
-            self.timer = saved_end.map(|end| now.ticks + (end - now.wall).min(duration));
+        let mut result = Ok(());
+        for position in 0..self.rule.when.len() {
+            result = result.and(self.evaluate_trigger(house, position, now));
         }
 
-        self.is_dirty |= saved_end != self.progress.timer;
-        if let Some(end) = self.timer.filter(|&end| end > now.ticks) {
+        self.schedule_silent_change(house, now);
+        result
+    }
+
+    fn evaluate_trigger(&mut self, house: &mut House, position: usize, now: Now) -> EvaluationResult {
+        let is_triggered = mem::take(&mut self.progress.trigger(position).is_triggered)
+            || self.has_begun_to_hold(house, position, now);
+        self.update_timer(house, position, is_triggered, now);
+
+        let result = if self.rule.keep {
+            self.update_episode(house, now)
+        } else if is_triggered && self.rule.when[position].duration().is_none() {
+            self.run_once(house, position, now.wall, now)
+        } else {
+            self.run_if_due(house, position, now)
+        };
+
+        self.schedule_next_time(house, position, now);
+        result
+    }
+
+    /// Records the state of a derived trigger of an ordinary rule. Returns whether it has just changed to true.
+    fn has_begun_to_hold(&mut self, house: &House, position: usize, now: Now) -> bool {
+        let condition = &self.rule.when[position];
+        if self.rule.keep || !condition.is_derived() {
+            return false;
+        }
+
+        // While the state is unknown, the last known one stays. A trigger that holds when its rule is saved has no
+        // earlier state, and so does not run the rule.
+        let trigger = self.progress.trigger(position);
+        let holds = match house.evaluate_condition(condition, now) {
+            Truth::Unknown => trigger.has_held.unwrap_or(false),
+            truth => truth == Truth::True,
+        };
+        let had_held = trigger.has_held.replace(holds);
+        self.is_dirty |= had_held != Some(holds);
+        holds && had_held == Some(false)
+    }
+
+    /// Starts, cancels or restores the timer of a trigger that must hold for a duration.
+    fn update_timer(&mut self, house: &House, position: usize, is_triggered: bool, now: Now) {
+        let condition = &self.rule.when[position];
+        let Some(duration) = condition.duration() else { return };
+        let truth = house.evaluate_condition(condition, now);
+        let trigger = self.progress.trigger(position);
+        let saved_end = trigger.timer;
+
+        if truth == Truth::False {
+            trigger.timer_ticks = None;
+            trigger.timer = None;
+        } else if is_triggered || (self.rule.keep && truth == Truth::True && saved_end.is_none()) {
+            trigger.timer_ticks = Some(now.ticks + duration);
+            trigger.timer = Some(now.wall + duration);
+            // Unlike a restored timer, this one does not depend on the wall clock, which may still be corrected.
+            trigger.is_timer_exact = true;
+        } else if trigger.timer_ticks.is_none() {
+            // The timer is restored after a restart. It is capped at the duration, because the clock may have been set
+            // back.
+            trigger.timer_ticks = saved_end.map(|end| now.ticks + (end - now.wall).min(duration));
+        }
+
+        self.is_dirty |= saved_end != trigger.timer;
+        if let Some(end) = trigger.timer_ticks.filter(|&end| end > now.ticks) {
             self.wake_at(end);
         }
     }
 
     /// Computes the next time at which a condition on the time becomes true, and schedules a wake-up for it.
-    fn schedule_next_time(&mut self, house: &House, now: Now) {
-        let has_passed = self.progress.next.is_some_and(|next| next <= now.wall);
-        if now.wall < VALID_CLOCK_MIN || (has_passed && !self.rule.keep) {
+    fn schedule_next_time(&mut self, house: &House, position: usize, now: Now) {
+        let rule = &self.rule;
+        let trigger = self.progress.trigger(position);
+        let has_passed = trigger.next.is_some_and(|next| next <= now.wall);
+        if now.wall < VALID_CLOCK_MIN || (has_passed && !rule.keep) {
             return;
         }
 
-        // `is_scheduled` is true if the next time was computed with the present clock and location of the home.
-        if has_passed || !self.is_scheduled {
-            let next = if self.rule.keep {
-                self.rule
-                    .conditions()
+        if has_passed || !trigger.is_scheduled {
+            let next = if rule.keep {
+                rule.conditions()
                     .filter_map(|condition| house.next_time_true(condition, now.wall))
                     .min()
             } else {
-                let times = std::iter::successors(Some(now.wall), |&time| house.next_time_true(&self.rule.when, time));
-                times.skip(1).find(|time| !self.progress.served.contains(time))
+                let condition = &rule.when[position];
+                let times = std::iter::successors(Some(now.wall), |&time| house.next_time_true(condition, time));
+                times.skip(1).find(|time| !trigger.served.contains(time))
             };
-            self.is_dirty |= mem::replace(&mut self.progress.next, next) != next;
-            self.is_scheduled = true;
+            self.is_dirty |= mem::replace(&mut trigger.next, next) != next;
+            trigger.is_scheduled = true;
         }
 
-        if let Some(next) = self.progress.next {
+        if let Some(next) = trigger.next {
             self.wake_at(now.ticks + next - now.wall);
         }
     }
 
-    /// Runs a rule without `keep` at the end of its duration, or at its time of day.
-    fn run_if_due(&mut self, house: &mut House, now: Now) -> EvaluationResult {
-        let due = self.timer.map(|end| now.wall + end - now.ticks).or(self.progress.next);
+    /// Schedules a wake-up for the next moment at which a condition that the rule follows may change without a report.
+    ///
+    /// An ordinary rule follows only its derived triggers. A rule with `keep` needs the end of a plain time window only
+    /// if it has something to restore then.
+    fn schedule_silent_change(&mut self, house: &House, now: Now) {
+        let rule = &self.rule;
+        let further_conditions = rule.only_if.iter().filter(|_| rule.keep);
+        let conditions = rule.when.iter().chain(further_conditions);
+        let followed = conditions.filter(|condition| rule.restore || condition.is_derived());
+
+        if let Some(time) = followed.filter_map(|it| house.next_silent_change(it, now)).min() {
+            self.wake_at(now.ticks + time - now.wall);
+        }
+    }
+
+    /// Runs a rule without `keep` at the end of a trigger's duration, or at its time of day.
+    fn run_if_due(&mut self, house: &mut House, position: usize, now: Now) -> EvaluationResult {
+        let trigger = self.progress.trigger(position);
+        let due = trigger
+            .timer_ticks
+            .map(|end| now.wall + end - now.ticks)
+            .or(trigger.next);
         let Some(due) = due.filter(|&due| due <= now.wall) else {
             return Ok(());
         };
@@ -135,31 +190,44 @@ impl RuleEntry {
             return Ok(());
         }
 
-        let is_time_of_day = self.progress.next.take().is_some();
-        self.timer = None;
-        self.progress.timer = None;
-        self.is_scheduled = false;
+        let condition = &self.rule.when[position];
+        let trigger = self.progress.trigger(position);
+        let is_time_of_day = trigger.next.take().is_some();
+        trigger.timer_ticks = None;
+        trigger.timer = None;
+        trigger.is_scheduled = false;
         self.is_dirty = true;
+
         // A run is missed if it is late by the default lifetime of a command or more.
-        if now.wall - due >= DEFAULT_LIFETIME {
-            self.record_missed_run(house, due, now);
-            return self.run_if_due(house, now);
+        let is_missed = now.wall - due >= DEFAULT_LIFETIME;
+
+        // A lost sensor sends no further report that could trigger the rule. So if the run cannot take place, the
+        // timer of a derived trigger starts again as soon as the trigger is known to hold.
+        if condition.is_derived() && (is_missed || house.evaluate_condition(condition, now) == Truth::Unknown) {
+            trigger.has_held = Some(false);
+            self.wake_at(now.ticks);
+            return Ok(());
+        }
+
+        if is_missed {
+            self.record_missed_run(house, position, due, now);
+            return self.run_if_due(house, position, now);
         }
 
         if is_time_of_day {
-            if self.progress.served.contains(&due) {
+            if trigger.served.contains(&due) {
                 return Ok(());
             }
-            self.progress.served.truncate(RUNS_MAX - 1);
-            self.progress.served.push_front(due);
+            trigger.served.truncate(RUNS_MAX - 1);
+            trigger.served.push_front(due);
         }
 
-        self.run_once(house, due, now)
+        self.run_once(house, position, due, now)
     }
 
     /// Records and reports a run that is too late to be carried out, and moves on to the next time that is not.
-    fn record_missed_run(&mut self, house: &mut House, due: i64, now: Now) {
-        let when = &self.rule.when;
+    fn record_missed_run(&mut self, house: &mut House, position: usize, due: i64, now: Now) {
+        let when = &self.rule.when[position];
         let missed_until = now.wall - DEFAULT_LIFETIME;
         let others = if house.next_time_true(when, due).is_some_and(|next| next <= missed_until) {
             " and later times"
@@ -170,24 +238,25 @@ impl RuleEntry {
             "it missed {}{others}: the module was down, or its clock jumped",
             house.format_time(due)
         );
-        self.progress.next = house.next_time_true(when, missed_until);
+        self.progress.trigger(position).next = house.next_time_true(when, missed_until);
         self.report_failure(house, &detail, now);
         self.progress.record_inaction(RunOutcome::Missed, detail, due);
     }
 
     /// Runs the actions of a rule without `keep`, unless a condition does not hold, the rule has only just run, or it
     /// is in a loop. `due` is the Unix time at which the run was due.
-    fn run_once(&mut self, house: &mut House, due: i64, now: Now) -> EvaluationResult {
+    fn run_once(&mut self, house: &mut House, position: usize, due: i64, now: Now) -> EvaluationResult {
         self.is_dirty = true;
 
-        // `when` is only tested again if it has a duration. Otherwise it has just triggered this run.
-        let conditions = || self.rule.conditions().skip(usize::from(self.rule.duration().is_none()));
+        // The trigger is only tested again if it has a duration. Otherwise it has just caused this run.
+        let lasting_trigger = Some(&self.rule.when[position]).filter(|trigger| trigger.duration().is_some());
+        let conditions = || lasting_trigger.into_iter().chain(&self.rule.only_if);
         if let Some(obstacle) = house.explain_unmet_condition(conditions(), now) {
             let is_undecidable = conditions().all(|condition| house.evaluate_condition(condition, now) != Truth::False);
             if is_undecidable {
-                // If the point of `when` is away, its first report after its return starts the timer again.
-                self.is_armed =
-                    self.rule.duration().is_some() && house.evaluate_condition(&self.rule.when, now) == Truth::Unknown;
+                // If the trigger's point is away, its first report after its return starts the timer again.
+                self.progress.trigger(position).is_armed =
+                    lasting_trigger.is_some_and(|trigger| house.evaluate_condition(trigger, now) == Truth::Unknown);
                 self.report_failure(house, &obstacle, now);
             }
             let outcome = if is_undecidable {
@@ -199,107 +268,42 @@ impl RuleEntry {
             return Ok(());
         }
 
-        let is_early = self.last_run_at.is_some_and(|last| now.ticks - last < RUN_INTERVAL_MIN);
-        if is_early {
-            // The pair is the number of triggers that came too soon, and the name of the last such rule.
-            house.suppressed_triggers = (house.suppressed_triggers.0 + 1, self.name.clone());
+        let interval = self.rule.min_interval.unwrap_or(RUN_INTERVAL_MIN);
+        if self.last_run_at.is_some_and(|last| now.ticks - last < interval) {
+            return self.skip_early_run(house, now);
         }
-        self.check_loop(house, if is_early { 1 } else { LOOP_ROUNDS_MAX }, now)?;
-        if is_early {
-            self.progress.record_inaction(
-                RunOutcome::Skipped,
-                "it runs at most once a second".to_owned(),
-                now.wall,
-            );
-            return Ok(());
-        }
+        self.check_loop(house, LOOP_ROUNDS_MAX, now)?;
 
         let serial = self.begin_run(house, now);
         self.last_run_at = Some(now.ticks);
+        self.progress.last_run = self.rule.min_interval.map(|_| now.wall);
         for step in self.steps.clone() {
-            self.run_action(house, step, serial, due, now);
+            self.run_action(house, step, RunContext { serial, position, due }, now);
         }
         Ok(())
     }
 
-    /// Begins and ends the episodes of a rule with `keep`. While a condition is unknown, an episode is only suspended.
-    fn update_episode(&mut self, house: &mut House, now: Now) -> EvaluationResult {
-        // A motion light brightens its own room, so conditions on illuminance are ignored once it has acted. Otherwise,
-        // a person who turns the light off would darken the room, and the rule would turn it on again.
-        // `goals` holds only the unconfirmed values. Confirmed ones are in `reached`.
-        let has_lit = self
-            .progress
-            .episode
-            .as_ref()
-            .is_some_and(|episode| episode.goals.is_empty())
-            && matches!(house.class_of(&self.rule.when), Some("motion" | "occupancy"));
-        let conditions = self
-            .rule
-            .conditions()
-            .filter(|condition| !has_lit || house.class_of(condition) != Some("illuminance"));
-        // `Truth` is ordered so that the minimum is the result of all conditions together.
-        let truth = conditions
-            .map(|condition| house.evaluate_condition(condition, now))
-            .min();
-        self.conditions_hold = truth == Some(Truth::True) && self.timer.is_none_or(|end| end <= now.ticks);
-
-        // Just after a start of the module, the rule waits for fresh values in place of the saved ones.
-        let lacks_fresh_report = |test: &PointTest| {
-            house
-                .find_point(&test.device, &test.point)
-                .is_ok_and(|(_, point)| !point.has_fresh_report)
+    /// Records a trigger that came too soon after the last run.
+    fn skip_early_run(&mut self, house: &mut House, now: Now) -> EvaluationResult {
+        // An interval that the owner has chosen is meant to drop triggers, so only the default one is worth a warning.
+        let detail = if self.rule.min_interval.is_some() {
+            "its last run was too recent"
+        } else {
+            // The pair is the number of triggers that came too soon, and the name of the last such rule.
+            house.suppressed_triggers = (house.suppressed_triggers.0 + 1, self.name.clone());
+            "it runs at most once a second"
         };
-        if now.ticks < house.started_at + RECONNECT_WAIT
-            && self.rule.point_tests().any(|(_, test)| lacks_fresh_report(test))
-        {
-            self.conditions_hold = false;
-            self.wake_at(house.started_at + RECONNECT_WAIT);
-        }
 
-        if truth == Some(Truth::False) {
-            self.chain.clear();
-            self.end_episode(house, "its conditions ended");
-        }
-        if !self.conditions_hold {
-            return Ok(());
-        }
-
-        // The period is the latest start among the open time windows. If it differs from the episode's, a window has
-        // ended in between.
-        let period = self
-            .rule
-            .conditions()
-            .filter_map(|condition| house.window_start(condition, now))
-            .max();
-        if self
-            .progress
-            .episode
-            .as_ref()
-            .is_some_and(|episode| episode.period == period)
-        {
-            return Ok(());
-        }
-
-        self.end_episode(house, "its conditions ended");
-        // If the loop check fails, this empty episode stays, so that the rule does not start again at once.
-        self.progress.episode = Some(Episode { period, ..Episode::default() });
-        self.is_dirty = true;
-        self.check_loop(house, LOOP_ROUNDS_MAX, now)?;
-
-        let serial = self.begin_run(house, now);
-        let mut goals = Vec::new();
-        for step in self.steps.clone() {
-            match step {
-                Action::Set(target) => goals.push(Goal::new(target)),
-                step => self.run_action(house, step, serial, now.wall, now),
-            }
-        }
-        self.progress.episode = Some(Episode { serial, period, goals, reached: Vec::new() });
+        // A loop that is faster than the interval never gets to a second round.
+        let rounds = 1;
+        self.check_loop(house, rounds, now)?;
+        self.progress
+            .record_inaction(RunOutcome::Skipped, detail.to_owned(), now.wall);
         Ok(())
     }
 
     /// Records the start of a new run, and returns its serial number.
-    fn begin_run(&mut self, house: &mut House, now: Now) -> u64 {
+    pub(super) fn begin_run(&mut self, house: &mut House, now: Now) -> u64 {
         house.last_run_serial += 1;
         // `loop_of` names the rules of the loop in which this rule was stopped, if it was.
         self.progress.loop_of.clear();
@@ -309,7 +313,7 @@ impl RuleEntry {
     }
 
     /// Fails, and reports a loop, if the rule occurs at least `rounds` times among the rules that have led to this run.
-    fn check_loop(&mut self, house: &mut House, rounds: usize, now: Now) -> EvaluationResult {
+    pub(super) fn check_loop(&mut self, house: &mut House, rounds: usize, now: Now) -> EvaluationResult {
         if self.chain.iter().filter(|name| **name == self.name).count() < rounds {
             return Ok(());
         }
@@ -320,9 +324,9 @@ impl RuleEntry {
 
         // A loop is reported even if another failure has already been reported.
         self.progress.is_failing = false;
-        self.report_failure(house, &loop_message(&names), now);
-        self.progress
-            .record_inaction(RunOutcome::Stopped, loop_message(&names), now.wall);
+        let message = loop_message(&names, &house.settings);
+        self.report_failure(house, &message, now);
+        self.progress.record_inaction(RunOutcome::Stopped, message, now.wall);
         Err(names)
     }
 

@@ -12,7 +12,7 @@ use super::entry::RuleEntry;
 use crate::house::House;
 use crate::model::Now;
 use crate::model::point::Value;
-use crate::model::rule::{Action, Comparison};
+use crate::model::rule::{Action, Comparison, PointTarget};
 
 /// A number of a rule, with the unit that its point had when the rule first used that number.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -84,15 +84,11 @@ impl RuleEntry {
         self.end_episode(house, "a unit changed");
         self.conditions_hold = false;
         self.causing_point = None;
-        self.is_triggered = false;
-        // An armed rule waits for a fresh report to decide whether it runs.
-        self.is_armed = false;
 
-        self.timer = None;
-        self.is_scheduled = false;
-        let had_timer = self.progress.timer.take().is_some();
-        let had_scheduled_time = self.progress.next.take().is_some();
-        self.is_dirty |= had_timer || had_scheduled_time;
+        for trigger in self.progress.triggers_mut() {
+            self.is_dirty |= trigger.timer.is_some() || trigger.next.is_some() || trigger.has_held.is_some();
+            trigger.reset();
+        }
 
         // The change is reported even if another failure has already been reported.
         if !mem::replace(&mut self.progress.is_unit_reported, true) {
@@ -115,17 +111,14 @@ impl RuleEntry {
             Comparison::Above(number) | Comparison::Below(number) | Comparison::Is(Value::Number(number)) => {
                 Some((&test.device, &test.point, number))
             }
-            Comparison::Is(_) => None,
+            Comparison::Is(_) | Comparison::Lost(_) => None,
         });
 
-        let set = self
-            .steps
-            .iter()
-            .filter_map(Action::target)
-            .filter_map(|target| match target.value {
-                Value::Number(number) => Some((&target.device, &target.point, number)),
-                _ => None,
-            });
+        let set = self.steps.iter().filter_map(|action| match action {
+            Action::Set(PointTarget { device, point, value: Value::Number(number) })
+            | Action::Step { device, point, amount: number } => Some((device, point, *number)),
+            _ => None,
+        });
 
         compared.chain(set)
     }

@@ -10,10 +10,11 @@ use serde_json::{Value as Json, json};
 
 use super::owner_key;
 use crate::house::{DeliveryError, House, SavedHouse};
-use crate::model::Now;
 use crate::model::channel::Notification;
 use crate::model::command::Command;
+use crate::model::settings::Settings;
 use crate::model::status::Inquiry;
+use crate::model::{Error, Now};
 
 pub(super) const MINUTE: i64 = 60_000;
 pub(super) const HOUR: i64 = 60 * MINUTE;
@@ -38,6 +39,8 @@ pub(super) struct Plug {
     pub(super) ignores_commands: bool,
     /// The time from a command to the plug's report of its new state.
     pub(super) delay: i64,
+    /// The set-point, if the device is a radiator's valve and not a plug.
+    pub(super) set_point: Option<String>,
 }
 
 /// A house with its simulated surroundings.
@@ -144,9 +147,68 @@ impl Household {
         self.house = House::new(self.disk.clone(), self.boots, self.now);
         self.house.advance(self.now);
         self.house.set_connected(true);
-        PLUGS
-            .iter()
-            .for_each(|id| self.set_offline(id, self.plugs[id].is_offline));
+        for id in Vec::from_iter(self.plugs.keys().copied()) {
+            self.set_offline(id, self.plugs[id].is_offline);
+        }
+    }
+
+    /// Adds a device with the one point `KIND.p`, which reports on the topic `id`. `fields` completes its description.
+    pub(super) fn add_device(&mut self, id: &str, kind: &str, mut fields: Json) {
+        fields["dev"] = json!({"ids": id, "name": id});
+        fields["name"] = json!(id);
+        fields["stat_t"] = json!(id);
+
+        let topic = format!("homeassistant/{kind}/{id}/p/config");
+        self.report(&topic, &fields.to_string());
+        self.disk.descriptions.push((topic, fields.to_string().into()));
+    }
+
+    /// Adds the device `radiator`, whose set-point of 21 obeys commands like a plug.
+    pub(super) fn add_radiator(&mut self) {
+        let fields = json!({
+            "cmd_t": "radiator/set", "avty_t": "radiator/online", "min": 5, "max": 30, "unit_of_meas": "°C",
+        });
+        self.add_device("radiator", "number", fields);
+
+        let set_point = Some("21".to_owned());
+        self.plugs
+            .insert("radiator", Plug { delay: 50, set_point, ..Plug::default() });
+        self.set_offline("radiator", false);
+    }
+
+    /// Changes the radiator's set-point as a person does with its dial.
+    pub(super) fn turn_dial(&mut self, set_point: &str) {
+        let radiator = self.plug("radiator");
+        radiator.set_point = Some(set_point.to_owned());
+        if !radiator.is_offline {
+            self.report("radiator", set_point);
+        }
+    }
+
+    /// Applies a change to the settings as the API does: they stay as they were if the change fails.
+    pub(super) fn edit_settings<T>(
+        &mut self,
+        change: impl FnOnce(&mut Settings, &House) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let mut settings = self.disk.settings.clone();
+        let result = change(&mut settings, &self.house)?;
+        self.disk.settings = settings;
+        self.install_settings();
+        Ok(result)
+    }
+
+    /// Adds or replaces a virtual point.
+    pub(super) fn put_virtual_point(&mut self, name: &str, definition: Json) {
+        let definition = serde_json::from_value(definition).unwrap();
+        self.edit_settings(|settings, house| settings.put_virtual_point(name, definition, house))
+            .unwrap();
+    }
+
+    /// Gives a sensor a longest silence.
+    pub(super) fn limit_silence(&mut self, sensor: &str, milliseconds: i64) {
+        let patch = serde_json::from_value(json!({"points": {"sensor.p": {"silence_max": milliseconds}}})).unwrap();
+        self.edit_settings(|settings, house| settings.patch_device(sensor, patch, house))
+            .unwrap();
     }
 
     pub(super) fn plug(&mut self, id: &str) -> &mut Plug {
@@ -159,10 +221,11 @@ impl Household {
         self.plug(id).is_offline = is_offline;
         self.pending_reports.retain(|(_, topic, _)| topic != id);
 
-        let is_on = self.plug(id).is_on;
+        let plug = self.plug(id);
+        let state = plug.set_point.clone().unwrap_or_else(|| on_off(plug.is_on).to_owned());
         self.report(&format!("{id}/online"), if is_offline { "offline" } else { "online" });
         if !is_offline {
-            self.report(id, on_off(is_on));
+            self.report(id, &state);
         }
     }
 
@@ -310,6 +373,9 @@ impl Household {
                 .filter(|plug| !plug.is_offline && !plug.ignores_commands)
             {
                 plug.is_on = payload == "ON";
+                if let Some(set_point) = &mut plug.set_point {
+                    set_point.clone_from(&payload);
+                }
                 self.pending_reports
                     .push((self.now.ticks + plug.delay, id.to_owned(), payload.clone()));
             }

@@ -8,9 +8,13 @@
 mod household;
 mod notifications;
 mod precedence;
+mod restoring;
 mod rules;
+mod triggers;
 mod units;
+mod virtual_points;
 mod year;
+mod year_heating;
 
 use std::collections::BTreeMap;
 

@@ -2,6 +2,7 @@
 //!
 //! The `check_` functions judge the outcome. They compute local time on their own, and share no calendar code with the
 //! house under test. A *goal* is the value that a rule with `keep` tries to set until the device confirms it.
+//! `year_heating` adds the rules that undo what they did, and those that notice a silent sensor.
 
 use std::ops::Range;
 
@@ -11,11 +12,12 @@ use serde_json::json;
 use test_support::size;
 
 use super::household::{HOUR, Household, MINUTE, PLUGS, condition, set_plug, unix_millis};
+use super::year_heating::Heating;
 use crate::model::DAY;
 
 /// The undisturbed time after which every rule must have reached its goal. It covers the longest pause between tries
 /// and the five minutes that the lamp's rule waits, with time for the tries themselves.
-const SETTLE_TIME: i64 = 12 * MINUTE;
+pub(super) const SETTLE_TIME: i64 = 12 * MINUTE;
 
 /// A simulated household, and the facts against which its commands are judged.
 struct SimulatedYear {
@@ -221,18 +223,21 @@ fn in_a_year_no_command_is_late_or_twice_and_each_goal_is_reached() {
     for seed in 0..seeds {
         println!("seed {seed}");
         let mut year = SimulatedYear::new(seed);
+        let mut heating = Heating::new(&mut year.home, seed);
         while year.home.now.wall < last_noon {
             year.disturb();
+            heating.disturb(&mut year.home);
             let first = year.home.published.len();
             let longest = [500, 20_000, 8 * HOUR][year.random.random_range(0..3)];
             let pause = year.random.random_range(0..longest);
-            year.home.run_for(pause);
+            heating.run_and_check(&mut year.home, pause);
             year.check_commands(first);
             if pause > SETTLE_TIME {
                 year.check_goals();
             }
         }
 
+        heating.assert_coverage();
         let missed = year.check_schedule(days);
         let SimulatedYear { home, goals_checked: goals, .. } = year;
         let reported = home

@@ -3,21 +3,23 @@
 //! confirmed, for as long as its conditions hold. A device confirms a command by reporting the new value, which it does
 //! only for points whose description has `reports`.
 
-use super::{Action, Comparison, Condition, PointDescriptions, PointTarget, PointTest, Rule, Scene};
+use super::{Action, AnyCondition, Comparison, Condition, PointDescriptions, PointTarget, PointTest, Rule, Scene};
 use crate::model::extended::ExtendedSettings;
 use crate::model::place::{Moment, TimeOfDay, Window};
 use crate::model::point::{PointKind, Value};
 use crate::model::{DAY, Error, check_name, check_text, invalid};
 
-/// The maximum number of conditions in a rule's `if`.
+/// The maximum number of triggers in a rule's `when`, and also of conditions in its `if`.
 const CONDITIONS_MAX: usize = 10;
+/// The maximum number of conditions in one `any`.
+const ALTERNATIVES_MAX: usize = 20;
 /// The maximum number of actions in a rule's `then`.
 const ACTIONS_MAX: usize = 20;
 
 /// The maximum number of values in a scene, and also of actions in a rule once its scenes are expanded.
 const TARGETS_MAX: usize = 80;
 
-/// The longest `for` duration of a condition, in milliseconds.
+/// The longest `for`, `linger` and `min_interval`, in milliseconds.
 const DURATION_MAX: i64 = 30 * DAY;
 
 /// Prefixes the field that an error names with `part`, so that `for` becomes `when.for`, for example.
@@ -45,35 +47,103 @@ fn check_ids(device: &str, point: &str) -> Result<(), Error> {
     check_text("device", device).and_then(|()| check_text("point", point))
 }
 
+/// Returns the name by which errors refer to the part number `index` of a rule's `field`, which has `count` parts.
+fn part_name(field: &str, index: usize, count: usize) -> String {
+    if count == 1 {
+        field.to_owned()
+    } else {
+        format!("{field}[{index}]")
+    }
+}
+
+/// The place of a condition within its rule.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ConditionPlace {
+    When,
+    If,
+    Any,
+}
+
 impl Rule {
-    /// Checks each condition and each action. An error names the part that failed.
+    /// Checks each condition, including those within `any`, and each action. An error names the part that failed.
     fn check_parts(
         &self,
-        check_condition: impl Fn(&Condition) -> Result<(), Error>,
+        check_condition: impl Fn(&Condition, ConditionPlace) -> Result<(), Error>,
         check_action: impl Fn(&Action) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        check_condition(&self.when).map_err(|error| prefix_field("when", error))?;
-        for (index, condition) in self.only_if.iter().enumerate() {
-            check_condition(condition).map_err(|error| prefix_field(&format!("if[{index}]"), error))?;
-        }
+        let check_with_alternatives = |condition: &Condition, place: ConditionPlace| {
+            check_condition(condition, place)?;
+            let Condition::Any(any) = condition else { return Ok(()) };
+            for (index, alternative) in any.alternatives.iter().enumerate() {
+                check_condition(alternative, ConditionPlace::Any)
+                    .map_err(|error| prefix_field(&format!("any[{index}]"), error))?;
+            }
+            Ok(())
+        };
 
+        for (index, trigger) in self.when.iter().enumerate() {
+            check_with_alternatives(trigger, ConditionPlace::When)
+                .map_err(|error| prefix_field(&part_name("when", index, self.when.len()), error))?;
+        }
+        for (index, condition) in self.only_if.iter().enumerate() {
+            check_with_alternatives(condition, ConditionPlace::If)
+                .map_err(|error| prefix_field(&format!("if[{index}]"), error))?;
+        }
         for (index, action) in self.then.iter().enumerate() {
-            let part = || {
-                if self.then.len() == 1 {
-                    "then".to_owned()
-                } else {
-                    format!("then[{index}]")
-                }
-            };
-            check_action(action).map_err(|error| prefix_field(&part(), error))?;
+            check_action(action).map_err(|error| prefix_field(&part_name("then", index, self.then.len()), error))?;
         }
         Ok(())
+    }
+
+    /// Checks that the options `keep`, `restore`, `linger` and `min_interval` suit each other and the rule.
+    fn check_options(&self) -> Result<(), Error> {
+        if self.restore && !self.keep {
+            return Err(invalid(
+                "restore",
+                "only a rule with `keep` knows when its conditions end: add `keep`",
+            ));
+        }
+        if self.linger.is_some() && !self.restore {
+            return Err(invalid("linger", "it delays the restoring: add `restore`, or omit it"));
+        }
+        if self.linger.is_some_and(|time| !(1000..=DURATION_MAX).contains(&time)) {
+            return Err(invalid("linger", "use milliseconds, from 1000 (a second) to 30 days"));
+        }
+        if self
+            .min_interval
+            .is_some_and(|time| !(0..=DURATION_MAX).contains(&time))
+        {
+            return Err(invalid("min_interval", "use milliseconds, from 0 to 30 days"));
+        }
+        if !self.keep {
+            return Ok(());
+        }
+
+        if self.min_interval.is_some() {
+            return Err(invalid(
+                "min_interval",
+                "a rule with `keep` must not skip a run: omit one of them",
+            ));
+        }
+        let obstacle = match &*self.when {
+            [_, _, ..] => Some("it follows one condition, and not several triggers: join them with `any`"),
+            [Condition::Moment(_)] => Some("a moment does not last: use `after` and `before` in place of `at`"),
+            _ => self.then.iter().find_map(|action| match action {
+                Action::Toggle { .. } => Some("a toggle has no goal, and a repeat would undo it: use `value`"),
+                Action::Step { .. } => Some("a step has no goal, and a repeat would add to it: use `value`"),
+                _ => None,
+            }),
+        };
+        obstacle.map_or(Ok(()), |detail| Err(invalid("keep", detail)))
     }
 
     /// Checks the properties of the rule that depend neither on devices nor on other settings.
     pub(crate) fn check_form(&self, name: &str) -> Result<(), Error> {
         check_name(name, self.name.as_ref())?;
         check_text("title", self.title.as_deref().unwrap_or_default())?;
+        if !(1..=CONDITIONS_MAX).contains(&self.when.len()) {
+            return Err(invalid("when", format!("use 1 to {CONDITIONS_MAX} triggers")));
+        }
         if self.only_if.len() > CONDITIONS_MAX {
             return Err(invalid("if", format!("use at most {CONDITIONS_MAX} conditions")));
         }
@@ -83,32 +153,12 @@ impl Rule {
                 format!("use 1 to {ACTIONS_MAX} actions, and a scene for more"),
             ));
         }
-
-        for (index, condition) in self.only_if.iter().enumerate() {
-            let (field, detail) = match condition {
-                Condition::Moment(_) => ("at", "only `when` takes it: use `after` and `before`"),
-                Condition::Point(PointTest { duration: Some(_), .. }) => ("for", "only `when` takes it"),
-                _ => continue,
-            };
-            return Err(invalid(&format!("if[{index}].{field}"), detail));
-        }
-
-        if self.keep && matches!(self.when, Condition::Moment(_)) {
-            return Err(invalid(
-                "keep",
-                "a moment does not last: use `after` and `before` in place of `at`",
-            ));
-        }
-        if self.keep && self.then.iter().any(|action| matches!(action, Action::Toggle { .. })) {
-            return Err(invalid(
-                "keep",
-                "a toggle has no goal, and a repeat would undo it: use `value`",
-            ));
-        }
+        self.check_options()?;
 
         self.check_parts(Condition::check_form, |action| match action {
             Action::Set(target) => target.check_form(),
-            Action::Toggle { device, point } => check_ids(device, point),
+            Action::Step { amount, .. } if *amount == 0.0 => Err(invalid("step", "use a number other than 0")),
+            Action::Toggle { device, point } | Action::Step { device, point, .. } => check_ids(device, point),
             Action::Scene(scene) => check_text("scene", scene),
             Action::Notify { text, .. } if text.trim().is_empty() => Err(invalid("notify", "write the message")),
             Action::Notify { text, channel } => {
@@ -133,8 +183,8 @@ impl Rule {
             )),
             Some(_) => Ok(()),
         };
-        let check_condition = |condition: &Condition| match condition {
-            Condition::Point(_) => Ok(()),
+        let check_condition = |condition: &Condition, _| match condition {
+            Condition::Point(_) | Condition::Any(_) => Ok(()),
             Condition::Moment(moment) => check_place(moment.at.is_solar()),
             Condition::Window(window) => {
                 check_place(window.after.into_iter().chain(window.before).any(TimeOfDay::is_solar))
@@ -189,11 +239,8 @@ impl Rule {
         is_chosen: impl Fn(&str) -> bool,
         points: &dyn PointDescriptions,
     ) -> Result<(), Error> {
-        let check_condition = |condition: &Condition| match condition {
-            Condition::Point(test) if is_chosen(&test.device) => {
-                let is_trigger = std::ptr::eq(condition, &raw const self.when);
-                test.check(is_trigger, points)
-            }
+        let check_condition = |condition: &Condition, place| match condition {
+            Condition::Point(test) if is_chosen(&test.device) => test.check(place == ConditionPlace::When, points),
             _ => Ok(()),
         };
 
@@ -210,6 +257,16 @@ impl Rule {
                 }
                 points.check_command(device, point, &Value::Bool(true))
             }
+            Action::Step { device, point, .. } => {
+                let description = points.description(device, point)?;
+                if description.kind != PointKind::Number || !description.reports || !description.writable {
+                    return Err(invalid(
+                        "step",
+                        "this point is not a number that reports and can be set: use another",
+                    ));
+                }
+                Ok(())
+            }
             Action::Scene(_) | Action::Notify { .. } => Ok(()),
         })
     }
@@ -220,7 +277,7 @@ impl Rule {
             return Ok(());
         }
 
-        if let Condition::Point(PointTest { device, point, .. }) = &self.when
+        if let [Condition::Point(PointTest { device, point, .. })] = &*self.when
             && points
                 .description(device, point)
                 .is_ok_and(|description| description.kind == PointKind::Event)
@@ -266,10 +323,29 @@ impl Rule {
 }
 
 impl Condition {
-    fn check_form(&self) -> Result<(), Error> {
+    fn check_form(&self, place: ConditionPlace) -> Result<(), Error> {
+        match (self.duration(), place) {
+            (Some(_), ConditionPlace::If) => return Err(invalid("for", "only `when` takes it")),
+            (Some(_), ConditionPlace::Any) => return Err(invalid("for", "put it beside `any`, and not within")),
+            (Some(duration), _) if !(1000..=DURATION_MAX).contains(&duration) => {
+                return Err(invalid("for", "use milliseconds, from 1000 (a second) to 30 days"));
+            }
+            _ => {}
+        }
+
         match self {
-            Self::Point(PointTest { duration: Some(duration), .. }) if !(1000..=DURATION_MAX).contains(duration) => {
-                Err(invalid("for", "use milliseconds, from 1000 (a second) to 30 days"))
+            Self::Moment(_) if place == ConditionPlace::If => {
+                Err(invalid("at", "only `when` takes it: use `after` and `before`"))
+            }
+            Self::Moment(_) if place == ConditionPlace::Any => Err(invalid(
+                "at",
+                "a moment does not last: list it as one of several triggers in `when`",
+            )),
+            Self::Any(_) if place == ConditionPlace::Any => {
+                Err(invalid("any", "it is within another `any`: list its conditions there"))
+            }
+            Self::Any(AnyCondition { alternatives, .. }) if !(1..=ALTERNATIVES_MAX).contains(&alternatives.len()) => {
+                Err(invalid("any", format!("list 1 to {ALTERNATIVES_MAX} conditions")))
             }
             Self::Point(test) => check_ids(&test.device, &test.point),
             Self::Moment(Moment { days: Some(days), .. }) | Self::Window(Window { days: Some(days), .. })
@@ -300,7 +376,8 @@ impl Condition {
 }
 
 impl PointTest {
-    /// Checks that the comparison suits its point. `is_trigger` is true if the test is the rule's `when`.
+    /// Checks that the comparison suits its point. `is_trigger` is true if the test is itself one of the rule's
+    /// triggers.
     pub(crate) fn check(&self, is_trigger: bool, points: &dyn PointDescriptions) -> Result<(), Error> {
         let description = points.description(&self.device, &self.point)?;
         let kind = description.kind;
@@ -309,7 +386,15 @@ impl PointTest {
         }
 
         match (&self.comparison, kind) {
-            (_, PointKind::Event) if !is_trigger => Err(invalid("point", "an event does not last: use it in `when`")),
+            (Comparison::Lost(_), PointKind::Event) => Err(invalid(
+                "lost",
+                "an event has no value to lose: test another point of the device",
+            )),
+            (Comparison::Lost(_), _) => Ok(()),
+            (_, PointKind::Event) if !is_trigger => Err(invalid(
+                "point",
+                "an event does not last: use it in `when`, and outside `any`",
+            )),
             (_, PointKind::Event) if self.duration.is_some() => {
                 Err(invalid("for", "an event does not last: omit `for`"))
             }

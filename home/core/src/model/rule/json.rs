@@ -6,12 +6,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Action, Comparison, Condition, PointTarget, PointTest};
+use super::{Action, AnyCondition, Comparison, Condition, PointTarget, PointTest};
 use crate::model::place::{Moment, TimeOfDay, Weekdays, Window};
 use crate::model::point::Value;
 use crate::model::view::serialize_number;
 
-/// The JSON form of a `Condition`, with the fields of all its kinds: a test of a point, a moment or a time window.
+/// The JSON form of a `Condition`, with the fields of all its kinds.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a condition")]
 pub(super) struct ConditionFields {
@@ -25,7 +25,11 @@ pub(super) struct ConditionFields {
     above: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     below: Option<f64>,
-    /// The milliseconds for which the comparison must hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lost: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    any: Option<Vec<Condition>>,
+    /// The milliseconds for which the condition must hold.
     #[serde(rename = "for", skip_serializing_if = "Option::is_none")]
     duration: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,6 +55,8 @@ impl TryFrom<ConditionFields> for Condition {
             is,
             above,
             below,
+            lost,
+            any,
             duration,
             at,
             offset,
@@ -62,19 +68,29 @@ impl TryFrom<ConditionFields> for Condition {
             is.map(Comparison::Is),
             above.map(Comparison::Above),
             below.map(Comparison::Below),
+            lost.map(Comparison::Lost),
         ];
         let mut comparisons: Vec<_> = comparisons.into_iter().flatten().collect();
         let is_window = after.is_some() || before.is_some();
+        let tests_time = is_window || at.is_some() || offset.is_some() || days.is_some();
+        let tests_point = device.is_some() || point.is_some() || !comparisons.is_empty();
 
-        if !(is_window || at.is_some() || offset.is_some() || days.is_some()) {
+        if let Some(alternatives) = any {
+            if tests_time || tests_point {
+                return Err("`any` takes only `for` beside it: put the other fields into one of its conditions");
+            }
+            return Ok(Self::Any(AnyCondition { alternatives, duration }));
+        }
+
+        if !tests_time {
             let device = device.ok_or("missing field `device`")?;
             let point = point.ok_or("missing field `point`")?;
             let comparison = comparisons.pop().filter(|_| comparisons.is_empty());
-            let comparison = comparison.ok_or("use exactly one of `is`, `above` and `below`")?;
+            let comparison = comparison.ok_or("use exactly one of `is`, `above`, `below` and `lost`")?;
             return Ok(Self::Point(PointTest { device, point, comparison, duration }));
         }
 
-        if device.is_some() || point.is_some() || duration.is_some() || !comparisons.is_empty() {
+        if tests_point || duration.is_some() {
             return Err("a condition tests either a point or the time: put the other one into `if`");
         }
 
@@ -101,8 +117,14 @@ impl From<Condition> for ConditionFields {
                     Comparison::Is(value) => Self { is: Some(value), ..fields },
                     Comparison::Above(number) => Self { above: Some(number), ..fields },
                     Comparison::Below(number) => Self { below: Some(number), ..fields },
+                    Comparison::Lost(is_lost) => Self { lost: Some(is_lost), ..fields },
                 }
             }
+            Condition::Any(AnyCondition { alternatives, duration }) => Self {
+                any: Some(alternatives),
+                duration,
+                ..Self::default()
+            },
             Condition::Window(Window { after, before, days }) => Self { after, before, days, ..Self::default() },
             Condition::Moment(Moment { at, offset, days }) => Self {
                 at: Some(at),
@@ -126,6 +148,8 @@ pub(super) struct ActionFields {
     value: Option<Value>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     toggle: bool,
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
+    step: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     scene: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -143,6 +167,7 @@ impl TryFrom<ActionFields> for Action {
             point,
             value,
             toggle,
+            step,
             scene,
             notify,
             channel,
@@ -155,15 +180,20 @@ impl TryFrom<ActionFields> for Action {
             ))
         };
 
-        match (value, toggle, scene, notify) {
-            (_, _, _, None) if channel.is_some() => Err("`channel` needs `notify`"),
-            (Some(value), false, None, None) => {
+        match (value, toggle, step, scene, notify) {
+            (.., None) if channel.is_some() => Err("`channel` needs `notify`"),
+            (Some(value), false, None, None, None) => {
                 ids().map(|(device, point)| Self::Set(PointTarget { device, point, value }))
             }
-            (None, true, None, None) => ids().map(|(device, point)| Self::Toggle { device, point }),
-            (None, false, Some(scene), None) if !has_point => Ok(Self::Scene(scene)),
-            (None, false, None, Some(text)) if !has_point => Ok(Self::Notify { text, channel }),
-            _ => Err("an action is a point with `value` or `toggle`, a `scene`, or `notify`: list several in an array"),
+            (None, true, None, None, None) => ids().map(|(device, point)| Self::Toggle { device, point }),
+            (None, false, Some(amount), None, None) => {
+                ids().map(|(device, point)| Self::Step { device, point, amount })
+            }
+            (None, false, None, Some(scene), None) if !has_point => Ok(Self::Scene(scene)),
+            (None, false, None, None, Some(text)) if !has_point => Ok(Self::Notify { text, channel }),
+            _ => Err(
+                "an action is a point with `value`, `toggle` or `step`, a `scene`, or `notify`: list several in an array",
+            ),
         }
     }
 }
@@ -184,33 +214,55 @@ impl From<Action> for ActionFields {
                 toggle: true,
                 ..none
             },
+            Action::Step { device, point, amount } => Self {
+                device: Some(device),
+                point: Some(point),
+                step: Some(amount),
+                ..none
+            },
             Action::Scene(scene) => Self { scene: Some(scene), ..none },
             Action::Notify { text, channel } => Self { notify: Some(text), channel, ..none },
         }
     }
 }
 
-/// Serde functions for the actions of a rule. A single action is written as an object, and several as an array.
-pub(super) mod actions {
+/// Serde functions for the triggers and the actions of a rule. A single one is written as an object, and several as an
+/// array.
+pub(super) mod one_or_many {
     use std::fmt::{self, Formatter};
+    use std::marker::PhantomData;
 
     use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
     use serde::de::{MapAccess, SeqAccess, Visitor};
-    use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    use super::Action;
+    use super::{Action, Condition};
 
-    struct OneOrMany;
+    /// A part of a rule of which there may be one or several.
+    pub(in crate::model::rule) trait RulePart {
+        /// Describes the JSON for error messages.
+        const EXPECTED: &str;
+    }
 
-    impl<'de> Visitor<'de> for OneOrMany {
-        type Value = Vec<Action>;
+    impl RulePart for Action {
+        const EXPECTED: &str = "an action, or an array of actions";
+    }
+
+    impl RulePart for Condition {
+        const EXPECTED: &str = "a condition, or an array of conditions";
+    }
+
+    struct OneOrMany<T>(PhantomData<T>);
+
+    impl<'de, T: RulePart + Deserialize<'de>> Visitor<'de> for OneOrMany<T> {
+        type Value = Vec<T>;
 
         fn expecting(&self, f: &mut Formatter<'_>) -> fmt::Result {
-            f.write_str("an action, or an array of actions")
+            f.write_str(T::EXPECTED)
         }
 
         fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
-            Action::deserialize(MapAccessDeserializer::new(map)).map(|action| vec![action])
+            T::deserialize(MapAccessDeserializer::new(map)).map(|part| vec![part])
         }
 
         fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<Self::Value, A::Error> {
@@ -218,15 +270,22 @@ pub(super) mod actions {
         }
     }
 
-    pub(in crate::model::rule) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Action>, D::Error> {
-        from.deserialize_any(OneOrMany)
+    pub(in crate::model::rule) fn deserialize<'de, D, T>(from: D) -> Result<Vec<T>, D::Error>
+    where
+        D: Deserializer<'de>,
+        T: RulePart + Deserialize<'de>,
+    {
+        from.deserialize_any(OneOrMany(PhantomData))
     }
 
-    pub(in crate::model::rule) fn serialize<S: Serializer>(actions: &[Action], to: S) -> Result<S::Ok, S::Error> {
-        if let [action] = actions {
-            action.serialize(to)
+    pub(in crate::model::rule) fn serialize<S: Serializer, T: Serialize>(
+        parts: &[T],
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        if let [part] = parts {
+            part.serialize(to)
         } else {
-            actions.serialize(to)
+            parts.serialize(to)
         }
     }
 }

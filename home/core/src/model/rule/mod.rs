@@ -6,7 +6,7 @@ mod json;
 
 use serde::{Deserialize, Serialize};
 
-use super::extended::EXTENDED_LEVEL;
+use super::extended::{EXTENDED_LEVEL, SETTINGS_LEVEL};
 use super::place::{Moment, Window};
 use super::point::{Description, Value};
 use crate::model::Error;
@@ -22,14 +22,25 @@ pub struct Rule {
     /// A name for people, in any language. The settings keep it apart from the rule, so that it needs no higher level.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) title: Option<String>,
-    pub(crate) when: Condition,
+    /// The triggers. A rule with `keep` has exactly one.
+    #[serde(with = "json::one_or_many")]
+    pub(crate) when: Vec<Condition>,
     #[serde(rename = "if", default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) only_if: Vec<Condition>,
-    #[serde(with = "json::actions")]
+    #[serde(with = "json::one_or_many")]
     pub(crate) then: Vec<Action>,
     /// True if the rule keeps trying for as long as its conditions hold and its commands are not confirmed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keep: bool,
+    /// True if the points that the rule has set get their earlier values back when its conditions end.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) restore: bool,
+    /// The milliseconds from the end of the conditions until the earlier values are restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) linger: Option<i64>,
+    /// The shortest time between two runs in milliseconds, if it is not the default of a second.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) min_interval: Option<i64>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) paused: bool,
 }
@@ -42,6 +53,53 @@ pub(crate) enum Condition {
     Window(Window),
     /// Occurs at a time of day.
     Moment(Moment),
+    Any(AnyCondition),
+}
+
+/// A condition that holds while at least one of its alternatives does.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct AnyCondition {
+    /// Tests of points and time windows.
+    pub(crate) alternatives: Vec<Condition>,
+    /// The milliseconds for which the condition must hold.
+    pub(crate) duration: Option<i64>,
+}
+
+impl Condition {
+    /// Returns the milliseconds for which the condition must hold.
+    pub(crate) fn duration(&self) -> Option<i64> {
+        match self {
+            Self::Point(test) => test.duration,
+            Self::Any(any) => any.duration,
+            Self::Window(_) | Self::Moment(_) => None,
+        }
+    }
+
+    /// Returns the alternatives of "any of". Any other condition is its own only alternative.
+    pub(crate) fn alternatives(&self) -> &[Self] {
+        match self {
+            Self::Any(any) => &any.alternatives,
+            other => std::slice::from_ref(other),
+        }
+    }
+
+    /// Returns the tests of points that the condition consists of.
+    pub(crate) fn point_tests(&self) -> impl Iterator<Item = &PointTest> {
+        self.alternatives().iter().filter_map(|alternative| match alternative {
+            Self::Point(test) => Some(test),
+            _ => None,
+        })
+    }
+
+    /// Returns whether the condition is "any of" or tests for a loss. No single report makes such a condition true, so
+    /// it triggers a rule by a change of its state.
+    pub(crate) fn is_derived(&self) -> bool {
+        match self {
+            Self::Point(test) => test.is_loss(),
+            Self::Any(_) => true,
+            Self::Window(_) | Self::Moment(_) => false,
+        }
+    }
 }
 
 /// A condition that compares the value of a point.
@@ -59,14 +117,22 @@ pub(crate) enum Comparison {
     Is(Value),
     Above(f64),
     Below(f64),
+    /// Tests whether the point is lost (`true`), or has a current value (`false`).
+    Lost(bool),
 }
 
 impl PointTest {
+    pub(crate) fn is_loss(&self) -> bool {
+        matches!(self.comparison, Comparison::Lost(_))
+    }
+
+    /// Returns whether the comparison holds for a point that has this value.
     pub(crate) fn holds(&self, value: &Value) -> bool {
         match (&self.comparison, value) {
             (Comparison::Is(is), _) => is.matches(value),
             (Comparison::Above(above), Value::Number(number)) => number > above,
             (Comparison::Below(below), Value::Number(number)) => number < below,
+            (Comparison::Lost(is_lost), _) => !is_lost,
             _ => false,
         }
     }
@@ -79,6 +145,12 @@ pub(crate) enum Action {
     Toggle {
         device: String,
         point: String,
+    },
+    /// Adds `amount`, which may be negative, to a number.
+    Step {
+        device: String,
+        point: String,
+        amount: f64,
     },
     Scene(String),
     /// Sends a text to one notification channel, or to all of them if none is named.
@@ -100,7 +172,9 @@ impl Action {
     /// Returns the device id and point id that the action sets, if it names a point.
     pub(crate) fn point(&self) -> Option<(&String, &String)> {
         match self {
-            Self::Set(PointTarget { device, point, .. }) | Self::Toggle { device, point } => Some((device, point)),
+            Self::Set(PointTarget { device, point, .. })
+            | Self::Toggle { device, point }
+            | Self::Step { device, point, .. } => Some((device, point)),
             Self::Scene(_) | Self::Notify { .. } => None,
         }
     }
@@ -139,37 +213,39 @@ pub trait PointDescriptions {
 }
 
 impl Rule {
-    /// Returns `when`, and then the further conditions.
+    /// Returns the triggers, and then the further conditions.
     pub(crate) fn conditions(&self) -> impl Iterator<Item = &Condition> {
-        std::iter::once(&self.when).chain(&self.only_if)
+        self.when.iter().chain(&self.only_if)
     }
 
-    /// Returns the conditions on points, each with its position among all conditions. Position 0 is `when`.
+    /// Returns the tests of points, each with the position of its condition. The triggers have the first positions.
     pub(crate) fn point_tests(&self) -> impl Iterator<Item = (usize, &PointTest)> {
-        self.conditions()
-            .enumerate()
-            .filter_map(|(position, condition)| match condition {
-                Condition::Point(test) => Some((position, test)),
-                _ => None,
-            })
+        let conditions = self.conditions().enumerate();
+        conditions.flat_map(|(position, condition)| condition.point_tests().map(move |test| (position, test)))
     }
 
-    /// Returns the milliseconds for which `when` must hold.
-    pub(crate) fn duration(&self) -> Option<i64> {
-        if let Condition::Point(test) = &self.when {
-            test.duration
-        } else {
-            None
-        }
+    /// Returns whether the condition at `position` is a trigger that a single report makes true.
+    pub(crate) fn is_report_trigger(&self, position: usize) -> bool {
+        matches!(self.when.get(position), Some(Condition::Point(test)) if !test.is_loss())
     }
 
     /// Returns the lowest level of the settings format that can express the rule, apart from its title.
     ///
     /// Release 0.1.2 has level 1, whose *basic* rules have one comparison, one command and no options.
     pub fn level(&self) -> u32 {
+        let needs_level3 = self.when.len() != 1
+            || self.conditions().any(Condition::is_derived)
+            || self.then.iter().any(|action| matches!(action, Action::Step { .. }))
+            || self.restore
+            || self.linger.is_some()
+            || self.min_interval.is_some();
+        if needs_level3 {
+            return SETTINGS_LEVEL;
+        }
+
         let is_basic = matches!(
-            (&self.when, &*self.then),
-            (Condition::Point(PointTest { duration: None, .. }), [Action::Set(_)])
+            (&*self.when, &*self.then),
+            ([Condition::Point(PointTest { duration: None, .. })], [Action::Set(_)])
         ) && self.only_if.is_empty()
             && !(self.keep || self.paused);
         if is_basic { 1 } else { EXTENDED_LEVEL }

@@ -1,0 +1,290 @@
+//! Remembers the values that points had before rules with `restore` set them.
+//!
+//! While its conditions hold, such a rule has a *claim* on each point (one value of a device) that it sets. A point
+//! with claims has a *hold*, which keeps its earlier value. Holds belong to points and not to rules, for two reasons:
+//! when rules overlap, the last one to end must bring back the value from before the first, and a rule that is deleted
+//! must still give its points back.
+//!
+//! A change by anybody else ends the hold, so nothing is restored against it. `restoring` sends the values back.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::restoring::Restoration;
+use crate::devices::PointHandle;
+use crate::house::causes::ChangeSource;
+use crate::house::{House, UnsavedChanges};
+use crate::model::command::Command;
+use crate::model::point::Value;
+use crate::model::rule::PointTarget;
+
+/// The prefix of the names under which holds are saved in the database.
+const STATE_PREFIX: &str = "hold/";
+
+/// The holds of a home.
+pub(in crate::house) struct HoldLedger {
+    pub(super) holds: Vec<Hold>,
+    /// The time on the monotonic clock at which the holds must next be reviewed.
+    pub(super) due_at: i64,
+}
+
+/// A point that rules with `restore` have set, or are about to set.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Hold {
+    pub(super) device: String,
+    pub(super) point: String,
+    /// The value that the point had before the first command, if that was known.
+    pub(super) earlier: Option<Value>,
+    /// The unit that the point had then.
+    pub(super) unit: Option<String>,
+    /// The values that have been sent for the claims. While it is empty, there is nothing to undo.
+    pub(super) sent: Vec<Value>,
+    /// The claims, oldest first. The point should have the value of the last one.
+    pub(super) claims: Vec<Claim>,
+    /// The progress of the undoing, after the last claim has ended.
+    pub(super) restoration: Option<Restoration>,
+}
+
+/// One rule's wish for the value of a point.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Claim {
+    pub(super) rule: String,
+    /// The serial number of the rule's run, which orders the runs of all rules.
+    pub(super) serial: u64,
+    pub(super) value: Value,
+    /// The Unix time until which the claim lingers, once the rule's conditions have ended.
+    pub(super) ends_at: Option<i64>,
+}
+
+impl Default for HoldLedger {
+    fn default() -> Self {
+        Self { holds: Vec::new(), due_at: i64::MAX }
+    }
+}
+
+impl HoldLedger {
+    /// Reads the saved holds.
+    pub(in crate::house) fn load(states: &BTreeMap<String, String>) -> Self {
+        let saved = states.iter().filter(|(name, _)| name.starts_with(STATE_PREFIX));
+        let mut ledger = Self {
+            holds: saved.filter_map(|(_, json)| serde_json::from_str(json).ok()).collect(),
+            ..Self::default()
+        };
+        ledger.wake();
+        ledger
+    }
+
+    /// Has the holds reviewed at the next opportunity.
+    pub(in crate::house) fn wake(&mut self) {
+        if !self.holds.is_empty() {
+            self.due_at = i64::MIN;
+        }
+    }
+
+    pub(super) fn position(&self, device: &str, point: &str) -> Option<usize> {
+        self.holds
+            .iter()
+            .position(|hold| hold.device == device && hold.point == point)
+    }
+
+    /// Returns the claims of a rule.
+    pub(super) fn claims_of(&self, rule: &str) -> impl Iterator<Item = &Claim> {
+        let claims = self.holds.iter().flat_map(|hold| &hold.claims);
+        claims.filter(move |claim| claim.rule == rule)
+    }
+
+    /// Returns the holds whose points are being set back because the claim of a rule has ended.
+    pub(super) fn restorations_of(&self, rule: &str) -> impl Iterator<Item = (&Hold, &Restoration)> {
+        let restorations = self
+            .holds
+            .iter()
+            .filter_map(|hold| Some((hold, hold.restoration.as_ref()?)));
+        restorations.filter(move |(_, restoration)| restoration.rule == rule)
+    }
+
+    /// Saves the hold at `index`. If it has neither a claim nor anything to undo, it is removed instead.
+    pub(super) fn save(&mut self, index: usize, unsaved: &mut UnsavedChanges) {
+        let hold = &self.holds[index];
+        let name = format!("{STATE_PREFIX}{}", serde_json::json!([hold.device, hold.point]));
+
+        if hold.claims.is_empty() && hold.restoration.is_none() {
+            self.holds.remove(index);
+            unsaved.remove_state(name);
+        } else {
+            unsaved.set_state(name, hold);
+        }
+    }
+}
+
+impl Hold {
+    /// Returns the value that the point should have now: that of the last claim, or else the earlier one.
+    pub(super) fn wanted_value(&self) -> Option<&Value> {
+        self.claims.last().map(|claim| &claim.value).or(self.earlier.as_ref())
+    }
+
+    pub(super) fn target(&self, value: &Value) -> PointTarget {
+        PointTarget {
+            device: self.device.clone(),
+            point: self.point.clone(),
+            value: value.clone(),
+        }
+    }
+
+    pub(super) fn note_sent(&mut self, value: &Value) {
+        if !self.sent.contains(value) {
+            self.sent.push(value.clone());
+        }
+    }
+
+    /// Gives the point up, without undoing anything.
+    pub(super) fn abandon(&mut self) {
+        self.claims.clear();
+        self.restoration = None;
+    }
+}
+
+impl House {
+    /// Returns what a command for the target sets: the target, and the lamp if the command also turns one on.
+    fn affected_targets(&self, target: &PointTarget) -> Vec<PointTarget> {
+        let lamp = self.lamp_turned_on_by(target).map(|lamp| PointTarget {
+            device: target.device.clone(),
+            point: lamp,
+            value: Value::Bool(true),
+        });
+        lamp.into_iter().chain([target.clone()]).collect()
+    }
+
+    /// Gives a rule, for its run `serial`, the last claim on the points that a command for the target sets.
+    pub(super) fn claim_points(&mut self, rule: &str, serial: u64, target: &PointTarget) {
+        for PointTarget { device, point, value } in self.affected_targets(target) {
+            let index = self.holds.position(&device, &point).unwrap_or_else(|| {
+                self.holds.holds.push(Hold {
+                    device,
+                    point,
+                    earlier: None,
+                    unit: None,
+                    sent: Vec::new(),
+                    claims: Vec::new(),
+                    restoration: None,
+                });
+                self.holds.holds.len() - 1
+            });
+
+            // An unfinished restoration is given up, but its earlier value stays for the end of this claim.
+            let hold = &mut self.holds.holds[index];
+            hold.restoration = None;
+            hold.claims.retain(|claim| claim.rule != rule);
+            hold.claims.push(Claim {
+                rule: rule.to_owned(),
+                serial,
+                value,
+                ends_at: None,
+            });
+            self.holds.save(index, &mut self.unsaved);
+        }
+    }
+
+    /// Returns whether a rule must wait with its first command for a target, because another command is about to change
+    /// the point. Until that has ended, nobody knows which value to restore.
+    pub(super) fn is_earlier_value_unsettled(&self, target: &PointTarget) -> bool {
+        self.affected_targets(target)
+            .iter()
+            .any(|PointTarget { device, point, .. }| {
+                let hold = self.holds.position(device, point).map(|index| &self.holds.holds[index]);
+                hold.is_some_and(|hold| hold.sent.is_empty())
+                    && self.intended_value(device, point) != self.last_value(device, point)
+            })
+    }
+
+    /// Records the present values of the points that a rule with `restore` is about to set.
+    pub(super) fn remember_earlier_values(&mut self, target: &PointTarget) {
+        for PointTarget { device, point, value } in self.affected_targets(target) {
+            let Some(index) = self.holds.position(&device, &point) else {
+                continue;
+            };
+            let Ok((_, found)) = self.find_point(&device, &point) else {
+                continue;
+            };
+            let present = found.series.value.clone();
+            let unit = found.description.unit.clone();
+
+            let is_first = self.holds.holds[index].sent.is_empty() || self.has_foreign_value(&self.holds.holds[index]);
+            let hold = &mut self.holds.holds[index];
+            if is_first {
+                hold.earlier = present;
+                hold.unit = unit;
+                hold.sent.clear();
+            }
+            hold.note_sent(&value);
+            self.holds.save(index, &mut self.unsaved);
+        }
+    }
+
+    /// Returns whether a held point has a value that is neither its earlier one nor one that the rules have sent.
+    /// Somebody has then changed it unnoticed, for example while the device was away.
+    pub(super) fn has_foreign_value(&self, hold: &Hold) -> bool {
+        let Some(present) = self.last_value(&hold.device, &hold.point) else {
+            return false;
+        };
+
+        let explains_present = |value: &Value| {
+            let encoded = self.encode_command(&hold.device, &hold.point, value);
+            value.matches(present) || encoded.is_ok_and(|encoded| encoded.is_reached_by(present))
+        };
+        !hold.earlier.iter().chain(&hold.sent).any(explains_present)
+    }
+
+    /// Ends the claims that a command overrides. The command comes from a person or from a rule without `restore`.
+    ///
+    /// `serial` is the number of the run that issued the command, or `u64::MAX` for a person's command. `turns_on` is
+    /// the id of the lamp's point that the command also turns on, if there is one.
+    pub(super) fn override_claims(&mut self, command: &Command, turns_on: Option<&String>, serial: u64) {
+        let lamp = turns_on.map(|lamp| (lamp, Value::Bool(true)));
+
+        for (point, value) in lamp.into_iter().chain([(&command.point, command.value.clone())]) {
+            let Some(index) = self.holds.position(&command.device, point) else {
+                continue;
+            };
+
+            // A claim that is later than the command's run stays, and will return the point to the command's value.
+            let hold = &mut self.holds.holds[index];
+            hold.claims.retain(|claim| claim.serial > serial);
+            hold.restoration = None;
+            hold.earlier = Some(value);
+            self.holds.save(index, &mut self.unsaved);
+        }
+    }
+
+    /// Handles a fresh report of a point. `source` is `None` unless the value has changed.
+    pub(super) fn pass_report_to_holds(&mut self, handle: PointHandle, source: Option<ChangeSource>) {
+        let Some(point) = self.point(handle).filter(|point| point.description.writable) else {
+            return;
+        };
+        let description = &point.description;
+        let Some(index) = self.holds.position(&description.device, &description.point) else {
+            return;
+        };
+
+        let is_commanded = self.has_open_command(&description.device, &description.point);
+        let hold = &self.holds.holds[index];
+
+        match source {
+            // A dimmer or a cover reports intermediate values while it carries out a command.
+            Some(ChangeSource::Device) if !is_commanded => {
+                self.holds.holds[index].abandon();
+                self.holds.save(index, &mut self.unsaved);
+            }
+            // A rule sends its command as soon as a device is back, which may be before the device reports its state.
+            // That state is then the value from before the command.
+            Some(ChangeSource::Unknown)
+                if is_commanded && hold.restoration.is_none() && self.has_foreign_value(hold) =>
+            {
+                self.holds.holds[index].earlier = point.series.value.clone();
+                self.holds.save(index, &mut self.unsaved);
+            }
+            _ => {}
+        }
+        self.holds.wake();
+    }
+}
