@@ -29,6 +29,10 @@ impl ZigbeeField {
         self.options["entity_category"] == "config"
     }
 
+    fn is_writable(&self) -> bool {
+        self.is_setting() || self.kind == "switch"
+    }
+
     /// Applies the payload of a command. Only settings can be changed.
     pub(super) fn set(&mut self, payload: &str) {
         if self.is_setting() {
@@ -44,7 +48,7 @@ impl ZigbeeDevice {
             let mut options = field.options.clone();
             options["state_topic"] = json!("~");
             options["value_template"] = json!(format!("{{{{ value_json.{} }}}}", field.key));
-            if field.is_setting() {
+            if field.is_writable() {
                 options["command_topic"] = json!(format!("~/set/{}", field.key));
             }
             zigbee_description(self.id, self.name, field.kind, field.key, options)
@@ -145,6 +149,12 @@ pub(super) fn zigbee_devices() -> Vec<ZigbeeDevice> {
         switch("led_indication"),
     ];
 
+    let leak_switch = ZigbeeField {
+        key: "simulate_leak",
+        value: json!("OFF"),
+        kind: "switch",
+        options: json!({ "name": "Simulate a leak" }),
+    };
     let outages = diagnostic("power_outage_count", None, 3, "times");
     vec![
         device("demo-lamp", "Desk lamp", None, &lamp),
@@ -163,7 +173,7 @@ pub(super) fn zigbee_devices() -> Vec<ZigbeeDevice> {
             "demo-leak",
             "Leak sensor",
             Some(93),
-            &[binary_sensor("water_leak", "moisture"), outages],
+            &[binary_sensor("water_leak", "moisture"), leak_switch, outages],
         ),
     ]
 }

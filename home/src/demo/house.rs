@@ -4,10 +4,13 @@
 //! This code does no IO and reads no clock. The caller passes in the time and the received MQTT messages, and publishes
 //! the messages that it gets back.
 
+use home_core::house::SavedPoint;
+use home_core::model::point::Value;
 use serde_json::{Value as Json, json};
 
 use super::descriptions::{esphome_descriptions, kettle_description, zigbee_descriptions};
 use super::fields::{self, ZigbeeDevice, ZigbeeField};
+use super::meters::{DAY_SECONDS, DemoMeters, HOUR_SECONDS, WATT_SECONDS_PER_KWH, hour_of, scatter};
 
 /// The topic on which Zigbee2MQTT reports whether it is online.
 pub(super) const BRIDGE_STATE_TOPIC: &str = "zigbee2mqtt/bridge/state";
@@ -15,6 +18,10 @@ pub(super) const KETTLE_MAC: &str = "02DE00000001";
 const WASHER_ID: &str = "shellyplus1pm-02de00000002";
 /// Seconds between two reports of a sensor.
 const REPORT_INTERVAL_SECONDS: u64 = 5;
+/// Seconds between two reports of the meters.
+const METER_INTERVAL_SECONDS: u64 = 15;
+/// The power of the kettle while it heats.
+const KETTLE_WATTS: f64 = 1950.0;
 /// Seconds after which the kettle has boiled and turns itself off.
 const BOILING_SECONDS: u64 = 90;
 
@@ -26,7 +33,7 @@ pub(super) struct DemoMessage {
     pub(super) retain: bool,
 }
 
-fn message(topic: &str, payload: &(impl ToString + ?Sized)) -> DemoMessage {
+pub(super) fn message(topic: &str, payload: &(impl ToString + ?Sized)) -> DemoMessage {
     DemoMessage {
         topic: topic.to_owned(),
         payload: payload.to_string(),
@@ -39,7 +46,7 @@ pub(super) fn retained(topic: &str, payload: &(impl ToString + ?Sized)) -> DemoM
 }
 
 /// The state of all simulated devices.
-pub(super) struct DemoHouse {
+pub(crate) struct DemoHouse {
     /// Unix time of the last tick.
     now: u64,
     lamp_on: bool,
@@ -65,12 +72,25 @@ pub(super) struct DemoHouse {
     kettle_kwh: f64,
     washer_on: bool,
     washer_wh: f64,
+    meters: DemoMeters,
 }
 
 impl DemoHouse {
-    pub(super) fn new() -> Self {
+    /// Returns the devices at the Unix time `seconds`. Their meters continue from the totals among the `saved` points,
+    /// because a meter that began anew at each start would spoil the history of consumption.
+    pub(crate) fn new(saved: &[SavedPoint], seconds: u64) -> Self {
+        let saved_total = |device: &str, point: &str| {
+            let found = saved
+                .iter()
+                .find(|saved| saved.device == device && saved.point == point);
+            match found?.series.value {
+                Some(Value::Number(total)) => Some(total),
+                _ => None,
+            }
+        };
+
         Self {
-            now: 0,
+            now: seconds,
             lamp_on: true,
             brightness: 178,
             mireds: 320,
@@ -83,15 +103,21 @@ impl DemoHouse {
             blind_position: 100,
             blind_target: 100,
             kettle_seconds_left: 0,
-            kettle_kwh: 12.4,
+            kettle_kwh: saved_total(KETTLE_MAC, "sensor.ENERGY.Total").unwrap_or(12.4),
             washer_on: true,
-            washer_wh: 48_200.0,
+            washer_wh: saved_total(WASHER_ID, "switch.0.aenergy").unwrap_or(48_200.0),
+            meters: DemoMeters::new(saved_total),
         }
     }
 
     /// Returns the messages that the devices publish on connecting: their descriptions, availability and first states.
     pub(super) fn initial_messages(&self) -> Vec<DemoMessage> {
-        let mut messages = [zigbee_descriptions(), esphome_descriptions()].concat();
+        let mut messages = [
+            zigbee_descriptions(),
+            esphome_descriptions(),
+            self.meters.descriptions(),
+        ]
+        .concat();
         messages.extend(self.zigbee_devices.iter().flat_map(ZigbeeDevice::descriptions));
 
         messages.extend([
@@ -120,15 +146,63 @@ impl DemoHouse {
             self.blind_report(),
         ]);
         messages.extend(["Wall button", "Hall motion", "Leak sensor"].map(|name| self.zigbee_report(name, json!({}))));
+        messages.extend(self.meter_reports());
         messages
+    }
+
+    /// Skips ahead to the Unix time `seconds`, while the household goes about its day. Returns one report of each
+    /// value whose history is worth a chart.
+    pub(super) fn live_through(&mut self, seconds: u64) -> Vec<DemoMessage> {
+        let duration = seconds - std::mem::replace(&mut self.now, seconds);
+        let hour = hour_of(seconds);
+        let is_awake = (6.5..22.5).contains(&hour);
+
+        // The washer runs on about every second day, and the kettle boils a few times a day.
+        self.washer_on = scatter(seconds / DAY_SECONDS + 3) < 0.5 && (9.0..11.0).contains(&hour);
+        let boiling_share = BOILING_SECONDS as f64 / duration as f64;
+        let has_boiled = is_awake && scatter(seconds) < 0.1;
+        let mean_kettle_watts = if has_boiled { KETTLE_WATTS * boiling_share } else { 0.0 };
+        self.count_energy(duration, mean_kettle_watts);
+
+        self.radiator_temperature = if is_awake { self.target_temperature } else { 18.0 };
+        let door_closed = !is_awake || scatter(seconds + 1) > 0.06;
+        let has_motion = is_awake && scatter(seconds + 2) < 0.3;
+        let zigbee = |name: &str, state: Json| message(&format!("zigbee2mqtt/{name}"), &state);
+
+        let mut messages = vec![
+            zigbee("Thermometer", self.thermometer_state()),
+            zigbee("Radiator", json!({ "local_temperature": self.radiator_reading() })),
+            zigbee("Front door", json!({ "contact": door_closed })),
+            zigbee("Hall motion", json!({ "occupancy": has_motion })),
+            message(
+                "tele/demo-kettle/SENSOR",
+                &json!({ "ENERGY": { "Total": rounded(self.kettle_kwh, 3) } }),
+            ),
+            self.washer_notification("NotifyStatus"),
+        ];
+        messages.extend(self.meter_reports());
+        messages
+    }
+
+    /// Adds the energy of `duration` seconds to all meters.
+    fn count_energy(&mut self, duration: u64, kettle_watts: f64) {
+        let washer_watts = self.washer_watts();
+        self.kettle_kwh += kettle_watts * duration as f64 / WATT_SECONDS_PER_KWH;
+        self.washer_wh += washer_watts * duration as f64 / HOUR_SECONDS as f64;
+        self.meters.advance(self.now, duration, kettle_watts + washer_watts);
+    }
+
+    fn meter_reports(&self) -> Vec<DemoMessage> {
+        self.meters.reports(self.now, self.kettle_watts() + self.washer_watts())
     }
 
     /// Advances the simulation by one second, and returns the messages to publish. `seconds` is the Unix time.
     pub(super) fn tick(&mut self, seconds: u64) -> Vec<DemoMessage> {
         self.now = seconds;
-        // A watt-hour has 3600 watt-seconds. The radiator closes 1/120 of the gap to its goal in each second.
-        self.kettle_kwh += self.kettle_watts() / 3.6e6;
-        self.washer_wh += self.washer_watts() / 3600.0;
+        let duration = 1;
+        self.count_energy(duration, self.kettle_watts());
+
+        // The radiator closes 1/120 of the gap to its goal in each second.
         let goal = if self.heating { self.target_temperature } else { 16.0 };
         self.radiator_temperature += (goal - self.radiator_temperature) / 120.0;
 
@@ -139,6 +213,10 @@ impl DemoHouse {
             2 => messages.push(message("tele/demo-kettle/SENSOR", &self.kettle_sensors())),
             3 => messages.push(self.washer_notification("NotifyStatus")),
             _ => {}
+        }
+
+        if seconds.is_multiple_of(METER_INTERVAL_SECONDS) {
+            messages.extend(self.meter_reports());
         }
 
         // The door is open for 8 of every 97 seconds.
@@ -206,6 +284,7 @@ impl DemoHouse {
                 };
                 vec![self.blind_report()]
             }
+            ("zigbee2mqtt/Leak sensor/set/simulate_leak", "ON" | "OFF") => self.simulate_leak(text == "ON"),
             ("cmnd/demo-kettle/Power1", "ON" | "OFF") => {
                 self.kettle_seconds_left = if text == "ON" { BOILING_SECONDS } else { 0 };
                 self.kettle_result()
@@ -214,6 +293,16 @@ impl DemoHouse {
             ("demo/washer/rpc", _) => self.on_washer_rpc(&json()),
             _ => self.set_field(topic, text).into_iter().collect(),
         }
+    }
+
+    /// Makes the leak sensor wet or dry, as its switch for trying an alarm asks.
+    fn simulate_leak(&mut self, is_wet: bool) -> Vec<DemoMessage> {
+        for (key, value) in [("simulate_leak", json!(on_off(is_wet))), ("water_leak", json!(is_wet))] {
+            if let Some(field) = self.field_mut("Leak sensor", key) {
+                field.value = value;
+            }
+        }
+        vec![self.zigbee_report("Leak sensor", json!({}))]
     }
 
     /// Returns the field `key` of the Zigbee device `name`.
@@ -275,11 +364,21 @@ impl DemoHouse {
         self.zigbee_report("Desk lamp", state)
     }
 
+    fn thermometer_state(&self) -> Json {
+        let daily_swing = ((hour_of(self.now) - 10.0) / 24.0 * std::f64::consts::TAU).sin();
+        let weather = self.wave(9 * DAY_SECONDS);
+
+        let temperature = 21.0 + daily_swing + 0.7 * weather + 0.15 * self.wave(130) + 0.05 * self.wave(23);
+        let humidity = 47.0 - 3.0 * daily_swing - 4.0 * weather + 0.8 * self.wave(170);
+        json!({ "temperature": rounded(temperature, 2), "humidity": rounded(humidity, 1) })
+    }
+
     fn thermometer_report(&self) -> DemoMessage {
-        let temperature = 21.0 + 1.2 * self.wave(3600) + 0.4 * self.wave(130) + 0.1 * self.wave(23);
-        let humidity = 47.0 - 4.0 * self.wave(2900) + 1.5 * self.wave(170);
-        let state = json!({ "temperature": rounded(temperature, 2), "humidity": rounded(humidity, 1) });
-        self.zigbee_report("Thermometer", state)
+        self.zigbee_report("Thermometer", self.thermometer_state())
+    }
+
+    fn radiator_reading(&self) -> f64 {
+        rounded(self.radiator_temperature + 0.2 * self.wave(210), 1)
     }
 
     fn door_report(&self) -> DemoMessage {
@@ -290,7 +389,7 @@ impl DemoHouse {
         let state = json!({
             "system_mode": if self.heating { "heat" } else { "off" },
             "occupied_heating_setpoint": self.target_temperature,
-            "local_temperature": rounded(self.radiator_temperature + 0.2 * self.wave(210), 1),
+            "local_temperature": self.radiator_reading(),
         });
         self.zigbee_report("Radiator", state)
     }
@@ -301,7 +400,7 @@ impl DemoHouse {
 
     fn kettle_watts(&self) -> f64 {
         if self.kettle_seconds_left > 0 {
-            (1950.0 + 25.0 * self.wave(17)).round()
+            (KETTLE_WATTS + 25.0 * self.wave(17)).round()
         } else {
             0.0
         }
@@ -380,7 +479,7 @@ fn on_off(on: bool) -> &'static str {
     if on { "ON" } else { "OFF" }
 }
 
-fn rounded(number: f64, digits: i32) -> f64 {
+pub(super) fn rounded(number: f64, digits: i32) -> f64 {
     (number * 10_f64.powi(digits)).round() / 10_f64.powi(digits)
 }
 
@@ -419,7 +518,7 @@ mod tests {
 
     #[test]
     fn all_devices_report_and_all_but_the_pump_obey() {
-        let mut house = DemoHouse::new();
+        let mut house = DemoHouse::new(&[], 999);
         let mut devices = DeviceTranslator::default();
         let mut messages = house.initial_messages();
         messages.extend((1000..1100).flat_map(|seconds| house.tick(seconds)));
@@ -442,7 +541,7 @@ mod tests {
                 .map(|point| &point.device)
                 .collect::<BTreeSet<_>>()
                 .len(),
-            12
+            16
         );
         assert!(
             points

@@ -2,11 +2,14 @@
 //! MQTT client.
 //!
 //! `house` simulates the devices, and `descriptions` builds their discovery messages. `fields` defines the settings,
-//! diagnostics and simple sensors of the Zigbee devices.
+//! diagnostics and simple sensors of the Zigbee devices, and `meters` the house's electricity. `past` makes a month of
+//! history.
 
 mod descriptions;
 mod fields;
 mod house;
+mod meters;
+mod past;
 
 use std::convert::Infallible;
 use std::io;
@@ -18,14 +21,14 @@ use crate::clock;
 use crate::mqtt::connection::{BrokerConnection, BrokerTarget, ConnectionEvent};
 use crate::mqtt::publish_packet;
 use crate::mqtt::url::BrokerUrl;
-use house::DemoHouse;
+pub(crate) use house::DemoHouse;
+pub(crate) use past::simulate_past;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Runs the devices forever, and reconnects after a failure. If `retain` is false, they leave no retained messages on
 /// the broker.
-pub(crate) async fn run(url: BrokerUrl, retain: bool) {
-    let mut house = DemoHouse::new();
+pub(crate) async fn run(mut house: DemoHouse, url: BrokerUrl, retain: bool) {
     loop {
         // The error is dropped, because the home's own connection to the broker already logs why it cannot be reached.
         let Err(_) = serve(&mut house, &url, retain).await;

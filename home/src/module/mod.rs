@@ -29,7 +29,7 @@ use tokio::time::{sleep, timeout};
 use tracing::info;
 
 use crate::clock;
-use crate::demo;
+use crate::demo::{self, DemoHouse};
 use crate::error::Error;
 use crate::flags::DEFAULT_DATA_DIR;
 use crate::folder::{self, MQTT_PASSWORD_FILE, ModuleSecrets, OWNER_KEY_FILE};
@@ -96,7 +96,7 @@ pub(crate) struct ModuleOptions {
     /// [default: 250 for ntfy.sh, 0 for others]
     #[arg(long, env = "HEARSAY_HOME_NTFY_DAILY_LIMIT", value_name = "COUNT")]
     ntfy_daily_limit: Option<u32>,
-    /// Add simulated MQTT devices
+    /// Add simulated MQTT devices; a new data folder also gets a month of their history
     #[arg(long, env = "HEARSAY_HOME_DEMO", value_parser = crate::flags::bool_parser())]
     demo: bool,
 }
@@ -134,7 +134,8 @@ pub(crate) async fn run(options: ModuleOptions) -> Result<(), Error> {
         runtime: tokio::runtime::Handle::current(),
         driver: sender.downgrade(),
     };
-    let (driver, secrets, retained) = open_data_folder(&options, broker.is_none(), &limits, notifier)?;
+    let OpenedFolder { driver, secrets, retained, demo } =
+        open_data_folder(&options, broker.is_none(), &limits, notifier)?;
     let home = HomeHandle::new(sender.clone(), driver.signals(), limits);
     let mut stopped = spawn_driver(driver, inputs).map_err(|error| Error(format!("cannot start: {error}")))?;
 
@@ -152,8 +153,8 @@ pub(crate) async fn run(options: ModuleOptions) -> Result<(), Error> {
             .serve_grpc(certificate, home.clone(), pending(), &mut tasks)
             .await?;
         let mqtt = match broker {
-            Some(url) => start_broker_link(url, &options, &home, &sender, &mut tasks).await?,
-            None => start_embedded_broker(&options, &secrets, retained, &home, &sender, &mut tasks).await?,
+            Some(url) => start_broker_link(url, demo, &home, &sender, &mut tasks).await?,
+            None => start_embedded_broker(&options, &secrets, retained, demo, &home, &sender, &mut tasks).await?,
         };
 
         log_access_hints(&options, &secrets, &http, &mqtt);
@@ -186,6 +187,15 @@ pub(crate) async fn run(options: ModuleOptions) -> Result<(), Error> {
 /// The embedded broker's saved retained messages, each with its topic.
 type RetainedMessages = Vec<(String, RetainedMessage)>;
 
+/// The parts of a module that start from its data folder.
+struct OpenedFolder {
+    driver: Driver,
+    secrets: ModuleSecrets,
+    retained: RetainedMessages,
+    /// The simulated devices, if the module runs with `--demo`.
+    demo: Option<DemoHouse>,
+}
+
 /// Opens the database and the secrets in the data folder, and builds the driver from them. Retained messages are loaded
 /// only if `embedded` says that the module runs its own broker.
 fn open_data_folder(
@@ -193,14 +203,25 @@ fn open_data_folder(
     embedded: bool,
     limits: &LimitCounters,
     notifier: Notifier,
-) -> Result<(Driver, ModuleSecrets, RetainedMessages), Error> {
-    let store = Store::open(&options.data, folder::is_new(&options.data))?;
+) -> Result<OpenedFolder, Error> {
+    let is_new = folder::is_new(&options.data);
+    let mut store = Store::open(&options.data, is_new)?;
     let secrets = ModuleSecrets::open(&options.data)?;
+
+    // Only an empty database gets the demo's past, whose points and readings would collide with existing ones.
+    if options.demo && is_new && store.load(embedded)?.points.is_empty() {
+        let saved = store.save(&demo::simulate_past(clock::now().wall));
+        saved.map_err(|error| Error(format!("cannot save the demo's history: {error}. Check the disk")))?;
+    }
+
     let saved = SavedHouse {
         prefixes: options.discovery_prefix.clone(),
         ..store.load(embedded)?
     };
     let retained = store.attach_stored_properties(&saved.retained)?;
+
+    let seconds = clock::now().wall as u64 / 1000;
+    let demo = options.demo.then(|| DemoHouse::new(&saved.points, seconds));
 
     let boot_id = u128::from_le_bytes(secret::generate()?) as u64;
     let mut house = House::new(saved, boot_id, clock::now());
@@ -215,7 +236,7 @@ fn open_data_folder(
         .set_owner(secret::hash(&secrets.owner_key))
         .map_err(|problem| Error(format!("cannot save the owner's key: {}", problem.detail)))?;
 
-    Ok((driver, secrets, retained))
+    Ok(OpenedFolder { driver, secrets, retained, demo })
 }
 
 /// Starts the driver's thread. The returned receiver gets the driver's result when it stops.
@@ -259,6 +280,7 @@ async fn start_embedded_broker(
     options: &ModuleOptions,
     secrets: &ModuleSecrets,
     retained: RetainedMessages,
+    demo: Option<DemoHouse>,
     home: &HomeHandle,
     driver: &mpsc::Sender<QueuedInput>,
     tasks: &mut JoinSet<()>,
@@ -269,7 +291,7 @@ async fn start_embedded_broker(
         embedded::start(address, password.clone(), retained, driver.clone(), home.limits.clone()).await?;
     tasks.spawn(broker);
 
-    if options.demo {
+    if let Some(devices) = demo {
         let url = BrokerUrl {
             tls: false,
             host: server::local_address(address).ip().to_string(),
@@ -278,7 +300,7 @@ async fn start_embedded_broker(
             password: Some(password.into()),
         };
         let retain_messages = true;
-        tasks.spawn(demo::run(url, retain_messages));
+        tasks.spawn(demo::run(devices, url, retain_messages));
     }
 
     Ok(Endpoint::new("mqtt", address))
@@ -287,7 +309,7 @@ async fn start_embedded_broker(
 /// Starts the link to an existing broker, and the simulated devices of `--demo`. Returns the broker's endpoint.
 async fn start_broker_link(
     url: BrokerUrl,
-    options: &ModuleOptions,
+    demo: Option<DemoHouse>,
     home: &HomeHandle,
     driver: &mpsc::Sender<QueuedInput>,
     tasks: &mut JoinSet<()>,
@@ -309,9 +331,9 @@ async fn start_broker_link(
     };
     let _ = timeout(BROKER_STARTUP_TIMEOUT, connected).await;
 
-    if options.demo {
+    if let Some(devices) = demo {
         let retain_messages = false;
-        tasks.spawn(demo::run(url.clone(), retain_messages));
+        tasks.spawn(demo::run(devices, url.clone(), retain_messages));
     }
 
     Ok(Endpoint::external(&url))

@@ -376,6 +376,12 @@ fn the_demo_has_devices_that_obey() {
         switches
     };
 
+    let history = api.get("/api/consumption?device=demo-grid&point=sensor.import");
+    assert!(
+        items(&history["periods"]).iter().all(|day| day["amount"].is_number()),
+        "{history}"
+    );
+
     for (device, point, on) in until_seen("four switches", switches, |switches| switches.len() >= 4) {
         let wanted = (!on).to_string();
         // The demo's pump deliberately ignores commands.

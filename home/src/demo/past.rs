@@ -1,0 +1,93 @@
+//! Gives a new demo a month of history, so that its charts and its page of energy have something to show at once.
+//!
+//! The simulated devices report to a `House`, the logic of a home, whose clock is set back. The history thus takes the
+//! same way as real readings.
+
+use home_core::house::{House, SavedHouse, UnsavedChanges};
+use home_core::model::Now;
+
+use super::house::{DemoHouse, DemoMessage};
+use super::meters::DAY_SECONDS;
+
+/// The length of the history, in seconds.
+const PAST_SECONDS: u64 = 31 * DAY_SECONDS;
+
+/// The time between two reports of the past, in seconds.
+const STEP_SECONDS: u64 = 900;
+
+/// Simulates the month before the Unix time `wall`, in milliseconds. Returns what an empty database must save.
+pub(crate) fn simulate_past(wall: i64) -> UnsavedChanges {
+    let end = wall.max(0) as u64 / 1000;
+    let start = end.saturating_sub(PAST_SECONDS) / STEP_SECONDS * STEP_SECONDS;
+    let now_at = |seconds: u64| Now {
+        wall: seconds as i64 * 1000,
+        ticks: (seconds - start) as i64 * 1000,
+    };
+
+    let boot = 0;
+    let mut house = House::new(SavedHouse::default(), boot, now_at(start));
+    let mut deliver = |messages: Vec<DemoMessage>, seconds: u64| {
+        for DemoMessage { topic, payload, .. } in messages {
+            let is_fresh = true;
+            house.receive(&topic, payload.as_bytes(), is_fresh, now_at(seconds));
+        }
+    };
+
+    let mut devices = DemoHouse::new(&[], start);
+    deliver(devices.initial_messages(), start);
+    for seconds in (start + STEP_SECONDS..end).step_by(STEP_SECONDS as usize) {
+        deliver(devices.live_through(seconds), seconds);
+    }
+
+    house.collect_unsaved();
+    house.on_saved(now_at(end))
+}
+
+#[cfg(test)]
+mod tests {
+    use home_core::house::SavedPoint;
+    use home_core::model::point::Value;
+
+    use super::*;
+
+    #[test]
+    fn each_meter_has_a_month_of_rising_readings_and_goes_on_from_the_last() {
+        let end = 1_800_000_000;
+        let past = simulate_past(end * 1000);
+
+        // The running demo starts from the saved totals.
+        let saved: Vec<SavedPoint> = past.points.values().cloned().collect();
+        let mut house = House::new(SavedHouse::default(), 0, Now { wall: end * 1000, ticks: 0 });
+        for DemoMessage { topic, payload, .. } in DemoHouse::new(&saved, end as u64).initial_messages() {
+            house.receive(&topic, payload.as_bytes(), true, Now { wall: end * 1000, ticks: 0 });
+        }
+        let continued = Vec::from_iter(house.collect_unsaved().points.values());
+
+        let is_meter = |point: &&SavedPoint| {
+            ["energy", "port", "Total"]
+                .iter()
+                .any(|ending| point.point.ends_with(ending))
+        };
+        assert_eq!(saved.iter().filter(is_meter).count(), 7);
+
+        for meter in saved.iter().filter(is_meter) {
+            let readings = past
+                .readings
+                .iter()
+                .filter(|(series, ..)| Some(*series) == meter.series.id);
+            let totals = Vec::from_iter(readings.filter_map(|(.., value)| match value {
+                Value::Number(total) => Some(*total),
+                _ => None,
+            }));
+            assert!(
+                totals.len() > 31 * 90 && totals.is_sorted() && totals.first() < totals.last(),
+                "{meter:?}"
+            );
+
+            let present = continued
+                .iter()
+                .find(|it| (&it.device, &it.point) == (&meter.device, &meter.point));
+            assert_eq!(present.unwrap().series.value, meter.series.value);
+        }
+    }
+}
