@@ -80,6 +80,7 @@ fn status_and_title(error: &Error) -> (u16, &'static str) {
         // A channel is a destination for notifications.
         Error::NoChannel => (404, "no such channel"),
         Error::NoKey => (404, "no such key"),
+        Error::NoAlarm => (409, "no alarm"),
         Error::CommandIdTaken(_) => (409, "id taken"),
         Error::KeyNameTaken => (409, "name taken"),
         // The owner's key can only be replaced by deleting its file.

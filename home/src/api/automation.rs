@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use axum::routing::{get, post, put};
 use gossip_node::http::{Body, Segment};
 use home_core::model;
-use home_core::model::channel::Channel;
+use home_core::model::channel::ChannelWithOptions;
 use home_core::model::command::{Command, DEFAULT_LIFETIME, Order};
 use home_core::model::place::Place;
 use home_core::model::rule::{PointDescriptions, PointTarget, Rule, Scene};
@@ -49,6 +49,13 @@ pub(crate) trait HomeAccess: Clone + Send + Sync + 'static {
     /// Passes a request about rules, channels or skipped messages to the running module, and returns its JSON answer.
     fn inquire(self, inquiry: Inquiry) -> impl Future<Output = Result<Value, Problem>> + Send;
 
+    /// Returns the status of the notices that a provider sends when the home's module goes offline. A module cannot know
+    /// it.
+    fn offline_notices(self) -> impl Future<Output = Result<Value, Problem>> + Send {
+        let detail = "only a provider sends notices about a module that is offline: ask there, with the same key";
+        std::future::ready(Err(Problem::new(409, "only at the provider", detail)))
+    }
+
     /// Submits a command under an id, unless that id exists already. Returns the command, and whether this call created
     /// it.
     fn submit(self, id: String, order: Order) -> impl Future<Output = Result<(Command, bool), Problem>> + Send;
@@ -75,7 +82,7 @@ pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Se
     };
     let scenes = async |caller: A| json_response(caller.read_settings(Role::Member, Settings::list_scenes));
     let channels = async |caller: A| {
-        json_response(caller.read_settings(Role::Owner, |settings| named_entries(&settings.extended.channels)))
+        json_response(caller.read_settings(Role::Owner, |settings| named_entries(&settings.channels())))
     };
     let place =
         async |caller: A| json_response(caller.read_settings(Role::Member, |settings| settings.extended.place.clone()));
@@ -101,6 +108,7 @@ pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Se
         )
         .route("/api/place", get(place).put(put_place::<A>))
         .merge(super::virtual_points::routes::<A, S>())
+        .merge(super::safety::settings_routes::<A, S>())
         .merge(super::energy::settings_routes::<A, S>())
 }
 
@@ -131,6 +139,7 @@ pub(crate) fn operation_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + S
             "/api/status/channels/{name}/test",
             post(named_handler(StatusCode::ACCEPTED, |name| Inquiry::Test { name })),
         )
+        .merge(super::safety::operation_routes::<A, S>())
         .route("/api/scenes/{name}/runs/{id}", put(run_scene::<A>))
 }
 
@@ -174,14 +183,14 @@ async fn put_scene<A: HomeAccess>(
 async fn put_channel<A: HomeAccess>(
     caller: A,
     Segment(name): Segment,
-    body: DeferredExtraction<Body<Channel>>,
+    body: DeferredExtraction<Body<ChannelWithOptions>>,
 ) -> RestResult {
     let channel = require_owner_body(&caller, body)?;
     let saved = Named { name: name.clone(), entry: channel.clone() };
     let is_extended = true;
     let is_new = caller
         .edit_settings(is_extended, move |settings, _| {
-            settings.extended.put_channel(&name, channel.clone())
+            settings.put_channel(&name, channel.clone())
         })
         .await?;
     Ok(put_response((saved, is_new)))

@@ -284,7 +284,7 @@ impl Driver {
             self.commit_due = Some(self.committed_at + spacing);
         }
 
-        let is_urgent = is_large || !self.pending_acks.is_empty() || self.house.channels.has_unsaved();
+        let is_urgent = is_large || !self.pending_acks.is_empty() || self.house.has_unsaved_notifications();
         if self.write_error.is_some() {
             // The next tick tries again.
             self.commit_due = None;
@@ -302,6 +302,7 @@ impl Driver {
 
         // An alarm is sent even if the database cannot write.
         self.send_notifications(now);
+        self.send_heartbeat(now);
         self.house
             .warnings
             .drain(..)

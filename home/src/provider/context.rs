@@ -209,7 +209,14 @@ impl HomeAccess for Caller {
     async fn inquire(self, inquiry: Inquiry) -> Result<serde_json::Value, Problem> {
         self.key.require(inquiry.required_role())?;
         self.require_current_module()?;
+        if inquiry.needs_level3() {
+            self.require_level3_module()?;
+        }
         self.context.hub.forward_inquiry(&self, inquiry).await
+    }
+
+    async fn offline_notices(self) -> Result<serde_json::Value, Problem> {
+        super::notices::status(&self.context.database, &self.home, &self.settings).await
     }
 
     /// Submits `order`, the request for a command. Returns the command, and whether this call created it.

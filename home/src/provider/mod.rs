@@ -13,7 +13,7 @@
 //! Among the submodules, `activity` records what collectors hear from each module, and `catalog` has the descriptions
 //! of a home's devices. `series` stores history, `sizes` counts it, and `moving` moves it to another region. `place`
 //! identifies the stores, caches and sites that have held data of homes. `shares` keeps one busy home from using up
-//! what the others need.
+//! what the others need. `notices` tells a household when its module goes offline.
 
 mod activity;
 mod bus;
@@ -31,6 +31,7 @@ mod health;
 mod metrics;
 mod moving;
 mod nats;
+mod notices;
 mod operator;
 mod options;
 mod place;
@@ -365,6 +366,7 @@ impl ProviderProcess {
         });
 
         self.tasks.spawn(activity::run_reporter(Arc::clone(&self.context)));
+        notices::start(&self.context, &self.options.notices, &mut self.tasks).await?;
         let collector = Collector::new(Arc::clone(&self.context), self.options.shares);
         if let Some(url) = broker {
             let endpoint = Endpoint::external(&url);

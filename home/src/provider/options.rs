@@ -17,6 +17,7 @@ use super::bus::Bus;
 use super::cache::{Cache, Valkey};
 use super::context::ProviderContext;
 use super::database::Database;
+use super::notices::NoticeOptions;
 use super::place::{DataPlace, PlaceUsage};
 use super::series::{HistoryStore, InfluxStore, Shard, SqlStore};
 use super::shares::{DiskReserve, FairShareOptions};
@@ -45,6 +46,7 @@ const LIMIT_NAMES: &[&str] = &[
     "malformed",
     "mqtt_login",
     "mqtt_rights",
+    "offline_notice",
     "open_commands",
     "other_bus",
     "other_provider",
@@ -95,6 +97,8 @@ pub(crate) struct ProviderOptions {
     series: Vec<String>,
     #[command(flatten)]
     pub(super) shares: FairShareOptions,
+    #[command(flatten)]
+    pub(super) notices: NoticeOptions,
     /// Roles of this process [default: all]
     #[arg(
         long,

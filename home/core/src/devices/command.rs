@@ -25,6 +25,8 @@ pub(super) enum ValueEncoder {
     WrappedNumber(String, NumberScale, &'static str),
     /// A number that the template also gets as a variable with this name.
     NamedNumber(&'static str, NumberScale),
+    /// The whole seconds for which a siren sounds. They are sent together with this payload for on.
+    SirenDuration(String),
     /// The numbers of a colour. Each number follows one of these texts, and the last text ends the payload.
     Color(ColorSpace, Vec<String>),
     /// A text of `min` to `max` characters. If there is a `pattern`, it must match at the start of the text.
@@ -159,6 +161,13 @@ impl CommandSpec {
                 (format!("{start}{}{end}", format_number(raw)), expected)
             }
 
+            (ValueEncoder::SirenDuration(on), Value::Number(seconds)) => {
+                let seconds = seconds.round() as i64;
+                let plain = serde_json::json!({ "state": on, "duration": seconds }).to_string();
+                let variables = context! { value => on.as_str(), duration => seconds };
+                (render(&plain, variables)?, value.clone())
+            }
+
             (ValueEncoder::Color(space, texts), Value::Text(text)) => {
                 let color = Color::parse(text).ok_or("A colour has the form #rrggbb, such as #ff8000.")?;
                 let numbers = space
@@ -213,6 +222,7 @@ impl CommandSpec {
         let payloads = match &self.encode {
             ValueEncoder::Table(words) => words.iter().map(|(_, word)| 64 + 2 * word.len()).sum(),
             ValueEncoder::WrappedNumber(start, ..) | ValueEncoder::QuotedText(start, _) => start.len(),
+            ValueEncoder::SirenDuration(on) => on.len(),
             ValueEncoder::Color(_, texts) => texts.iter().map(|text| 24 + text.len()).sum(),
             ValueEncoder::Text { pattern, .. } => pattern.as_ref().map_or(0, String::len),
             ValueEncoder::Topics(_)

@@ -241,6 +241,10 @@ impl DeviceTranslator {
             return;
         }
 
+        if topic.contains(['+', '#']) {
+            return self.note_wildcard_topic(topic, payload);
+        }
+
         self.meter.refill();
         if DiscoveryTopic::parse(topic, &self.prefixes).is_some() {
             self.on_description(topic, payload, changes);

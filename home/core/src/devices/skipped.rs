@@ -82,6 +82,18 @@ impl DeviceTranslator {
         }
     }
 
+    /// Handles a message whose topic has a wildcard, which MQTT forbids. Such a message is never used, and is listed if
+    /// it is a description.
+    pub(super) fn note_wildcard_topic(&mut self, topic: &str, payload: &[u8]) {
+        self.rejected.remove(topic);
+
+        let is_description = discovery::DiscoveryTopic::parse(topic, &self.prefixes).is_some();
+        if is_description && !payload.trim_ascii().is_empty() {
+            let reason = "MQTT forbids + and # in the topic of a message. Rename the entity in the device's software.";
+            self.reject_description(topic, reason);
+        }
+    }
+
     /// Adds the topic of a message other than a description to the list. Returns whether the topic is new there.
     pub(super) fn add_notice(&mut self, topic: &str, notice: SkipNotice) -> bool {
         if self.notices.len() >= limits::NOTICES_MAX && !self.notices.contains_key(topic) {

@@ -12,6 +12,7 @@ use super::ids::EntityOrigin;
 use super::limits::{self, Limit};
 use super::reading::{BareText, Extractor};
 use super::{Publish, topics};
+pub(super) use crate::model::naming::humanize;
 use crate::model::point::{
     CounterKind, Description, DeviceGroup, PointCategory, PointKind, PointTraits, TEXT_BYTES_MAX,
 };
@@ -394,14 +395,4 @@ pub(super) fn truncate(text: &str, bytes: usize) -> &str {
 /// Returns a copy of a text, cut to the size limit for names and values.
 pub(super) fn bounded_text(text: &str) -> String {
     truncate(text, TEXT_BYTES_MAX).to_owned()
-}
-
-/// Turns an id into a name: `battery_low` becomes `Battery low`.
-pub(super) fn humanize(id: &str) -> String {
-    let spaced = truncate(id, TEXT_BYTES_MAX).replace('_', " ");
-    let mut letters = spaced.trim().chars();
-    letters.next().map_or_else(
-        || bounded_text(id),
-        |first| first.to_uppercase().chain(letters).collect(),
-    )
 }

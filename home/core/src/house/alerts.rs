@@ -9,7 +9,7 @@ use super::channels::AlertKey;
 use super::{DeviceState, House, LivePoint};
 use crate::devices::PointHandle;
 use crate::model::Now;
-use crate::model::alert::is_dead;
+use crate::model::alert::{AlarmClass, PointLiveness, is_dead, is_overdue};
 use crate::model::channel::{Alert, Notification, NotificationCause};
 use crate::model::point::Value;
 
@@ -43,71 +43,107 @@ impl House {
     }
 
     pub(super) fn is_dead(&self, device: &DeviceState, now: Now) -> bool {
-        is_dead(
-            self.points_of(device)
-                .map(|point| (&point.description, point.series.at, point.is_available(now))),
-            now.wall,
-        )
+        is_dead(self.liveness_of(device, now), &self.settings.level3, now.wall)
     }
 
-    /// Checks a point's current value: sends its alarm or battery alert if that is new, or forgets the alert if it has
-    /// ended.
+    fn liveness_of<'a>(&'a self, device: &'a DeviceState, now: Now) -> impl Iterator<Item = PointLiveness<'a>> + Clone {
+        self.points_of(device)
+            .map(move |point| (&point.description, point.series.at, point.is_available(now)))
+    }
+
+    /// Checks a point's current value: sends its alarm or battery alert if that is new, or ends the alert if its cause
+    /// has ended.
     pub(super) fn check_alert(&mut self, handle: PointHandle, now: Now) {
         let Some(LivePoint { description, series, .. }) = self.point(handle).filter(|point| point.can_alert) else {
             return;
         };
+        let alarm = description.alarm(&self.settings.level3);
+        if alarm.is_none() && !description.is_battery() {
+            return;
+        }
+
+        let is_raised = description
+            .alert_for(series.value.as_ref(), &self.settings.level3)
+            .is_some();
         let device = description.device.clone();
         let point = description.point.clone();
-        let value = series.value.clone();
-        // The name of a vague alarm says too little, so its notification also names the point.
-        let is_vague = description.has_vague_alarm();
-        // An alert's key is its kind, its device and its point. The point is empty except for an alarm.
-        let (alert_key, summary) = match (description.alarm_name(), &value) {
-            (Some(summary), _) => ((Alert::Alarm, device.clone(), point.clone()), summary.to_owned()),
-            (None, level) => {
-                let level = if let Some(Value::Number(level)) = level {
-                    format!(" ({level} %)")
-                } else {
-                    String::new()
-                };
-                (
-                    (Alert::Battery, device.clone(), String::new()),
-                    format!("Low battery{level}"),
-                )
-            }
+        let alert_key = match alarm {
+            Some(_) => (Alert::Alarm, device.clone(), point.clone()),
+            None => (Alert::Battery, device.clone(), String::new()),
         };
 
-        if description.alert_for(value.as_ref()).is_none() {
+        if !is_raised {
             if self.has_alert_ended(&alert_key, now) {
-                self.channels.forget_alerts(|sent| *sent == alert_key);
+                self.end_alert(&alert_key, now);
             }
             return;
         }
 
+        if alarm.is_some() {
+            self.alarms.begin(&device, &point, now.wall);
+        }
+
         // These are the channels that want this kind of alert and have not had this one yet.
         let channels = self.channels.mark_alert_sent(&alert_key);
-        if !channels.is_empty() {
-            let title = self.device_title(&device);
-            let same_alarm = self
-                .points_of(&self.devices[&device])
-                .filter(|other| other.description.alarm_name() == Some(&summary));
-            let needs_point = same_alarm.count() > 1 || is_vague;
-            let subject = if needs_point {
-                self.point_title(&device, &point)
-            } else {
-                title.clone()
-            };
-            let text = format!("{summary}: {subject}");
-
-            let notification = Notification::new(NotificationCause::Alert(alert_key.0), title, text, now.wall);
-            let notification = Notification {
-                device: Some(device),
-                point: Some(point),
-                value,
-                ..notification
-            };
+        if !channels.is_empty()
+            && let Some(notification) = self.point_notification(&device, &point, now)
+        {
             self.channels
                 .enqueue(&notification, |name, _| channels.iter().any(|channel| channel == name));
+        }
+    }
+
+    /// Builds the notification about a point's alarm or, if it is no alarm, about its low battery.
+    pub(super) fn point_notification(&self, device: &str, point: &str, now: Now) -> Option<Notification> {
+        let (_, LivePoint { description, series, .. }) = self.find_point(device, point).ok()?;
+        let title = self.device_title(device);
+
+        let (alert, text) = match (description.alarm(&self.settings.level3), &series.value) {
+            (Some(alarm), _) => {
+                let alike = self
+                    .points_of(&self.devices[device])
+                    .filter(|other| other.description.alarm(&self.settings.level3) == Some(alarm));
+                // The word "problem" says too little, so such a notification also names the point.
+                let subject = if alike.count() > 1 || alarm == AlarmClass::Problem {
+                    self.point_title(device, point)
+                } else {
+                    title.clone()
+                };
+                (Alert::Alarm, format!("{}: {subject}", alarm.summary()))
+            }
+            (None, Some(Value::Number(level))) => (Alert::Battery, format!("Low battery ({level} %): {title}")),
+            (None, _) => (Alert::Battery, format!("Low battery: {title}")),
+        };
+
+        Some(Notification {
+            device: Some(device.to_owned()),
+            point: Some(point.to_owned()),
+            value: series.value.clone(),
+            ..Notification::new(NotificationCause::Alert(alert), title, text, now.wall)
+        })
+    }
+
+    /// Forgets an alert whose cause has ended, so that it can be sent again.
+    fn end_alert(&mut self, alert_key: &AlertKey, now: Now) {
+        let told_channels = self.channels.forget_alert(alert_key);
+
+        if let (Alert::Alarm, device, point) = alert_key {
+            self.end_alarm(device, point, &told_channels, now);
+        }
+    }
+
+    /// Ends the alerts whose causes are gone, and sends those of points that have not been sent yet.
+    pub(super) fn check_all_alerts(&mut self, now: Now) {
+        let mut alert_keys = self.channels.told_alerts();
+        alert_keys.extend(self.alarms.alert_keys());
+        for alert_key in &alert_keys {
+            if self.has_alert_ended(alert_key, now) {
+                self.end_alert(alert_key, now);
+            }
+        }
+
+        for index in 0..self.points.len() {
+            self.check_alert(PointHandle(index), now);
         }
     }
 
@@ -128,7 +164,7 @@ impl House {
                 values.peek().is_some() && values.all(is_good)
             }
             Alert::Dead => self.connected && !self.is_dead(found, now),
-            _ => !found.points.contains_key(point) || self.is_off(device, point),
+            _ => !self.is_alarm(device, point) || self.is_off(device, point),
         }
     }
 
@@ -140,16 +176,8 @@ impl House {
         self.alerts.scan_due = now.ticks + SCAN_INTERVAL;
 
         self.update_dead_devices(now);
-        if self.settings.extended.channels.is_empty() {
-            return;
-        }
-
-        let mut channels = std::mem::take(&mut self.channels);
-        channels.forget_alerts(|alert_key| self.has_alert_ended(alert_key, now));
-        self.channels = channels;
-        for index in 0..self.points.len() {
-            self.check_alert(PointHandle(index), now);
-        }
+        self.check_all_alerts(now);
+        self.send_reminders(now);
 
         // The devices behind a bridge die together, so each channel gets one notification for all newly dead devices.
         let mut newly_dead = BTreeMap::<String, Vec<String>>::new();
@@ -199,13 +227,29 @@ impl House {
         }
     }
 
+    /// Names a dead device. If only one of its points has fallen silent while the others go on reporting, as when a probe
+    /// is unplugged, it names that point.
+    fn dead_device_title(&self, id: &str, now: Now) -> String {
+        let Some(device) = self.devices.get(id) else {
+            return id.to_owned();
+        };
+        let points = self.liveness_of(device, now);
+        let last_report = points.clone().filter_map(|(_, at, _)| at).max();
+        let overdue = Vec::from_iter(points.filter(|&point| is_overdue(point, &self.settings.level3, now.wall)));
+
+        match overdue[..] {
+            [(point, at, _)] if at < last_report => self.point_title(id, &point.point),
+            _ => self.device_title(id),
+        }
+    }
+
     /// Builds one notification that lists the given dead devices.
     fn dead_devices_notification(&self, devices: &[String], now: Now) -> Notification {
         let title = |id: &String| {
             if id == BROKER_DEVICE_ID {
                 "The MQTT broker".to_owned()
             } else {
-                self.device_title(id)
+                self.dead_device_title(id, now)
             }
         };
         let names = Vec::from_iter(devices.iter().map(title).collect::<BTreeSet<_>>());

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::UnsavedChanges;
 use super::quota::{self, DailyCount, QuotaAllowance};
 use crate::model::Now;
-use crate::model::channel::{Alert, Channel, Notification, NotificationCause};
+use crate::model::channel::{Alert, Channel, ChannelOptions, ChannelWithOptions, Notification, NotificationCause};
 use crate::model::status::ChannelStatus;
 
 /// The prefix of the name under which a queue is saved in the database.
@@ -66,10 +66,13 @@ pub struct ChannelDelivery {
 }
 
 /// The reason why a delivery failed.
+#[derive(Clone)]
 pub enum DeliveryError {
     /// The status of a response, and its `Retry-After` in milliseconds.
     Status(u16, Option<i64>),
     NoResponse(String),
+    /// A provider has not sent the request, because it must not connect to that address.
+    AddressRefused,
 }
 
 /// Identifies an alert by its kind, its device id and its point id. The point id is empty except for an alarm.
@@ -92,6 +95,7 @@ struct StoredQueue {
 #[derive(Default)]
 struct ChannelQueue {
     channel: Channel,
+    options: ChannelOptions,
     stored: StoredQueue,
     is_dirty: bool,
     /// The id of the notification that is being sent.
@@ -141,8 +145,8 @@ impl Notification {
     fn rank(&self) -> u8 {
         match self.kind {
             NotificationCause::Alert(Alert::Alarm) => 0,
-            NotificationCause::Message | NotificationCause::Test => 1,
-            NotificationCause::Alert(_) => 2,
+            NotificationCause::Message | NotificationCause::Test | NotificationCause::Clear => 1,
+            NotificationCause::Alert(_) | NotificationCause::Offline | NotificationCause::Online => 2,
         }
     }
 
@@ -152,6 +156,29 @@ impl Notification {
             self.kind,
             NotificationCause::Alert(Alert::Alarm) | NotificationCause::Test
         )
+    }
+
+    /// Returns whether this may use the part of a server's daily quota that is reserved for alarms.
+    fn may_use_reserve(&self) -> bool {
+        match self.reminder {
+            Some(number) => number <= quota::REMINDERS_IN_RESERVE,
+            None => self.is_urgent() || self.kind == NotificationCause::Clear,
+        }
+    }
+
+    fn is_alarm(&self) -> bool {
+        self.kind == NotificationCause::Alert(Alert::Alarm)
+    }
+
+    fn is_about(&self, device: &str, point: &str) -> bool {
+        self.device.as_deref() == Some(device) && self.point.as_deref() == Some(point)
+    }
+
+    /// Returns whether this is the all-clear for the point of the notification `alarm`.
+    fn is_all_clear_for(&self, alarm: &Self) -> bool {
+        self.kind == NotificationCause::Clear
+            && alarm.is_alarm()
+            && (&self.device, &self.point) == (&alarm.device, &alarm.point)
     }
 
     fn rate_limit(&self) -> RateLimit {
@@ -174,6 +201,9 @@ impl ChannelQueue {
         }
 
         let waiting = &mut self.stored.waiting;
+        // Alarms are sent first, so an earlier all-clear would arrive after the new alarm and deny it.
+        waiting.retain(|queued| !queued.is_all_clear_for(&new));
+
         let subject = new.subject();
         let is_not_in_flight = |queued: &Notification| self.in_flight_id.as_ref() != Some(&queued.id);
         // The merged notification moves to the end of the queue, so that "opened" and "closed" arrive in the order of
@@ -206,11 +236,12 @@ impl ChannelQueue {
             channel_ready_at.max(queued.rate_limit().next_token_at(full_at))
         };
 
-        let allowed = self
-            .stored
-            .waiting
+        let waiting = &self.stored.waiting;
+        let allowed = waiting
             .iter()
-            .filter(|queued| queued.is_urgent() || !self.is_on_reserve);
+            .filter(|queued| queued.may_use_reserve() || !self.is_on_reserve)
+            // An all-clear must not overtake its alarm, which a rate limit may be holding back.
+            .filter(|queued| !waiting.iter().any(|other| queued.is_all_clear_for(other)));
         let scheduled = allowed.map(|queued| (ready_at(queued).unwrap_or(now).max(now), queued));
         let first = scheduled.min_by_key(|(time, queued)| (*time, queued.rank()));
 
@@ -249,19 +280,20 @@ impl Channels {
 
     /// Applies new settings for the channels. A changed channel is tried at once, so that a corrected address gets the
     /// waiting notifications without a pause.
-    pub(super) fn update(&mut self, channels: &BTreeMap<String, Channel>, unsaved: &mut UnsavedChanges) {
+    pub(super) fn update(&mut self, channels: BTreeMap<String, ChannelWithOptions>, unsaved: &mut UnsavedChanges) {
         for (name, _) in self.queues.extract_if(.., |name, _| !channels.contains_key(name)) {
             unsaved.remove_state(format!("{STATE_PREFIX}{name}"));
         }
 
-        for (name, channel) in channels {
-            let queue = self.queues.entry(name.clone()).or_default();
-            if queue.channel != *channel {
-                queue.channel = channel.clone();
+        for (name, ChannelWithOptions { channel, options }) in channels {
+            let queue = self.queues.entry(name).or_default();
+            queue.options = options;
+            if queue.channel != channel {
                 queue.failures = 0;
                 queue.retry_at = None;
                 queue.next_send_at = i64::MIN;
-                queue.allowance = QuotaAllowance::for_channel(channel, self.ntfy_daily_limit);
+                queue.allowance = QuotaAllowance::for_channel(&channel, self.ntfy_daily_limit);
+                queue.channel = channel;
             }
         }
     }
@@ -341,10 +373,60 @@ impl Channels {
             .collect()
     }
 
-    /// Forgets the alerts for which `is_over` returns true, so that they can be sent again.
-    pub(super) fn forget_alerts(&mut self, is_over: impl Fn(&AlertKey) -> bool) {
+    /// Returns the alerts that any channel has been given, and that have not been forgotten.
+    pub(super) fn told_alerts(&self) -> BTreeSet<AlertKey> {
+        let told = self.queues.values().flat_map(|queue| &queue.stored.told);
+        told.cloned().collect()
+    }
+
+    /// Forgets an alert, so that it can be sent again. Returns the names of the channels that had been given it.
+    pub(super) fn forget_alert(&mut self, alert_key: &AlertKey) -> Vec<String> {
+        let mut names = Vec::new();
+        for (name, queue) in &mut self.queues {
+            if queue.stored.told.remove(alert_key) {
+                queue.is_dirty = true;
+                names.push(name.clone());
+            }
+        }
+        names
+    }
+
+    /// Returns the names of the channels that repeat an alarm until it is acknowledged.
+    pub(super) fn repeating_channels(&self) -> Vec<String> {
+        self.queues
+            .iter()
+            .filter(|(_, queue)| queue.options.repeat.is_some() && queue.channel.wants(Alert::Alarm))
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
+    /// Returns the milliseconds before a channel's next reminder of an alarm, if it has had `count` reminders of it.
+    pub(super) fn reminder_pause(&self, name: &str, count: u32) -> Option<i64> {
+        let queue = self.queues.get(name)?;
+        let pause = queue.options.repeat?;
+
+        if queue.allowance.is_some() && count >= quota::PROMPT_REMINDERS {
+            Some(pause.max(quota::LATE_REMINDER_PAUSE))
+        } else {
+            Some(pause)
+        }
+    }
+
+    /// Returns whether a point's alarm, or a reminder of it, waits in a channel's queue.
+    pub(super) fn has_waiting_alarm(&self, name: &str, device: &str, point: &str) -> bool {
+        let mut waiting = self
+            .queues
+            .get(name)
+            .into_iter()
+            .flat_map(|queue| &queue.stored.waiting);
+        waiting.any(|queued| queued.is_alarm() && queued.is_about(device, point))
+    }
+
+    /// Removes the waiting reminders of a point's alarm. Its first notification is still sent.
+    pub(super) fn withdraw_reminders(&mut self, device: &str, point: &str) {
         for queue in self.queues.values_mut() {
-            queue.is_dirty |= queue.stored.told.extract_if(.., &is_over).count() > 0;
+            let is_reminder = |queued: &mut Notification| queued.reminder.is_some() && queued.is_about(device, point);
+            queue.is_dirty |= queue.stored.waiting.extract_if(.., is_reminder).count() > 0;
         }
     }
 
@@ -412,7 +494,7 @@ impl Channels {
 
     pub(super) fn statuses(&self) -> BTreeMap<&str, ChannelStatus> {
         let status = |ChannelQueue { stored, is_on_reserve, .. }: &ChannelQueue| {
-            let is_held_back = *is_on_reserve && stored.waiting.iter().any(|queued| !queued.is_urgent());
+            let is_held_back = *is_on_reserve && stored.waiting.iter().any(|queued| !queued.may_use_reserve());
             ChannelStatus {
                 queued: stored.waiting.len(),
                 dropped: stored.dropped,
@@ -431,10 +513,15 @@ impl Channels {
 }
 
 impl DeliveryError {
-    fn into_message(self) -> String {
+    /// Returns the problem and its remedy, for people.
+    pub fn into_message(self) -> String {
         let status = match self {
             Self::Status(status, _) => status,
             Self::NoResponse(reason) => return format!("cannot reach the server: {reason:.200}"),
+            Self::AddressRefused => {
+                let remedy = "use a server on the internet, or ask the operator to allow this one";
+                return format!("the provider finds no public address for this server: {remedy}");
+            }
         };
 
         let remedy = match status {

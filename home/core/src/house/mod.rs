@@ -11,12 +11,15 @@
 //!
 //! Among the modules, `causes` tells the changes that commands cause from those that happen at a device. `mirror` finds
 //! the changes that the provider (the service for access from outside) still lacks. `quota` reserves a part of a
-//! notification server's daily quota for alarms.
+//! notification server's daily quota for alarms. `alerts` sends what needs attention once, and `alarms` repeats an
+//! alarm until it is acknowledged.
 
+mod alarms;
 mod alerts;
 mod causes;
 mod channels;
 mod commands;
+mod heartbeat;
 mod mirror;
 mod points;
 mod precedence;
@@ -91,6 +94,9 @@ pub struct House {
     /// Converts times of day to Unix time. It is `None` while the home has no time zone.
     calendar: Option<Calendar>,
     alerts: alerts::AlertScanner,
+    alarms: alarms::ActiveAlarms,
+    /// The calls with which the module shows a monitoring service that it works.
+    pub heartbeat: heartbeat::HeartbeatCaller,
     /// The notification channels.
     pub channels: Channels,
     /// Lines for the driver to log.
@@ -141,9 +147,8 @@ impl House {
         };
 
         house.channels = Channels::load(&states, boot);
-        house
-            .channels
-            .update(&house.settings.extended.channels, &mut house.unsaved);
+        house.channels.update(house.settings.channels(), &mut house.unsaved);
+        house.alarms = alarms::ActiveAlarms::load(&states);
         house.load_rules(&states, now);
 
         // Replaying the saved descriptions would queue them for saving again, so the changes from that replay are
@@ -344,8 +349,7 @@ impl House {
         }
 
         self.settings = Arc::new(settings);
-        self.channels
-            .update(&self.settings.extended.channels, &mut self.unsaved);
+        self.channels.update(self.settings.channels(), &mut self.unsaved);
         self.alerts.scan_due = now.ticks;
 
         self.configure_translator(now);
@@ -370,7 +374,12 @@ impl House {
         !self.dirty_points.is_empty()
             || !self.unsaved.is_empty()
             || self.rules.has_unsaved()
-            || self.channels.has_unsaved()
+            || self.has_unsaved_notifications()
+    }
+
+    /// Returns whether a notification or an acknowledgement waits for a commit.
+    pub fn has_unsaved_notifications(&self) -> bool {
+        self.channels.has_unsaved() || self.alarms.has_unsaved()
     }
 
     /// Returns the unsaved changes so far, so that the broker's retained messages and wills can be added. The latest
@@ -386,6 +395,7 @@ impl House {
         }
         self.rules.save(&mut self.unsaved);
         self.channels.save(&mut self.unsaved);
+        self.alarms.save(&mut self.unsaved);
         &self.unsaved
     }
 

@@ -38,7 +38,7 @@ pub(super) struct LivePoint {
     pub(super) changed_revision: u64,
     /// Finds out what has caused a change of the value.
     pub(super) causes: CauseTracker,
-    /// True if the point is an alarm or a battery.
+    /// True if the point is a battery, or is binary and may therefore be an alarm.
     pub(super) can_alert: bool,
 }
 
@@ -225,7 +225,7 @@ impl House {
 
         series.value = series.value.and_then(|value| description.kind.convert(value));
 
-        let can_alert = description.alarm_name().is_some() || description.is_battery();
+        let can_alert = description.kind == PointKind::Bool || description.is_battery();
         let options = self
             .settings
             .level3

@@ -16,6 +16,16 @@ const PUBLIC_DAILY_LIMIT: u32 = 250;
 /// The quota is divided by this number to get the reserve for alarms.
 const RESERVE_DIVISOR: u32 = 5;
 
+/// The number of an alarm's first reminders that may use the reserve. The rest of it is for other alarms.
+pub(super) const REMINDERS_IN_RESERVE: u32 = 3;
+
+/// The number of an alarm's first reminders that come at the channel's own pace, even at a server with a quota.
+pub(super) const PROMPT_REMINDERS: u32 = 10;
+
+/// The shortest pause between the later reminders at a server with a quota, in milliseconds. One reminder every five
+/// minutes would use up the public server's quota within a day.
+pub(super) const LATE_REMINDER_PAUSE: i64 = 3_600_000;
+
 /// The status message of a channel whose notifications wait because only the reserve is left.
 pub(super) const QUOTA_RESERVED_MESSAGE: &str =
     "the rest of today's quota at this server is kept for alarms, so other notifications wait until midnight in UTC";

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::{DeviceState, House};
 use crate::model::channel::{Notification, NotificationCause};
+use crate::model::naming::PointNames;
 use crate::model::settings::{Key, Role};
 use crate::model::status::Inquiry;
 use crate::model::view::{self, DeviceList, SkippedMessage};
@@ -97,8 +98,8 @@ impl House {
             .collect()
     }
 
-    /// Answers a request about the status of rules, notification channels or skipped messages. Two kinds of request
-    /// also act: one resumes a rule, and the other queues a test notification.
+    /// Answers a request about the status of rules, notifications or skipped messages. Some kinds of request also act:
+    /// they resume a rule, queue a test notification or acknowledge an alarm.
     pub fn inquire(&mut self, inquiry: &Inquiry, now: Now) -> Result<serde_json::Value, Error> {
         // Expire the commands and run the rules that are due, so that the status is current.
         self.advance(now);
@@ -120,6 +121,9 @@ impl House {
                 }
                 json!(status)
             }
+            Inquiry::Alarms => json!(self.alarm_statuses(now)),
+            Inquiry::Acknowledge { device, point, by } => json!(self.acknowledge_alarm(device, point, by, now)?),
+            Inquiry::Heartbeat => json!(self.heartbeat.status()),
             // This release does not know the request, so the module is older than its sender.
             Inquiry::Unknown => return Err(Error::OlderRelease { side: "module" }),
         })
@@ -153,7 +157,11 @@ impl House {
         if is_alone {
             title
         } else {
-            format!("{} of {title}", custom_name.unwrap_or(&found.description.name))
+            let names = PointNames::new(self.points_of(&self.devices[device]).map(|other| &other.description));
+            let name = custom_name
+                .cloned()
+                .unwrap_or_else(|| names.name_of(&found.description));
+            format!("{name} of {title}")
         }
     }
 }

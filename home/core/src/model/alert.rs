@@ -2,8 +2,12 @@
 //! value of a device, and its `class` is its function, such as `door` or `smoke`. Only secondary points, such as
 //! diagnostic ones, have a `category`.
 
+use serde::{Deserialize, Serialize};
+
 use super::channel::Alert;
+use super::level3::Level3Settings;
 use super::point::{Description, PointKind, Value};
+use super::virtual_point::virtual_name;
 
 /// The percentage at or below which a battery is low.
 const BATTERY_LOW_PERCENT: f64 = 15.0;
@@ -12,30 +16,75 @@ const BATTERY_LOW_PERCENT: f64 = 15.0;
 /// only once a day.
 pub(crate) const SILENCE_MAX: i64 = 25 * 3_600_000;
 
+/// The meaning of a binary point's value `true`, if that is an alarm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum AlarmClass {
+    Moisture,
+    Smoke,
+    Gas,
+    CarbonMonoxide,
+    Heat,
+    Cold,
+    Jammed,
+    Safety,
+    Problem,
+    Tamper,
+    /// The owner's choice for a point that is no alarm although its class says so, such as a rain sensor.
+    #[serde(rename = "none")]
+    NoAlarm,
+}
+
+impl AlarmClass {
+    /// Returns the word with which messages name the alarm.
+    pub(crate) fn summary(self) -> &'static str {
+        match self {
+            Self::Moisture => "Leak",
+            Self::Smoke => "Smoke",
+            Self::Gas => "Gas",
+            Self::CarbonMonoxide => "Carbon monoxide",
+            Self::Heat => "Too hot",
+            Self::Cold => "Too cold",
+            Self::Jammed => "Jammed",
+            Self::Safety => "Unsafe",
+            Self::Problem => "Problem",
+            Self::Tamper => "Tampering",
+            Self::NoAlarm => "No alarm",
+        }
+    }
+}
+
 impl Description {
-    /// Returns the name of the alarm that the value `true` signals, or `None` if the point is not an alarm.
-    pub(crate) fn alarm_name(&self) -> Option<&'static str> {
-        let class = self
-            .traits
-            .class
-            .as_deref()
-            .filter(|_| self.kind == PointKind::Bool && !self.writable)?;
-        Some(match (class, self.traits.category) {
-            ("moisture", _) => "Leak",
-            ("smoke", _) => "Smoke",
-            ("gas", _) => "Gas",
-            ("carbon_monoxide", _) => "Carbon monoxide",
-            ("jammed", _) => "Jammed",
-            ("safety", _) => "Unsafe",
-            ("problem", None) => "Problem",
-            ("tamper", None) => "Tampering",
-            _ => return None,
-        })
+    /// Returns the alarm that the value `true` signals, or `None` if the point is not an alarm. The owner's choice in
+    /// `options` takes precedence over the point's class.
+    pub(crate) fn alarm(&self, options: &Level3Settings) -> Option<AlarmClass> {
+        if self.kind != PointKind::Bool {
+            return None;
+        }
+
+        let chosen = options
+            .point_options(&self.device, &self.point)
+            .and_then(|options| options.alarm);
+        chosen
+            .or_else(|| self.alarm_name())
+            .filter(|&alarm| alarm != AlarmClass::NoAlarm)
     }
 
-    /// Returns whether the point is an alarm whose name does not say what is wrong.
-    pub(crate) fn has_vague_alarm(&self) -> bool {
-        self.alarm_name().is_some() && self.traits.class.as_deref() == Some("problem")
+    /// Returns the alarm that follows from the point's class.
+    pub(super) fn alarm_name(&self) -> Option<AlarmClass> {
+        let is_binary_sensor = self.kind == PointKind::Bool && !self.writable;
+        let class = self.traits.class.as_deref().filter(|_| is_binary_sensor)?;
+        Some(match (class, self.traits.category) {
+            ("moisture", _) => AlarmClass::Moisture,
+            ("smoke", _) => AlarmClass::Smoke,
+            ("gas", _) => AlarmClass::Gas,
+            ("carbon_monoxide", _) => AlarmClass::CarbonMonoxide,
+            ("jammed", _) => AlarmClass::Jammed,
+            ("safety", _) => AlarmClass::Safety,
+            ("problem", None) => AlarmClass::Problem,
+            ("tamper", None) => AlarmClass::Tamper,
+            _ => return None,
+        })
     }
 
     pub(crate) fn is_battery(&self) -> bool {
@@ -45,9 +94,9 @@ impl Description {
     }
 
     /// Returns the alert that the point raises when it has the given value, if any.
-    pub(crate) fn alert_for(&self, value: Option<&Value>) -> Option<Alert> {
+    pub(crate) fn alert_for(&self, value: Option<&Value>, options: &Level3Settings) -> Option<Alert> {
         match value? {
-            Value::Bool(true) if self.alarm_name().is_some() => Some(Alert::Alarm),
+            Value::Bool(true) if self.alarm(options).is_some() => Some(Alert::Alarm),
             Value::Bool(true) if self.is_battery() => Some(Alert::Battery),
             Value::Number(level) if *level <= BATTERY_LOW_PERCENT && self.is_battery() => Some(Alert::Battery),
             _ => None,
@@ -55,14 +104,40 @@ impl Description {
     }
 }
 
-/// Returns whether a device is dead: all its main points are unavailable, or it is a measuring sensor with a battery
-/// that has been silent for too long.
-///
-/// Each item of `points` is a description, the time of the point's last report, and whether the point is available.
+/// A point's description, the time of its last fresh report, and whether it is available.
+pub(crate) type PointLiveness<'a> = (&'a Description, Option<i64>, bool);
+
+/// Returns whether a point has been silent for longer than the owner allows.
+pub(crate) fn is_overdue((point, at, available): PointLiveness<'_>, options: &Level3Settings, now: i64) -> bool {
+    // A provider's copy of the time is out of date while the module is cut off, so the module's verdict counts too.
+    if available {
+        return false;
+    }
+
+    let limit = options
+        .point_options(&point.device, &point.point)
+        .and_then(|options| options.silence_max);
+    limit.is_some_and(|limit| at.is_none_or(|at| now.saturating_sub(at) >= limit))
+}
+
+/// Returns whether a device is dead: all its main points are unavailable, one of its points has been silent for longer
+/// than the owner allows, or it is a measuring sensor with a battery that has been silent for too long.
 pub(crate) fn is_dead<'a>(
-    points: impl Iterator<Item = (&'a Description, Option<i64>, bool)> + Clone,
+    points: impl Iterator<Item = PointLiveness<'a>> + Clone,
+    options: &Level3Settings,
     now: i64,
 ) -> bool {
+    // A virtual point is unavailable because of its inputs, whose own devices are reported.
+    if points
+        .clone()
+        .all(|(point, ..)| virtual_name(&point.device, &point.point).is_some())
+    {
+        return false;
+    }
+    if points.clone().any(|point| is_overdue(point, options, now)) {
+        return true;
+    }
+
     // Triggers and diagnostic points often have no availability messages, so they count only if the device has no other
     // points.
     let rank = |point: &Description| {
@@ -82,7 +157,6 @@ pub(crate) fn is_dead<'a>(
         && points.clone().any(|(point, ..)| point.is_battery())
         && points.clone().any(|(point, ..)| is_measurement(point));
 
-    let is_available_main_point =
-        |(point, _, available): (&'a Description, Option<i64>, bool)| available && rank(point) == main_rank;
+    let is_available_main_point = |(point, _, available): PointLiveness<'a>| available && rank(point) == main_rank;
     is_silent || !points.into_iter().any(is_available_main_point)
 }

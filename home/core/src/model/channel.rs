@@ -1,16 +1,22 @@
 //! Defines the notifications of a home, and the channels to which they are sent: webhooks and topics of the ntfy
 //! service.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use http::Uri;
 use serde::{Deserialize, Serialize};
 
+use super::extended::CHANNELS_MAX;
+use super::place::Calendar;
 use super::point::Value;
-use super::{Error, check_name, invalid};
+use super::settings::Settings;
+use super::{DAY, Error, check_name, invalid};
 
 /// The maximum length of a channel's URL, and also of its token, in bytes.
 const URL_BYTES_MAX: usize = 1024;
+
+/// The shortest time between two reminders of an alarm, in milliseconds.
+const REPEAT_MIN: i64 = 60_000;
 
 /// An address for notifications. It has exactly one of `webhook` and `ntfy`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +36,67 @@ pub struct Channel {
     /// The kinds of alert that the channel gets. `None` means all kinds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alerts: Option<BTreeSet<Alert>>,
+}
+
+/// The options of a channel that need level 3 of the settings, and are therefore stored apart from it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ChannelOptions {
+    /// The milliseconds after which an alarm is sent again, for as long as it lasts and nobody has acknowledged it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) repeat: Option<i64>,
+    /// True if the channel is told when an alarm has ended.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) all_clear: bool,
+    /// True if the home's provider shall tell the channel when the module goes offline and when it returns.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) offline: bool,
+}
+
+/// A channel with its options, as the API takes and shows it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "ChannelFields")]
+pub struct ChannelWithOptions {
+    #[serde(flatten)]
+    pub channel: Channel,
+    #[serde(flatten)]
+    pub options: ChannelOptions,
+}
+
+/// The fields of a [`ChannelWithOptions`]. They are spelled out because serde cannot refuse the unknown fields of a
+/// flattened type.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ChannelFields {
+    name: Option<String>,
+    webhook: Option<String>,
+    ntfy: Option<String>,
+    token: Option<String>,
+    alerts: Option<BTreeSet<Alert>>,
+    repeat: Option<i64>,
+    #[serde(default)]
+    all_clear: bool,
+    #[serde(default)]
+    offline: bool,
+}
+
+impl From<ChannelFields> for ChannelWithOptions {
+    fn from(fields: ChannelFields) -> Self {
+        Self {
+            channel: Channel {
+                name: fields.name,
+                webhook: fields.webhook,
+                ntfy: fields.ntfy,
+                token: fields.token,
+                alerts: fields.alerts,
+            },
+            options: ChannelOptions {
+                repeat: fields.repeat,
+                all_clear: fields.all_clear,
+                offline: fields.offline,
+            },
+        }
+    }
 }
 
 /// A state that needs attention.
@@ -54,6 +121,12 @@ pub enum NotificationCause {
     Message,
     /// A request to test the channel.
     Test,
+    /// An alarm has ended.
+    Clear,
+    /// The provider has lost the home's module.
+    Offline,
+    /// The provider hears from the home's module again.
+    Online,
     #[serde(untagged)]
     Alert(Alert),
 }
@@ -62,7 +135,7 @@ pub enum NotificationCause {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Notification {
     /// The id, which stays the same if the notification is delivered again.
-    pub(crate) id: String,
+    pub id: String,
     pub at: i64,
     pub kind: NotificationCause,
     pub title: String,
@@ -70,6 +143,9 @@ pub struct Notification {
     /// The number of notifications about the same subject that were merged into this one while it waited, including
     /// itself.
     pub times: u32,
+    /// The number of this reminder, counted from 1, if the notification repeats an alarm.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reminder: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rule: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -82,7 +158,7 @@ pub struct Notification {
 
 impl Notification {
     /// Creates a notification with an empty id. It gets its id when it is queued.
-    pub(crate) fn new(kind: NotificationCause, title: String, text: String, at: i64) -> Self {
+    pub fn new(kind: NotificationCause, title: String, text: String, at: i64) -> Self {
         Self {
             id: String::new(),
             at,
@@ -90,6 +166,7 @@ impl Notification {
             title,
             text,
             times: 1,
+            reminder: None,
             rule: None,
             device: None,
             point: None,
@@ -114,18 +191,7 @@ impl Channel {
             }
         };
 
-        let url = text.trim().parse::<Uri>().ok().filter(|url| {
-            let host_and_port = url.authority().map_or("", |authority| {
-                authority.as_str().rsplit('@').next().unwrap_or_default()
-            });
-            let has_valid_port = url.port_u16().is_some_and(|port| port > 0) || Some(host_and_port) == url.host();
-            matches!(url.scheme_str(), Some("http" | "https")) && has_valid_port && url.host() != Some("")
-        });
-        let remedy =
-            format!("use a URL of up to {URL_BYTES_MAX} bytes that starts with https:// or http://, without spaces");
-        let url = url
-            .filter(|_| text.len() <= URL_BYTES_MAX)
-            .ok_or_else(|| invalid(field, remedy))?;
+        let url = parse_secret_url(field, text)?;
 
         let last_segment = url.path().trim_end_matches('/').rsplit('/').next().unwrap_or_default();
         if field == "ntfy" && !is_ntfy_topic(last_segment) {
@@ -156,6 +222,85 @@ impl Channel {
             _ => Ok(()),
         }
     }
+}
+
+impl ChannelOptions {
+    pub(super) fn check(&self) -> Result<(), Error> {
+        if self.repeat.is_some_and(|time| !(REPEAT_MIN..=DAY).contains(&time)) {
+            let remedy = format!("use milliseconds, from {REPEAT_MIN} (a minute) to {DAY} (a day)");
+            return Err(invalid("repeat", remedy));
+        }
+        Ok(())
+    }
+}
+
+impl Settings {
+    /// Returns the channels with their options, by name.
+    pub fn channels(&self) -> BTreeMap<String, ChannelWithOptions> {
+        let with_options = |(name, channel): (&String, &Channel)| {
+            let options = self.level3.channels.get(name).copied().unwrap_or_default();
+            (name.clone(), ChannelWithOptions { channel: channel.clone(), options })
+        };
+        self.extended.channels.iter().map(with_options).collect()
+    }
+
+    /// Returns the channels that want to be told when the module goes offline, by name.
+    pub fn offline_channels(&self) -> BTreeMap<String, Channel> {
+        let wanting = self.channels().into_iter().filter(|(_, entry)| entry.options.offline);
+        // A provider takes settings from modules, which it does not trust to keep the limit.
+        wanting
+            .take(CHANNELS_MAX)
+            .map(|(name, entry)| (name, entry.channel))
+            .collect()
+    }
+
+    /// Formats a Unix time for a notification, in the home's time zone if it has one.
+    pub fn format_time(&self, time: i64) -> String {
+        match self.extended.place.calendar() {
+            Some(calendar) => calendar.format_time(time),
+            None => Calendar::UTC.format_time(time) + " UTC",
+        }
+    }
+
+    /// Adds or replaces a channel and its options. Returns whether the name is new.
+    pub fn put_channel(&mut self, name: &str, entry: ChannelWithOptions) -> Result<bool, Error> {
+        let ChannelWithOptions { channel, options } = entry;
+        options.check()?;
+
+        let alarm_options = [("repeat", options.repeat.is_some()), ("all_clear", options.all_clear)];
+        for (field, is_used) in alarm_options {
+            if is_used && !channel.wants(Alert::Alarm) {
+                return Err(invalid(
+                    field,
+                    "the channel gets no alarms: omit it, or add `alarm` to `alerts`",
+                ));
+            }
+        }
+
+        let is_new = self.extended.put_channel(name, channel)?;
+        if options == ChannelOptions::default() {
+            self.level3.channels.remove(name);
+        } else {
+            self.level3.channels.insert(name.to_owned(), options);
+        }
+        Ok(is_new)
+    }
+}
+
+/// Parses the HTTP URL in the field `field`. Errors never include the URL.
+pub(super) fn parse_secret_url(field: &str, text: &str) -> Result<Uri, Error> {
+    let url = text.trim().parse::<Uri>().ok().filter(|url| {
+        let host_and_port = url.authority().map_or("", |authority| {
+            authority.as_str().rsplit('@').next().unwrap_or_default()
+        });
+        let has_valid_port = url.port_u16().is_some_and(|port| port > 0) || Some(host_and_port) == url.host();
+        matches!(url.scheme_str(), Some("http" | "https")) && has_valid_port && url.host() != Some("")
+    });
+
+    let remedy =
+        format!("use a URL of up to {URL_BYTES_MAX} bytes that starts with https:// or http://, without spaces");
+    url.filter(|_| text.len() <= URL_BYTES_MAX)
+        .ok_or_else(|| invalid(field, remedy))
 }
 
 /// Returns whether a text is a valid name for an ntfy topic.

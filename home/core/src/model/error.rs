@@ -49,6 +49,8 @@ pub enum Error {
     #[error("no virtual point has this name")]
     NoVirtualPoint,
 
+    #[error("this point has no alarm now: it may have ended")]
+    NoAlarm,
     #[error("another command has the id {0}: choose a new one")]
     CommandIdTaken(String),
     #[error("a key has this name: delete it, or use another")]

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::alert::AlarmClass;
 use super::channel::Channel;
 use super::level3::{DeviceOptions, PointOptions, set_title};
 use super::place::Place;
@@ -82,6 +83,8 @@ pub(crate) struct PointOverridesPatch {
     pub(crate) unit: Option<String>,
     #[serde(default)]
     pub(crate) silence_max: FieldPatch<i64>,
+    #[serde(default)]
+    pub(crate) alarm: FieldPatch<AlarmClass>,
 }
 
 /// A field of a change request, which distinguishes a missing field (`Unchanged`) from one that is null (`Set(None)`).
@@ -261,6 +264,7 @@ impl Settings {
 
             let point_options = options.points.entry(point.clone()).or_default();
             patch.silence_max.apply(&mut point_options.silence_max);
+            patch.alarm.apply(&mut point_options.alarm);
 
             let custom = overrides.points.entry(point).or_default();
             patch_text(&mut custom.name, patch.name);
@@ -334,6 +338,7 @@ impl Settings {
 
     pub fn remove_channel(&mut self, name: &str) -> Result<(), Error> {
         self.extended.channels.remove(name).ok_or(Error::NoChannel)?;
+        self.level3.channels.remove(name);
         self.check_dependent_rules(|rule| rule.check_references(&self.extended))
     }
 
@@ -371,6 +376,13 @@ impl PointOverridesPatch {
         if matches!(self.silence_max, FieldPatch::Set(Some(_))) && never_reports {
             let detail = "this point never reports a value: omit it";
             return Err(invalid(&format!("points.{point}.silence_max"), detail));
+        }
+
+        let can_be_alarm =
+            description.is_some_and(|description| description.kind == PointKind::Bool && description.reports);
+        if matches!(self.alarm, FieldPatch::Set(Some(_))) && !can_be_alarm {
+            let detail = "only a point that reports true or false can be an alarm: omit it";
+            return Err(invalid(&format!("points.{point}.alarm"), detail));
         }
         Ok(())
     }

@@ -9,7 +9,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::alert::AlarmClass;
+use super::channel::ChannelOptions;
 use super::energy::EnergySettings;
+use super::heartbeat::Heartbeat;
 use super::rule::Rule;
 use super::virtual_point::VirtualPoint;
 use super::{DAY, Error, check_id, check_text, invalid};
@@ -41,6 +44,11 @@ pub struct Level3Settings {
     /// The owner's options for devices, by device id.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) devices: BTreeMap<String, DeviceOptions>,
+    /// The options of the notification channels, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) channels: BTreeMap<String, ChannelOptions>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub heartbeat: Option<Heartbeat>,
     #[serde(skip_serializing_if = "EnergySettings::is_empty")]
     pub energy: EnergySettings,
 }
@@ -63,6 +71,9 @@ pub(crate) struct PointOptions {
     /// The milliseconds without a fresh report after which the point is unavailable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) silence_max: Option<i64>,
+    /// The alarm that a binary point's value `true` signals, whatever the point's class.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) alarm: Option<AlarmClass>,
 }
 
 impl DeviceOptions {
@@ -90,7 +101,8 @@ impl Level3Settings {
     /// Returns the number of entries.
     pub(crate) fn len(&self) -> usize {
         let titles = self.rule_titles.len() + self.scene_titles.len();
-        self.rules.len() + titles + self.virtual_points.len() + self.devices.len() + self.energy.len()
+        let notifications = self.channels.len() + usize::from(self.heartbeat.is_some());
+        self.rules.len() + titles + self.virtual_points.len() + self.devices.len() + notifications + self.energy.len()
     }
 
     pub(crate) fn is_favourite(&self, device: &str) -> bool {
@@ -110,6 +122,8 @@ impl Level3Settings {
             scene_titles: entries_lost_to(&self.scene_titles, &next.scene_titles),
             virtual_points: entries_lost_to(&self.virtual_points, &next.virtual_points),
             devices: entries_lost_to(&self.devices, &next.devices),
+            channels: entries_lost_to(&self.channels, &next.channels),
+            heartbeat: self.heartbeat.clone().filter(|_| self.heartbeat != next.heartbeat),
             energy: self.energy.lost_to(&next.energy),
         }
     }
@@ -121,6 +135,8 @@ impl Level3Settings {
         self.scene_titles.extend(other.scene_titles);
         self.virtual_points.extend(other.virtual_points);
         self.devices.extend(other.devices);
+        self.channels.extend(other.channels);
+        self.heartbeat = other.heartbeat.or(self.heartbeat.take());
         self.energy.merge(other.energy);
     }
 
@@ -139,6 +155,12 @@ impl Level3Settings {
             check_text("devices", device)?;
             options.check()?;
         }
+
+        for (name, options) in &self.channels {
+            check_id("name", name)?;
+            options.check()?;
+        }
+        self.heartbeat.iter().try_for_each(Heartbeat::check)?;
 
         self.energy.check_form()
     }

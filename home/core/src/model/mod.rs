@@ -4,7 +4,8 @@
 //! `alert` recognises alarms, low batteries and dead devices, and `channel` defines notifications and where they go.
 //! `extended` and `level3` have the settings that later releases have added, such as scenes, and `place` has a home's
 //! time zone and coordinates. `reconcile` decides between the module's and the provider's copy of the settings.
-//! `summary` condenses readings by the hour.
+//! `summary` condenses readings by the hour. `heartbeat` is the address at which a module shows that it works, and
+//! `naming` tells the similar points of a device apart.
 //! `history`, `status` and `view` have the API's types for past readings, for rules and channels, and for devices.
 //!
 //! This file has the type for the current time, and the errors and checks that the submodules have in common.
@@ -15,8 +16,10 @@ pub mod command;
 pub mod energy;
 mod error;
 pub mod extended;
+pub mod heartbeat;
 pub mod history;
 pub mod level3;
+pub(crate) mod naming;
 pub mod place;
 pub mod point;
 pub mod reconcile;

@@ -115,6 +115,9 @@ pub struct PointTraits {
     pub category: Option<PointCategory>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub counter: Option<CounterKind>,
+    /// An option that commands may use by a convention, although the device does not list it and may well reject it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unlisted_option: Option<Box<str>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,8 +9,8 @@ use super::settings::Role;
 
 /// A request that only the module can answer, and that a provider therefore forwards to it.
 ///
-/// `Skipped` lists the device messages that the module has ignored. `Rules`, `Rule` and `Channels` get a status.
-/// `Resume` resumes a stopped rule, and `Test` sends a test notification to a channel.
+/// `Skipped` lists the device messages that the module has ignored. `Rules`, `Rule`, `Channels`, `Alarms` and
+/// `Heartbeat` get a status. `Resume` resumes a stopped rule, and `Test` sends a test notification to a channel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "about", rename_all = "lowercase")]
 pub enum Inquiry {
@@ -26,6 +26,14 @@ pub enum Inquiry {
     Test {
         name: String,
     },
+    Alarms,
+    /// Ends the reminders of an alarm. `by` is the name of the caller's key.
+    Acknowledge {
+        device: String,
+        point: String,
+        by: String,
+    },
+    Heartbeat,
     /// An inquiry that only a later release knows.
     #[serde(other)]
     Unknown,
@@ -34,11 +42,16 @@ pub enum Inquiry {
 impl Inquiry {
     /// Returns the lowest role that may make this inquiry.
     pub fn required_role(&self) -> Role {
-        if *self == Self::Skipped {
+        if matches!(self, Self::Skipped | Self::Alarms | Self::Acknowledge { .. }) {
             Role::Member
         } else {
             Role::Owner
         }
+    }
+
+    /// Returns whether only a module that has level 3 of the settings understands this inquiry.
+    pub fn needs_level3(&self) -> bool {
+        matches!(self, Self::Alarms | Self::Acknowledge { .. } | Self::Heartbeat)
     }
 }
 
@@ -101,6 +114,37 @@ pub(crate) struct ChannelStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) delivered_at: Option<i64>,
     /// The error of the last attempt at a delivery.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) error: Option<String>,
+}
+
+/// An alarm that is on.
+#[derive(Debug, Serialize)]
+pub(crate) struct AlarmStatus {
+    pub(crate) device: String,
+    pub(crate) point: String,
+    pub(crate) since: i64,
+    /// True if a channel will be reminded of the alarm.
+    pub(crate) repeats: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) acknowledged: Option<Acknowledgement>,
+}
+
+/// The statement of a person that they know of an alarm.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Acknowledgement {
+    /// The name of the person's key.
+    pub(crate) by: String,
+    pub(crate) at: i64,
+}
+
+/// The outcome of the calls of the heartbeat's URL, since the module started or the heartbeat was changed.
+#[derive(Debug, Clone, Default, Serialize)]
+pub(crate) struct HeartbeatStatus {
+    /// The time of the last call that succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) delivered_at: Option<i64>,
+    /// The reason why the last call failed, or was not made.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) error: Option<String>,
 }

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::alert::is_dead;
+use super::alert::{AlarmClass, is_dead};
 use super::channel::Alert;
 use super::command::Command;
 use super::extended::PointOverrides;
 use super::level3::PointOptions;
+use super::naming::{PointNames, same_function_as};
 use super::point::{Description, DeviceGroup, PointKind, PointTraits, Value};
 use super::settings::{Role, Settings};
 
@@ -73,8 +74,9 @@ pub struct DeviceView {
     /// The physical device to which this one belongs, if that has its points under several device ids.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<DeviceGroup>,
-    /// True if all the device's main points are unavailable, or if it is a battery sensor that has long been silent.
-    /// Triggers, settings and diagnostic points count as main points only if the device has no others.
+    /// True if all the device's main points are unavailable, if a point has been silent for longer than the owner
+    /// allows, or if it is a battery sensor that has long been silent. Triggers, settings and diagnostic points count
+    /// as main points only if the device has no others.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dead: bool,
     /// True if the owner wants the overview to show the device first.
@@ -110,8 +112,14 @@ pub struct PointView {
     /// The point's purpose, in the terms of Home Assistant.
     #[serde(flatten)]
     pub traits: PointTraits,
+    /// The alarm that the value `true` signals, whether or not the point has that value now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) alarm: Option<AlarmClass>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alert: Option<Alert>,
+    /// The id of another point of the device with the same function. A user interface shows only that one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) same_as: Option<String>,
     /// `Some(false)` if the point does not report its value, and so cannot confirm a command. Otherwise `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reports: Option<bool>,
@@ -150,16 +158,23 @@ impl DeviceView {
         let liveness = states
             .iter()
             .map(|&(description, _, at, available)| (description, at, available));
+        let descriptions = states.iter().map(|&(description, ..)| description);
+        let names = PointNames::new(descriptions.clone());
+
+        let point_view = |&state: &PointState<'_>| {
+            let (description, ..) = state;
+            let find = |id: &str| descriptions.clone().find(|other| other.point == id);
+            let view = PointView {
+                same_as: same_function_as(description, find),
+                ..PointView::new(state, &names, settings)
+            };
+            (description.point.clone(), view)
+        };
+
         Self {
             group: states.iter().find_map(|(description, ..)| description.group.clone()),
-            dead: is_dead(liveness, now),
-            points: states
-                .iter()
-                .map(|&state| {
-                    let (description, ..) = state;
-                    (description.point.clone(), PointView::new(state, settings))
-                })
-                .collect(),
+            dead: is_dead(liveness, &settings.level3, now),
+            points: states.iter().map(point_view).collect(),
             ..self
         }
     }
@@ -169,7 +184,7 @@ impl DeviceView {
 pub type PointState<'a> = (&'a Description, Option<&'a Value>, Option<i64>, bool);
 
 impl PointView {
-    fn new((description, value, at, available): PointState<'_>, settings: &Settings) -> Self {
+    fn new((description, value, at, available): PointState<'_>, names: &PointNames<'_>, settings: &Settings) -> Self {
         let &Description { kind, writable, min, max, step, .. } = description;
         let overrides = settings
             .extended
@@ -182,7 +197,7 @@ impl PointView {
         let PointOverrides { name, unit, .. } = custom.overrides.clone();
 
         Self {
-            name: name.unwrap_or_else(|| description.name.clone()),
+            name: name.unwrap_or_else(|| names.name_of(description)),
             kind,
             value: value.cloned(),
             at,
@@ -194,7 +209,9 @@ impl PointView {
             step,
             options: description.options.clone(),
             traits: description.traits.clone(),
-            alert: description.alert_for(value),
+            alarm: description.alarm(&settings.level3),
+            alert: description.alert_for(value, &settings.level3),
+            same_as: None,
             reports: (!description.reports).then_some(false),
             custom: (custom != CustomPointSettings::default()).then_some(custom),
         }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Database, Home};
 use crate::problem::Problem;
+use crate::provider::notices::OutageRecord;
 use crate::provider::series::{CopyPosition, JournalCursor, SeriesName};
 use crate::provider::sql::{Statement, cells};
 
@@ -33,7 +34,8 @@ kinds!(
     HistorySize = "size",
     Resync = "resync",
     AheadWatches = "ahead",
-    DamagedSummaries = "damaged"
+    DamagedSummaries = "damaged",
+    OutageRecord = "outage"
 );
 
 /// An unfinished move of a home's history between two regions.
@@ -113,7 +115,7 @@ pub(in crate::provider) fn set_region(home: &Home, region: &str) -> Statement {
     Statement::Required(sql, cells![&home.name, &home.id, &home.region, region])
 }
 
-fn note_name<T: Note>(home: &Home) -> String {
+pub(in crate::provider) fn note_name<T: Note>(home: &Home) -> String {
     format!("{}/{}", T::KIND, home.id)
 }
 
@@ -166,8 +168,13 @@ fn stored_notes_open_whole() {
     let sample: serde_json::Value = include_str!("../../../tests/samples/provider-notes-1.json")
         .parse()
         .unwrap();
+    // The record of an outage has a sample of its own.
     let stored = serde_json::json!(Vec::from_iter(
-        KINDS.iter().chain(&["phases"]).map(|kind| &sample[kind])
+        KINDS
+            .iter()
+            .filter(|&&kind| kind != OutageRecord::KIND)
+            .chain(&["phases"])
+            .map(|kind| &sample[kind])
     ));
     let read = <(
         Vec<Move>,

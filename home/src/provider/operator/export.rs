@@ -12,6 +12,7 @@ use axum::body::Body;
 use axum::http::header;
 use axum::response::IntoResponse as _;
 use futures_util::stream;
+use home_core::model::channel::ChannelWithOptions;
 use home_core::model::history::PAGE_ITEMS_MAX;
 use home_core::model::settings::Settings;
 use serde_json::{Value, json};
@@ -89,7 +90,7 @@ impl Export {
         let now = clock::now().wall;
         self.send_line(json!({ "type": "home", "version": 1, "name": name, "region": region, "at": now }))
             .await?;
-        self.send_line(settings_line(database.settings(name).await?.unwrap_or_default()))
+        self.send_line(settings_line(&database.settings(name).await?.unwrap_or_default()))
             .await?;
         let (_, catalog) = database.catalog(name).await?;
         self.send_line(json!({ "type": "descriptions", "devices": catalog }))
@@ -168,16 +169,40 @@ impl Export {
 
 /// Returns the line with the home's settings. It omits the hashes of keys, and the addresses and tokens of notification
 /// channels.
-fn settings_line(Settings { labels, mut rules, keys, extended, .. }: Settings) -> Value {
-    // `rules` has the rules that release 0.1.2 understands, and `extended` has all others. `labels` are the names and
-    // rooms of devices.
-    rules.extend(extended.rules);
-    let channels = extended.channels.into_iter().map(|(name, channel)| {
-        let kind = if channel.ntfy.is_some() { "ntfy" } else { "webhook" };
-        (name, json!({ "kind": kind, "alerts": channel.alerts }))
-    });
+fn settings_line(settings: &Settings) -> Value {
+    let channels = settings
+        .channels()
+        .into_iter()
+        .map(|(name, ChannelWithOptions { channel, options })| {
+            let mut fields = json!(options);
+            fields["kind"] = json!(if channel.ntfy.is_some() { "ntfy" } else { "webhook" });
+            fields["alerts"] = json!(channel.alerts);
+            (name, fields)
+        });
+    let rules = settings
+        .list_rules()
+        .into_iter()
+        .map(|rule| (rule.name, json!(rule.entry)));
+    let scenes = settings
+        .list_scenes()
+        .into_iter()
+        .map(|scene| (scene.name, json!(scene.entry)));
+    let heartbeat = settings.level3.heartbeat.as_ref();
+    let level3 = json!(settings.level3);
+
+    // `labels` are the names and rooms of devices.
     json!({
-        "type": "settings", "labels": labels, "devices": extended.devices, "rules": rules, "scenes": extended.scenes,
-        "place": extended.place, "channels": Value::from_iter(channels), "keys": Vec::from_iter(keys.values()),
+        "type": "settings",
+        "labels": settings.labels,
+        "devices": settings.extended.devices,
+        "device_options": level3["devices"],
+        "rules": Value::from_iter(rules),
+        "scenes": Value::from_iter(scenes),
+        "virtual_points": level3["virtual_points"],
+        "energy": level3["energy"],
+        "place": settings.extended.place,
+        "channels": Value::from_iter(channels),
+        "heartbeat": heartbeat.map(|heartbeat| json!({ "interval": heartbeat.interval })),
+        "keys": Vec::from_iter(settings.keys.values()),
     })
 }

@@ -85,7 +85,8 @@ fn preset_point(entity: &mut Entity<'_>) -> Result<Option<PointSpec>, String> {
     }
 
     // Home Assistant's convention always offers the preset `none`, and descriptions do not list it.
-    if !presets.iter().any(|preset| preset == "none") {
+    let lacks_none = !presets.iter().any(|preset| preset == "none");
+    if lacks_none {
         presets.push("none".to_owned());
     }
 
@@ -94,7 +95,8 @@ fn preset_point(entity: &mut Entity<'_>) -> Result<Option<PointSpec>, String> {
         &["preset_mode_value_template", "value_template"],
     )?;
     let command = entity.command_for("preset_mode", encode_options(&presets))?;
-    let point = entity.secondary_point("preset", "Preset", PointKind::Text);
+    let mut point = entity.secondary_point("preset", "Preset", PointKind::Text);
+    point.description.traits.unlisted_option = lacks_none.then(|| "none".into());
     Ok(command.map(|command| choice_point(point, &presets, input, Some(command))))
 }
 

@@ -21,6 +21,9 @@ pub(super) type EntityPoints = Result<Vec<PointSpec>, String>;
 /// The device classes of sensors whose values are not numbers.
 const TEXT_CLASSES: [&str; 4] = ["date", "enum", "timestamp", "uptime"];
 
+/// The longest time for which a command can sound a siren, in seconds.
+const SIREN_SECONDS_MAX: f64 = 1800.0;
+
 /// Turns an absent option into an error that names its key.
 pub(super) fn required<T>(option: Option<T>, key: &str) -> Result<T, String> {
     option.ok_or_else(|| format!("The option {key} is missing."))
@@ -238,6 +241,14 @@ pub(super) fn siren_points(entity: &mut Entity<'_>) -> EntityPoints {
     );
     let command = required_command(entity, encode)?.map(|command| CommandSpec { off_template, ..command });
 
+    // A template that does not use the duration would sound the siren for another time than the requested one.
+    let can_send_duration = config
+        .non_empty_text("command_template")
+        .is_none_or(|template| template.contains("duration"));
+    if can_send_duration && (config.get("support_duration").is_none() || config.flag("support_duration")) {
+        entity.add_optional_point(|entity| siren_duration_point(entity, &on));
+    }
+
     let input = entity
         .input("state_topic", &["state_value_template"])?
         .map(|input| input.field("state", BareText::Value));
@@ -251,6 +262,18 @@ pub(super) fn siren_points(entity: &mut Entity<'_>) -> EntityPoints {
             .with_inputs(input, decode)
             .with_command(command),
     ])
+}
+
+/// Builds the point that sounds a siren for a number of seconds. `on` is the siren's payload for on.
+fn siren_duration_point(entity: &mut Entity<'_>, on: &str) -> Result<PointSpec, String> {
+    let command = required_command(entity, ValueEncoder::SirenDuration(on.to_owned()))?
+        .map(|command| CommandSpec { turns_on: Some(entity.id.clone()), ..command });
+
+    Ok(entity
+        .secondary_point("duration", "Sound for", PointKind::Number)
+        .with_unit(Some("s"))
+        .with_range(1.0, SIREN_SECONDS_MAX, 1.0)
+        .with_command(command))
 }
 
 /// Builds the point of a `text` entity.

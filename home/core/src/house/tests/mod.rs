@@ -5,6 +5,7 @@
 //! a *replay* otherwise, like a retained MQTT message. A *point* is one value of a device, and an *order* is the
 //! request for a command.
 
+mod alarms;
 mod household;
 mod notifications;
 mod precedence;

@@ -1,7 +1,13 @@
 //! Provides an HTTP client with a connection pool, which the command line client, the provider and notifications use.
 //! The provider is the service that gives many homes access from outside.
+//!
+//! `delivery` makes the requests of notifications and heartbeats, and `address` limits where a provider may send them.
+
+pub(crate) mod address;
+pub(crate) mod delivery;
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -51,13 +57,13 @@ impl HttpClient {
 
     /// Works like `new`, with `limit` as the timeout for the DNS lookup and the TCP and TLS handshakes together.
     pub(crate) fn with_timeout(tls: Option<Connector>, limit: Duration) -> Self {
+        Self::with_dialer(Dialer { tls, limit, addresses: None })
+    }
+
+    fn with_dialer(dialer: Dialer) -> Self {
         let mut builder = Client::builder(TokioExecutor::new());
-        Self(
-            builder
-                .pool_timer(TokioTimer::new())
-                .pool_idle_timeout(IDLE_TIMEOUT)
-                .build(Dialer(tls, limit)),
-        )
+        builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);
+        Self(builder.build(dialer))
     }
 
     /// Sends a request, and returns the response as soon as its headers have arrived, which must be within `limit`.
@@ -100,9 +106,15 @@ fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
         .to_string()
 }
 
-/// Opens the connections of the pool. It holds the TLS connector, if any, and the timeout for connecting.
+/// Opens the connections of the pool.
 #[derive(Clone)]
-struct Dialer(Option<Connector>, Duration);
+struct Dialer {
+    tls: Option<Connector>,
+    /// The timeout for connecting.
+    limit: Duration,
+    /// The addresses to connect to, in place of those to which the URL's host resolves.
+    addresses: Option<Vec<SocketAddr>>,
+}
 
 impl Service<Uri> for Dialer {
     type Response = HyperSocket;
@@ -114,11 +126,14 @@ impl Service<Uri> for Dialer {
     }
 
     fn call(&mut self, url: Uri) -> Self::Future {
-        let Self(tls, limit) = self.clone();
+        let Self { tls, limit, addresses } = self.clone();
         let connect = async move {
             let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
             let default_port = if tls.is_some() { 443 } else { 80 };
-            let stream = TcpStream::connect((host, url.port_u16().unwrap_or(default_port))).await?;
+            let stream = match addresses {
+                Some(addresses) => TcpStream::connect(&addresses[..]).await?,
+                None => TcpStream::connect((host, url.port_u16().unwrap_or(default_port))).await?,
+            };
 
             stream.set_nodelay(true)?;
             let keepalive = TcpKeepalive::new().with_time(limit).with_interval(limit);

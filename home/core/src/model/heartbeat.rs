@@ -1,0 +1,41 @@
+//! Defines the heartbeat: a URL that a home's module (the process in the household) calls regularly. The monitoring
+//! service behind it tells the household when the calls stop, which a module without power cannot do itself.
+
+use http::Uri;
+use serde::{Deserialize, Serialize};
+
+use super::channel::parse_secret_url;
+use super::{DAY, Error, invalid};
+
+/// The shortest time between two calls, in milliseconds.
+const INTERVAL_MIN: i64 = 10_000;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Heartbeat {
+    /// The address to call. It is a secret, because anyone who knows it can pretend that the module works.
+    url: String,
+    /// The time between two calls, in milliseconds.
+    #[serde(default = "default_interval")]
+    pub interval: i64,
+}
+
+impl Heartbeat {
+    /// Validates and returns the URL. Errors never include it.
+    pub fn url(&self) -> Result<Uri, Error> {
+        parse_secret_url("url", &self.url)
+    }
+
+    pub fn check(&self) -> Result<(), Error> {
+        self.url()?;
+        if !(INTERVAL_MIN..=DAY).contains(&self.interval) {
+            let remedy = format!("use milliseconds, from {INTERVAL_MIN} (10 seconds) to {DAY} (a day)");
+            return Err(invalid("interval", remedy));
+        }
+        Ok(())
+    }
+}
+
+fn default_interval() -> i64 {
+    60_000
+}

@@ -1,0 +1,97 @@
+//! The REST routes with which a household acknowledges alarms, and learns that its module has stopped.
+//!
+//! They are the same at a module, which runs one household, and at a provider, which gives many homes access from
+//! outside. The *heartbeat* is a URL that the module calls regularly.
+
+use axum::Router;
+use axum::extract::FromRequestParts;
+use axum::http::HeaderMap;
+use axum::routing::{get, post};
+use gossip_node::http::Body;
+use home_core::model::heartbeat::Heartbeat;
+use home_core::model::settings::Role;
+use home_core::model::status::Inquiry;
+use home_core::model::{Error, check_text};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::automation::{HomeAccess, require_owner_body};
+use super::key_hash;
+use super::web::{self, DeferredExtraction, RestResult, json_response, no_content_response};
+use crate::problem::Problem;
+
+/// The body of a request to acknowledge an alarm.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AlarmIds {
+    device: String,
+    point: String,
+}
+
+/// Returns the routes that read and change settings.
+pub(super) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
+    Router::new().route(
+        "/api/heartbeat",
+        get(get_heartbeat::<A>)
+            .put(put_heartbeat::<A>)
+            .delete(delete_heartbeat::<A>),
+    )
+}
+
+/// Returns the routes that show or change what is going on.
+pub(super) fn operation_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
+    let alarms = async |caller: A| json_response(caller.inquire(Inquiry::Alarms).await);
+    let heartbeat = async |caller: A| json_response(caller.inquire(Inquiry::Heartbeat).await);
+    let offline_notices = async |caller: A| {
+        caller.read_settings(Role::Owner, |_| ())?;
+        json_response(caller.offline_notices().await)
+    };
+
+    Router::new()
+        .route("/api/status/alarms", get(alarms))
+        .route("/api/status/alarms/acknowledge", post(acknowledge_alarm::<A>))
+        .route("/api/status/heartbeat", get(heartbeat))
+        .route("/api/status/offline", get(offline_notices))
+}
+
+async fn acknowledge_alarm<A: HomeAccess>(
+    caller: A,
+    headers: HeaderMap,
+    body: DeferredExtraction<Body<AlarmIds>>,
+) -> RestResult {
+    let hash = key_hash(web::authorization(&headers));
+    let key = caller.read_settings(Role::Member, |settings| settings.keys.get(&hash).cloned())?;
+    let by = key.ok_or(Error::UnknownKey)?.name;
+
+    let AlarmIds { device, point } = body?.0;
+    check_text("device", &device)?;
+    check_text("point", &point)?;
+    json_response(caller.inquire(Inquiry::Acknowledge { device, point, by }).await)
+}
+
+/// Responds with the heartbeat, or with an empty object if the home has none.
+async fn get_heartbeat<A: HomeAccess>(caller: A) -> RestResult {
+    let heartbeat = caller.read_settings(Role::Owner, |settings| settings.level3.heartbeat.clone())?;
+    json_response(Ok(heartbeat.map_or_else(|| json!({}), |heartbeat| json!(heartbeat))))
+}
+
+async fn put_heartbeat<A: HomeAccess>(caller: A, body: DeferredExtraction<Body<Heartbeat>>) -> RestResult {
+    let heartbeat = require_owner_body(&caller, body)?;
+    set_heartbeat(caller, Some(heartbeat.clone())).await?;
+    json_response(Ok(heartbeat))
+}
+
+async fn delete_heartbeat<A: HomeAccess>(caller: A) -> RestResult {
+    set_heartbeat(caller, None).await.map(no_content_response)
+}
+
+async fn set_heartbeat(caller: impl HomeAccess, heartbeat: Option<Heartbeat>) -> Result<(), Problem> {
+    let is_extended = heartbeat.is_some();
+    caller
+        .edit_settings(is_extended, move |settings, _| {
+            heartbeat.iter().try_for_each(Heartbeat::check)?;
+            settings.level3.heartbeat.clone_from(&heartbeat);
+            Ok(())
+        })
+        .await
+}
