@@ -16,5 +16,5 @@ for release in "${releases[@]:1}"; do
         parts=(extended_at_old_provider extended_at_old_module)
     fi
     HEARSAY_RELEASED=$1/$release/hearsay-home python3 checks/compat/mixed_home.py "$1/new/hearsay-home" \
-        provider_first module_first "${parts[@]}"
+        provider_first module_first "${parts[@]}" level_3_at_old_provider level_3_at_old_module
 done

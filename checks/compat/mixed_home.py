@@ -188,5 +188,80 @@ def extended_at_old_module(scene: Scene) -> None:
     share_extended(scene, "module")
 
 
+AWAY = {"device": "virtual:away", "point": "value"}
+WHILE_AWAY = {"title": "Отпуск", "when": {"any": [AWAY | {"is": True}]}, "then": ON, "keep": True, "restore": True}
+LEVEL_3 = {"virtual/away": {"type": "bool"}, "rules/away": WHILE_AWAY}
+
+
+def add_level_3(server: Module, key: str) -> None:
+    for path, body in LEVEL_3.items():
+        server.call("PUT", f"/api/{path}", body, 201, key)
+
+
+def follows_away(home: Home, name: str) -> None:
+    """Sets the virtual switch through the provider, and checks that its rule acts and undoes that."""
+    until(lambda: home.remote("/api/devices/virtual:away")[0], 200, "the virtual switch at the provider")
+
+    for is_away, payload in ((True, b"ON"), (False, b"OFF")):
+        path = f"/api/commands/{name}-{payload.decode().lower()}"
+        home.gateway.call("PUT", path, AWAY | {"value": is_away}, 201, home.module.key)
+        home.plug.obey(payload)
+
+
+def level_3_at_old_provider(scene: Scene) -> None:
+    """a module's settings of level 3 work with a released provider, outlast edits there, and reach it in its upgrade"""
+    new, scene.program = scene.program, released()
+    provider = Single(scene)
+    scene.program = new
+    alone = Module(scene)
+    Plug(alone)
+    add_level_3(alone, key := alone.key)
+    alone.process.stop()
+
+    home = Home(provider, "module", "default")
+    until(lambda: home.module.call("GET", "/api/session", key=key)["level"] < 3, True, "the provider's lower level")
+    provider.call("PUT", "/api/rules/away", {"when": NEGATIVE, "then": ON}, 201, key)
+    has_rules(home.module, key, "away", "away-2")
+    has_rules(provider, key, "away-2")
+    follows_away(home, "old")
+
+    replace(home, "provider", new)
+    has_rules(provider, key, "away", "away-2")
+    equal(provider.call("GET", "/api/rules", key=key)[0], WHILE_AWAY | {"name": "away"}, "the rule of level 3")
+    follows_away(home, "new")
+
+
+def level_3_at_old_module(scene: Scene) -> None:
+    """today's provider refuses settings of level 3 for a released module, and takes them after its upgrade"""
+    provider = Single(scene)
+    new, scene.program = scene.program, released()
+    home = Home(provider, "module", "default")
+    key = home.module.key
+
+    titled = {"title": "Свет", "when": NEGATIVE, "then": ON}
+    for method, path, body in (
+        ("PUT", "virtual/away", LEVEL_3["virtual/away"]),
+        ("PUT", "rules/titled", titled),
+        ("PATCH", "devices/plug", {"favourite": True}),
+    ):
+        expect("upgrade the module" in provider.call(method, f"/api/{path}", body, 409, key)["detail"], path)
+    has_rules(provider, key)
+
+    replace(home, "module", new)
+    until(lambda: home.remote("/api/session")[1].get("level"), 3, "the common level")
+    add_level_3(provider, key)
+    has_rules(home.module, key, "away")
+    follows_away(home, "new")
+
+
 if __name__ == "__main__":
-    main(provider_first, module_first, old_provider, old_module, extended_at_old_provider, extended_at_old_module)
+    main(
+        provider_first,
+        module_first,
+        old_provider,
+        old_module,
+        extended_at_old_provider,
+        extended_at_old_module,
+        level_3_at_old_provider,
+        level_3_at_old_module,
+    )

@@ -237,7 +237,7 @@ fn at_most_32_streams_are_open() {
 const METHODS: [&str; 5] = ["DELETE", "GET", "PATCH", "POST", "PUT"];
 
 /// Every route of a module with its methods. `*` stands for a path parameter.
-const ROUTES: [(&str, &[&str]); 29] = [
+const ROUTES: [(&str, &[&str]); 31] = [
     ("/api/asyncapi.json", &["GET"]),
     ("/api/commands", &["GET"]),
     ("/api/commands/*", &["GET", "PUT"]),
@@ -250,6 +250,8 @@ const ROUTES: [(&str, &[&str]); 29] = [
     ("/api/openapi.json", &["GET"]),
     ("/api/rules", &["GET"]),
     ("/api/rules/*", &["DELETE", "PUT"]),
+    ("/api/virtual", &["GET"]),
+    ("/api/virtual/*", &["DELETE", "PUT"]),
     ("/api/scenes", &["GET"]),
     ("/api/scenes/*", &["DELETE", "PUT"]),
     ("/api/scenes/*/runs/*", &["PUT"]),

@@ -400,6 +400,9 @@ fn the_demo_has_devices_that_obey() {
             items(&api.history(&device, &point)).last().cloned().unwrap_or_default()
         });
     }
+
+    // One of the switches simulates a leak.
+    assert_eq!(api.point("demo-leak", "binary_sensor.water_leak")["alert"], "alarm");
 }
 
 #[tokio::test]

@@ -29,4 +29,5 @@ mod shares;
 mod summaries;
 mod support;
 mod uplink;
+mod virtual_points;
 mod windows;

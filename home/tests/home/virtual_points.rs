@@ -1,0 +1,150 @@
+//! Tests virtual points, titles and rules that undo what they did, with real processes. `home/core` has the detailed
+//! tests in virtual time.
+//!
+//! A *module* is the smart home's process in one household, and a *provider* gives many homes access from outside.
+//! `devices.0` is the MQTT client that plays the devices.
+
+use serde_json::{Value, json};
+
+use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, start_house, switch_command};
+use crate::support::process::run;
+use crate::support::provider::Provider;
+use crate::support::{assert_json_matches, await_match, column};
+
+/// Returns a rule that keeps a lamp on while the virtual switch `away` is on.
+fn while_away(lamp: &str) -> Value {
+    json!({
+        "title": "Свет в <отпуске>",
+        "when": { "device": "virtual:away", "point": "value", "is": true },
+        "then": switch_command(lamp, true),
+        "keep": true,
+        "restore": true,
+    })
+}
+
+#[test]
+fn a_virtual_switch_and_the_value_to_restore_outlast_a_kill() {
+    let (mut module, mut devices) = start_house();
+    devices.0.publish("lamp/power", "OFF");
+    module
+        .api
+        .expect(201, "PUT", "/api/virtual/away", &json!({ "type": "bool" }));
+    module.api.expect(201, "PUT", "/api/rules/away", &while_away("lamp"));
+
+    run(&mut module.client_command(&["set", "virtual:away", "value", "on"])).assert_success();
+    assert_eq!(devices.await_commands(1), ["lamp/power/set ON"]);
+    devices.0.publish("lamp/power", "ON");
+
+    module.kill();
+    module.start_again();
+    let mut devices = FakeDevices::connect(&module);
+    devices.0.publish("lamp/online", "online");
+    devices.0.publish("lamp/power", "ON");
+    assert_eq!(module.api.point("virtual:away", "value")["value"], true);
+
+    run(&mut module.client_command(&["set", "virtual:away", "value", "off"])).assert_success();
+    assert_eq!(devices.await_commands(1), ["lamp/power/set OFF"]);
+    assert_eq!(module.api.history("virtual:away", "value"), json!([false, true, false]));
+    assert_eq!(module.api.status("DELETE", "/api/devices/virtual:away"), 409);
+}
+
+#[test]
+fn virtual_points_and_titles_work_through_a_provider() {
+    let provider = Provider::start();
+    let mut home = provider.add_household("a");
+    let api = provider.api(&home.module);
+    home.devices.0.publish("a-lamp/power", "OFF");
+    assert_eq!(api.get("/api/session")["level"], 3);
+
+    // A rule can use a virtual point at once, before the module has described it to the provider.
+    api.expect(
+        201,
+        "PUT",
+        "/api/virtual/away",
+        &json!({ "type": "bool", "title": "Abwesend" }),
+    );
+    api.expect(201, "PUT", "/api/rules/away", &while_away("a-lamp"));
+    let level = json!({ "device": "a-meter", "point": LEVEL_POINT });
+    let doubled = json!({ "template": "{{ a * 2 }}", "unit": "L", "inputs": [level] });
+    let saved = api.expect(201, "PUT", "/api/virtual/doubled", &doubled);
+    assert_eq!(api.expect(200, "PUT", "/api/virtual/doubled", &saved), saved);
+    api.assert_refuses(
+        "template",
+        "PUT",
+        "/api/virtual/x",
+        &json!({ "template": "{{ b }}", "inputs": [level] }),
+    );
+
+    await_match(&json!(["away", "doubled"]), || {
+        column(&home.module.api.get("/api/virtual"), "name")
+    });
+    home.devices.report_levels("a-meter", [21]);
+    api.await_point(
+        "virtual:doubled",
+        "value",
+        &json!({ "value": 42, "unit": "L", "writable": false }),
+    );
+    await_match(&json!(42), || {
+        api.history("virtual:doubled", "value")
+            .as_array()
+            .and_then(|all| all.last().cloned())
+            .into()
+    });
+
+    // A guest may use the switch alone, and sees the title of the rule that it sets off.
+    let guest = api.create_key(&json!({ "name": "sitter", "role": "guest", "devices": ["virtual:away", "a-lamp"] }));
+    assert_eq!(guest.status("GET", "/api/virtual"), 403);
+    let order = json!({ "device": "virtual:away", "point": "value", "value": true });
+    guest.expect(201, "PUT", "/api/commands/leave", &order);
+    guest.await_command_state("leave", "confirmed");
+    assert_eq!(home.devices.await_commands(1), ["a-lamp/power/set ON"]);
+    await_match(
+        &json!({ "point": POWER_POINT, "by_title": "Свет в <отпуске>" }),
+        || {
+            let commands = guest.get("/api/commands");
+            commands
+                .as_array()
+                .unwrap()
+                .iter()
+                .find(|command| command["by"] == "rule:away")
+                .cloned()
+                .into()
+        },
+    );
+
+    assert_eq!(api.status("DELETE", "/api/virtual/away"), 409);
+    for path in ["/api/rules/away", "/api/virtual/away"] {
+        assert_eq!(api.status("DELETE", path), 204);
+    }
+    assert_eq!(home.devices.await_commands(2)[1], "a-lamp/power/set OFF");
+    await_match(&json!(404), || json!(api.status("GET", "/api/devices/virtual:away")));
+}
+
+#[test]
+fn titles_favourites_and_silences_are_set_and_taken_back() {
+    let (module, _devices) = start_house();
+    let api = &module.api;
+
+    let mut scene = json!({ "name": "evening", "title": "Abend in der Küche", "set": [switch_command("lamp", true)] });
+    api.expect(201, "PUT", "/api/scenes/evening", &scene);
+    assert_eq!(api.get("/api/scenes"), json!([scene]));
+    scene.as_object_mut().unwrap().remove("title");
+    api.expect(200, "PUT", "/api/scenes/evening", &scene);
+    assert_eq!(api.get("/api/scenes"), json!([scene]));
+
+    let plain = api.get("/api/devices/meter");
+    let patch = |favourite: bool, silence: Value| json!({ "favourite": favourite, "points": { LEVEL_POINT: { "silence_max": silence } } });
+    let patched = api.expect(200, "PATCH", "/api/devices/meter", &patch(true, json!(60_000)));
+    let custom = json!({ "silence_max": 60_000 });
+    assert_json_matches(
+        &patched,
+        &json!({ "favourite": true, "points": { LEVEL_POINT: { "custom": custom } } }),
+    );
+
+    let field = format!("points.{LEVEL_POINT}.silence_max");
+    api.assert_refuses(&field, "PATCH", "/api/devices/meter", &patch(true, json!(60)));
+    assert_eq!(
+        api.expect(200, "PATCH", "/api/devices/meter", &patch(false, Value::Null)),
+        plain
+    );
+}
