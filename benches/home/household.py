@@ -1,6 +1,7 @@
 #!/usr/bin/env -S python3 -B
-"""Measures a module with 200 rules beside the release a4a1164 without rules, and a year's chart beside a day's.
+"""Measures a module with 200 rules and 50 computed points, and a year's chart beside a day's.
 
+The peer is release 0.1.3 (7f75236) with the same rules, but without computed points, which it lacks.
 HEARSAY_RELEASED names that release's program, which is otherwise built from git. A missed goal is no error.
 """
 # programs: hearsay-home
@@ -33,8 +34,8 @@ from home.mqtt_client import publication
 from home.scene import DAY, HOUR, RELAY, Module, add_past, plug, sensor
 from lib.harness import Scene, equal, expect, main, run, until
 
-RELEASE = "a4a1164"
-RULES, PLUGS, RUNS = 200, 50, 5
+RELEASE = "7f75236"
+RULES, COMPUTED_POINTS, PLUGS, RUNS = 200, 50, 50, 5
 # Each has over 50,000 readings in all runs together, so that it includes the work on summaries.
 LOADS = {f"{RATE} messages a second": (7 * RATE, RATE), "full speed": (50_000, None)}
 MINUTE, YEAR, REQUESTS = 60_000, 365 * DAY, 300
@@ -72,6 +73,20 @@ def rule(number: int) -> dict[str, object]:
     return kinds[number % len(kinds)]
 
 
+def computed_point(number: int) -> dict[str, object]:
+    """Returns one of five kinds of computed points. Together they have each meter as an input at least once."""
+    meters = [DEVICES[(2 * number + offset) % len(DEVICES)] for offset in range(4)]
+    powers, voltages, currents = ([{"device": it, "point": f"sensor.{field}"} for it in meters] for field in FIELDS)
+    kinds: list[dict[str, object]] = [
+        {"compute": "difference", "inputs": voltages[:2]},
+        {"compute": "sum", "inputs": powers},
+        {"compute": "mean", "inputs": currents[:2]},
+        {"compute": "energy", "inputs": powers[:1]},
+        {"template": "{{ (a * b) | round(1) }}", "inputs": [voltages[0], currents[1]]},
+    ]
+    return kinds[number % len(kinds)]
+
+
 def add_plugs(module: Module) -> None:
     """Describes plugs, which obey in the background."""
     listener, reporter = module.connect(), module.connect()
@@ -92,37 +107,57 @@ def start(scene: Scene, name: str) -> tuple[Module, System]:
     system = system_of(module)
     describe(system.clients[0])
     add_plugs(module)
-    # The plugs' reports count as the cost of rules, not as readings.
-    relays = f"SELECT count(*) FROM readings WHERE point IN (SELECT id FROM points WHERE point = '{RELAY}')"
-    system.counting = f"SELECT coalesce(max(n), 0) - ({relays}) FROM readings"
+    module.call("PUT", "/api/place", {"zone": "Europe/Berlin", "latitude": 52.5, "longitude": 13.4})
+    for number in range(RULES):
+        module.call("PUT", f"/api/rules/rule-{number}", rule(number), 201)
+
+    # The plugs' reports count as the cost of rules, not as readings. Those of computed points are counted separately.
+    system.counting = f"SELECT coalesce(max(n), 0) - ({count_readings(RELAY, 'value')}) FROM readings"
     return module, system
+
+
+def count_readings(*points: str) -> str:
+    """Returns the query for the number of readings of all points with these ids."""
+    ids = ", ".join(f"'{point}'" for point in points)
+    return f"SELECT count(*) FROM readings WHERE point IN (SELECT id FROM points WHERE point IN ({ids}))"
 
 
 def spread(figures: Sequence[float]) -> str:
     return f"{statistics.harmonic_mean(figures):,.0f} ({min(figures):,.0f} to {max(figures):,.0f})"
 
 
+def rate_row(label: str, new: Sequence[float], old: Sequence[float]) -> None:
+    ratio = statistics.harmonic_mean(new) / statistics.harmonic_mean(old)
+    row(label, spread(new), spread(old), f"{ratio:.2f}", verdict("0.9", ratio >= 0.9))
+
+
 def rules(scene: Scene) -> None:
     """readings per CPU second and idle memory"""
     module, ours = start(scene, "today")
+    for number in range(COMPUTED_POINTS):
+        module.call("PUT", f"/api/virtual/point-{number}", computed_point(number), 201)
     scene.program = released(scene)
     _, theirs = start(scene, RELEASE)
-    module.call("PUT", "/api/place", {"zone": "Europe/Berlin", "latitude": 52.5, "longitude": 13.4})
-    for number in range(RULES):
-        module.call("PUT", f"/api/rules/rule-{number}", rule(number), 201)
-    row("", f"today, {RULES} rules", f"{RELEASE}, no rules", "ratio", "goal")
+
+    row("", f"today, with {COMPUTED_POINTS} computed points", RELEASE, "ratio", "goal")
     row(*"-----")
     memory = [system.idle_memory() for system in (ours, theirs)]
-    row("idle memory, MiB resident", *(f"{it:.1f}" for it in memory), "", verdict("under 25", memory[0] < 25))
+    row("idle memory, MiB resident", *(f"{it:.1f}" for it in memory), "", verdict("under 26", memory[0] < 26))
+
     for label, (count, rate) in LOADS.items():
-        before = module.query("SELECT count(*) FROM commands")
+        commands_before = module.query("SELECT count(*) FROM commands")
+        computed_before = module.query(count_readings("value"))
         # The modules take turns, so that other work on the machine slows both alike.
         runs = [system.ingest(count, rate) for _ in range(RUNS) for system in (ours, theirs)]
         equal([it.stored for it in runs], [it.offered for it in runs], "the stored readings")
+
         new, old = ([it.per_cpu_second for it in runs[side::2]] for side in (0, 1))
-        ratio = statistics.harmonic_mean(new) / statistics.harmonic_mean(old)
-        row(f"readings per CPU second, {label}", spread(new), spread(old), f"{ratio:.2f}", verdict("0.9", ratio >= 0.9))
-        row("commands of rules meanwhile", f"{module.query('SELECT count(*) FROM commands') - before:,}")
+        computed = module.query(count_readings("value")) - computed_before
+        share = computed / sum(it.stored for it in runs[::2])
+        rate_row(f"readings per CPU second, {label}", [it * (1 + share) for it in new], old)
+        rate_row("the same, without the readings of computed points", new, old)
+        row("commands of rules meanwhile", f"{module.query('SELECT count(*) FROM commands') - commands_before:,}")
+
     expect(module.query("SELECT count(*) FROM commands WHERE state = 'confirmed'"), "no rule has acted")
 
 

@@ -200,6 +200,7 @@ def add_level_3(server: Module, key: str) -> None:
 
 def follows_away(home: Home, name: str) -> None:
     """Sets the virtual switch through the provider, and checks that its rule acts and undoes that."""
+    until(lambda: home.remote("/api/session")[1].get("uplink"), True, "the module's connection")
     until(lambda: home.remote("/api/devices/virtual:away")[0], 200, "the virtual switch at the provider")
 
     for is_away, payload in ((True, b"ON"), (False, b"OFF")):

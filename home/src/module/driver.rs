@@ -454,8 +454,10 @@ impl Driver {
             .find_command(id)?
             .ok_or_else(|| read_failure(rusqlite::Error::QueryReturnedNoRows))?;
         // A command that could not be saved is refused. If only a later transaction failed, the command has been
-        // published, and the error is not reported.
-        if command.state == CommandState::Refused {
+        // published, and the error is not reported. A virtual point's command is confirmed before its commit, but must
+        // not be shown as such while a crash would lose it.
+        let is_confirmed_at_once = is_new && command.state == CommandState::Confirmed;
+        if command.state == CommandState::Refused || is_confirmed_at_once {
             committed?;
         }
         Ok((command, is_new))

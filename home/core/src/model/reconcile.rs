@@ -224,6 +224,8 @@ impl Display for ReplacedSettings {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn settings(owner: &str, version: i64, device: Option<&str>) -> Settings {
@@ -270,5 +272,77 @@ mod tests {
         for emptied in [module, settings("old", 60, None)] {
             assert_eq!(reconcile(&emptied, &provider, SETTINGS_LEVEL), emptied);
         }
+    }
+
+    /// Returns settings with a titled rule of each level, a titled scene and a virtual point.
+    fn settings_of_all_levels() -> Settings {
+        let test = json!({"device": "d", "point": "p", "is": true});
+        let then = json!({"device": "d", "point": "p", "value": true});
+        let rules = [
+            ("one", json!({"title": "Eins", "when": test, "then": then})),
+            (
+                "two",
+                json!({"title": "Zwei", "when": test, "then": then, "keep": true}),
+            ),
+            ("three", json!({"title": "Drei", "when": {"any": [test]}, "then": then})),
+        ];
+
+        let mut settings = settings("owner", 50, Some("d"));
+        let edit = |settings: &mut Settings| {
+            for (name, rule) in rules {
+                settings.insert_rule(name, serde_json::from_value(rule).unwrap());
+            }
+            settings.insert_scene(
+                "s",
+                serde_json::from_value(json!({"title": "Szene", "set": [then]})).unwrap(),
+            );
+            let away = serde_json::from_value(json!({"type": "bool"})).unwrap();
+            settings.level3.virtual_points.insert("away".to_owned(), away);
+            Ok(())
+        };
+        settings.edit(60, edit).unwrap();
+        settings
+    }
+
+    #[test]
+    fn the_settings_of_level_3_outlast_edits_at_a_side_of_level_2() {
+        let module = settings_of_all_levels();
+        let mut provider = module.clone().for_level(EXTENDED_LEVEL);
+        let sent = provider.to_json().unwrap();
+        assert!(
+            ["title", "any", "level3"].iter().all(|word| !sent.contains(word)),
+            "{sent}"
+        );
+
+        // The provider deletes a titled rule, and reuses the name of the rule that it does not know.
+        let reused = provider.extended.rules["two"].clone();
+        let edit = |settings: &mut Settings| {
+            settings
+                .remove_rule("one")
+                .map(|()| settings.insert_rule("three", reused))
+        };
+        provider.edit(70, edit).unwrap();
+
+        let both = reconcile(&module, &provider, EXTENDED_LEVEL);
+        assert_eq!(
+            Vec::from_iter(both.all_rules().into_keys()),
+            ["three", "three-2", "two"]
+        );
+        assert_eq!(Vec::from_iter(both.level3.rule_titles.values()), ["Drei", "Zwei"]);
+        assert_eq!(both.level3.virtual_points, module.level3.virtual_points);
+        assert_eq!(
+            reconcile(&both, &both.clone().for_level(EXTENDED_LEVEL), EXTENDED_LEVEL),
+            both
+        );
+    }
+
+    #[test]
+    fn replaced_settings_of_all_levels_are_recovered_with_their_titles() {
+        let former = settings_of_all_levels();
+        let mut successor = settings("other", 90, Some("d"));
+
+        let lost = serde_json::to_string(&former.lost_to(&successor)).unwrap();
+        successor.recover(serde_json::from_str(&lost).unwrap(), 100).unwrap();
+        assert_eq!(former.lost_to(&successor), None);
     }
 }

@@ -47,7 +47,7 @@ impl RuleEntry {
             }
             Action::Step { device, point, amount } => {
                 let title = house.point_title(&device, &point);
-                match house.stepped_target(device, point, amount) {
+                match house.stepped_target(&device, &point, amount) {
                     Ok(Some(target)) => target,
                     Ok(None) => {
                         let detail = format!("{title} is at the end of its range");
@@ -202,13 +202,13 @@ impl House {
     }
 
     /// Returns the value that a step of `amount` gives a point within its range, or `None` if there is no room for one.
-    fn stepped_target(&self, device: String, point: String, amount: f64) -> Result<Option<PointTarget>, &'static str> {
-        let description = self.description(&device, &point).map_err(|_| "it does not exist")?;
+    fn stepped_target(&self, device: &str, point: &str, amount: f64) -> Result<Option<PointTarget>, &'static str> {
+        let description = self.description(device, point).map_err(|_| "it does not exist")?;
         let min = description.min.unwrap_or(f64::MIN);
         let max = description.max.unwrap_or(f64::MAX);
         let target = |number: f64| PointTarget {
-            device: device.clone(),
-            point: point.clone(),
+            device: device.to_owned(),
+            point: point.to_owned(),
             value: Value::Number(round_number(number).max(min).min(max)),
         };
 
@@ -216,14 +216,14 @@ impl House {
         let is_dark = description.traits.class.as_deref() == Some("brightness")
             && self
                 .lamp_turned_on_by(&target(max))
-                .is_some_and(|lamp| self.intended_value(&device, &lamp) == Some(&Value::Bool(false)))
-            && !self.has_open_command(&device, &point);
+                .is_some_and(|lamp| self.intended_value(device, &lamp) == Some(&Value::Bool(false)))
+            && !self.has_open_command(device, point);
         if is_dark {
             return Ok((amount > 0.0).then(|| target(amount)));
         }
 
         // Steps start from the value of the last open command, so that quick presses add up.
-        let Some(&Value::Number(present)) = self.intended_value(&device, &point) else {
+        let Some(&Value::Number(present)) = self.intended_value(device, point) else {
             return Err("it has no value from which to step");
         };
         let has_room = if amount > 0.0 { present < max } else { present > min };

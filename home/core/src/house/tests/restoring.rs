@@ -79,13 +79,14 @@ fn a_heater_that_was_off_stays_off() {
 
 #[test]
 fn nothing_is_restored_against_a_later_change() {
-    let changes: [(&str, fn(&mut Household)); 5] = [
+    type Change = fn(&mut Household);
+    let changes: [(&str, Change); 5] = [
         ("at the dial", |home| home.turn_dial("19")),
         ("at the dial, and back", |home| {
-            ["19", "5"].into_iter().for_each(|it| home.turn_dial(it))
+            ["19", "5"].into_iter().for_each(|it| home.turn_dial(it));
         }),
         ("by a command for the same value", |home| {
-            home.submit_order(set_radiator(5))
+            home.submit_order(set_radiator(5));
         }),
         ("while the radiator was away", |home| {
             home.set_offline("radiator", true);

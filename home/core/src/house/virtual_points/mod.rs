@@ -295,7 +295,7 @@ impl House {
         let inputs = self.input_values(point, now);
         if point.definition.compute == Some(Computation::Energy) {
             point.problem = inputs.as_ref().err().cloned();
-            return self.integrate_power(point, inputs.ok().flatten(), now);
+            return self.integrate_power(point, inputs.ok().flatten().as_deref(), now);
         }
 
         let result = inputs.and_then(|inputs| {
@@ -354,8 +354,8 @@ impl House {
     }
 
     /// Adds the energy since the last call to a point's total. `inputs` holds the present power, if that is known.
-    fn integrate_power(&mut self, point: &mut ComputedPoint, inputs: Option<Vec<Value>>, now: Now) {
-        let watts = match inputs.as_deref() {
+    fn integrate_power(&mut self, point: &mut ComputedPoint, inputs: Option<&[Value]>, now: Now) {
+        let watts = match inputs {
             Some([Value::Number(watts)]) => Some(*watts),
             _ => None,
         };
