@@ -56,6 +56,8 @@ pub(super) struct ProviderSession {
     link: Option<(String, mpsc::UnboundedSender<UpMessage>)>,
     /// True if the provider has responded on this connection.
     has_responded: bool,
+    /// True if the provider has said that the home is suspended, and has not taken the module's state since.
+    is_suspended: bool,
     agreement: SettingsAgreement,
     /// The state of the points (the values of the devices) as it was last reported to the provider.
     mirror: ProviderMirror,
@@ -75,6 +77,7 @@ impl ProviderSession {
             sender: UplinkSender::new(house.boot_id(), journal, position),
             link: None,
             has_responded: false,
+            is_suspended: false,
             agreement: SettingsAgreement::Unknown,
             mirror: ProviderMirror::default(),
             reports: VecDeque::new(),
@@ -86,6 +89,10 @@ impl ProviderSession {
     /// Returns whether the provider has responded on this connection.
     pub(super) fn has_responded(&self) -> bool {
         self.has_responded
+    }
+
+    pub(super) fn is_suspended(&self) -> bool {
+        self.is_suspended
     }
 
     /// Returns `Some("provider")` if the provider's level is too low for the extended settings.
@@ -136,6 +143,7 @@ impl Driver {
             reports,
             answers,
             provider_level: level,
+            is_suspended,
             ..
         }) = &mut self.provider_session
         else {
@@ -164,7 +172,12 @@ impl Driver {
             read_error: None,
         };
 
-        for up in sender.poll(&mut home, now.ticks) {
+        for mut up in sender.poll(&mut home, now.ticks) {
+            if let UpMessage::Live(live) = &mut up
+                && *is_suspended
+            {
+                live.revoked.clone_from(&self.house.settings().revoked);
+            }
             if matches!(up, UpMessage::Readings(_)) && sender.is_stuck() {
                 self.limits.count_exceeded_limit(
                     "uplink",
@@ -181,6 +194,23 @@ impl Driver {
             );
         }
         sender.next_poll_at(now.ticks)
+    }
+
+    /// Revokes a key. A module with a provider does that only while the home is suspended, because the household must be
+    /// able to lock somebody out even then.
+    pub(super) fn revoke_key(&mut self, name: &str) -> Result<(), Problem> {
+        let Some(session) = self.provider_session.as_mut().filter(|session| session.is_suspended) else {
+            return self.edit_settings(|settings, _| settings.remove_key(name));
+        };
+
+        let mut settings = Settings::clone(self.house.settings());
+        settings.remove_key(name)?;
+        // The version rises by the least amount, so that an edit at the provider that has not arrived yet still wins.
+        // The key stays revoked whichever copy does.
+        settings.version = settings.version.saturating_add(1);
+
+        session.sender.hurry_live();
+        self.install_settings(settings)
     }
 
     pub(super) fn handle_uplink(&mut self, event: UplinkEvent) {
@@ -210,7 +240,9 @@ impl Driver {
 
             UplinkEvent::Message(down) => {
                 session.sender.receive(&down, clock::now().ticks);
+                session.is_suspended |= down.suspended;
                 if let Some(seen) = &down.seen {
+                    session.is_suspended = false;
                     session.set_level(seen.level);
                 }
 

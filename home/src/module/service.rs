@@ -197,6 +197,10 @@ impl Caller {
                     .provider_session
                     .as_ref()
                     .map_or(model::extended::SETTINGS_LEVEL, ProviderSession::common_level),
+                suspended: driver
+                    .provider_session
+                    .as_ref()
+                    .is_some_and(ProviderSession::is_suspended),
             })
         })
         .await
@@ -352,10 +356,8 @@ impl Caller {
     }
 
     pub(crate) async fn delete_key(&self, name: String) -> Result<(), Problem> {
-        self.run_with_role(Role::Owner, move |driver, _| {
-            driver.edit_settings(|settings, _| settings.remove_key(&name))
-        })
-        .await
+        self.run_with_role(Role::Owner, move |driver, _| driver.revoke_key(&name))
+            .await
     }
 }
 

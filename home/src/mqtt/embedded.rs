@@ -300,16 +300,19 @@ impl<I: DriverInput> BrokerState<I> {
             return pending().await;
         };
 
-        // The will of a replaced connection would mark a device as offline after it has returned. MQTT forbids
-        // wildcards in the topic of a message.
-        if (is_will && self.is_replaced(&from.id)) || publish.topic.contains(['+', '#']) {
+        // The will of a replaced connection would mark a device as offline after it has returned.
+        if is_will && self.is_replaced(&from.id) {
             return discarded_message();
         }
+
+        // MQTT forbids wildcards in the topic of a message. Such a message is neither retained nor forwarded, and goes
+        // to the driver only so that a description can be listed as skipped.
+        let has_wildcard = publish.topic.contains(['+', '#']);
 
         let size = message_size(publish);
         let awaits_commit = !is_will && (publish.qos != QoS::AtMostOnce || size >= LARGE_MESSAGE_BYTES);
         let (committed, done) = awaits_commit.then(oneshot::channel).unzip();
-        let retained = publish.retain.then(|| self.retain(publish));
+        let retained = (publish.retain && !has_wildcard).then(|| self.retain(publish));
         let message = IncomingMessage {
             publish: publish.inner.clone(),
             // The message has just been sent, and is not the replay of a retained one.
@@ -327,6 +330,9 @@ impl<I: DriverInput> BrokerState<I> {
             return pending().await;
         }
 
+        if has_wildcard {
+            return discarded_message();
+        }
         self.reserve_queue_space(publish, QUEUED_OVERHEAD_BYTES + size)
     }
 

@@ -85,7 +85,12 @@ pub(super) struct Caller {
     pub(super) key: Key,
     /// The hash of the key's secret, with which the key is checked again later.
     key_hash: String,
+    /// True if the caller's request is served even while the home is suspended.
+    ignores_suspension: bool,
 }
+
+/// A caller who may belong to a suspended home. Such a home must still be able to list and revoke its keys.
+pub(super) struct PossiblySuspended(pub(super) Caller);
 
 impl ProviderContext {
     /// Returns the history store of `region`.
@@ -99,7 +104,7 @@ impl ProviderContext {
 
     /// Authenticates a caller by the hash of its key. It reads the database each time, so that every process refuses a
     /// revoked key at once.
-    async fn authenticate(self: &Arc<Self>, hash: String) -> Result<Caller, Problem> {
+    async fn authenticate(self: &Arc<Self>, hash: String, ignores_suspension: bool) -> Result<Caller, Problem> {
         let Some((home, settings)) = self.database.home_of_key(&hash).await? else {
             if self.is_operator(&hash).await? {
                 return Err(Problem::new(
@@ -112,14 +117,29 @@ impl ProviderContext {
         };
 
         let key = settings.authenticate(&hash, clock::now().wall)?.clone();
-        home.check_active()?;
+        if !ignores_suspension {
+            home.check_active()?;
+        }
         Ok(Caller {
             context: Arc::clone(self),
             home,
             settings,
             key,
             key_hash: hash,
+            ignores_suspension,
         })
+    }
+
+    /// Authenticates the caller of a request, and notes that its home is in use.
+    async fn authenticate_request(
+        self: &Arc<Self>,
+        parts: &Parts,
+        ignores_suspension: bool,
+    ) -> Result<Caller, Problem> {
+        let hash = key_hash(web::authorization(&parts.headers));
+        let caller = self.authenticate(hash, ignores_suspension).await?;
+        self.active_homes.record_request(&caller.home.name, clock::now().ticks);
+        Ok(caller)
     }
 
     async fn is_operator(&self, hash: &str) -> Result<bool, Problem> {
@@ -135,7 +155,8 @@ impl ProviderContext {
         }
 
         // An invalid key gets its usual error, and only a home's valid key gets the one below.
-        self.authenticate(hash).await?;
+        let ignores_suspension = false;
+        self.authenticate(hash, ignores_suspension).await?;
         Err(Problem::new(403, "not allowed", "this needs the operator's key"))
     }
 }
@@ -162,7 +183,10 @@ impl Caller {
 
     /// Reloads the home, its settings and the key. Fails if the key has been revoked or has expired.
     pub(super) async fn reload(&mut self) -> Result<(), Problem> {
-        let renewed = self.context.authenticate(self.key_hash.clone()).await?;
+        let renewed = self
+            .context
+            .authenticate(self.key_hash.clone(), self.ignores_suspension)
+            .await?;
         // The key may have moved to another home with its module.
         if renewed.home.id != self.home.id {
             return Err(model::Error::UnknownKey.into());
@@ -176,12 +200,17 @@ impl FromRequestParts<Arc<ProviderContext>> for Caller {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, context: &Arc<ProviderContext>) -> Result<Self, Problem> {
-        let caller = context.authenticate(key_hash(web::authorization(&parts.headers))).await;
-        caller.inspect(|caller| {
-            context
-                .active_homes
-                .record_request(&caller.home.name, clock::now().ticks);
-        })
+        let ignores_suspension = false;
+        context.authenticate_request(parts, ignores_suspension).await
+    }
+}
+
+impl FromRequestParts<Arc<ProviderContext>> for PossiblySuspended {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, context: &Arc<ProviderContext>) -> Result<Self, Problem> {
+        let ignores_suspension = true;
+        context.authenticate_request(parts, ignores_suspension).await.map(Self)
     }
 }
 

@@ -21,7 +21,7 @@ use tracing::warn;
 
 use super::bus::{ChangeNotice, Subject};
 use super::catalog::{LiveMarker, MessagePosition};
-use super::context::{Caller, ProviderContext};
+use super::context::{Caller, PossiblySuspended, ProviderContext};
 use super::sql::SqlError;
 use crate::api::automation;
 use crate::api::web::{DeferredExtraction, RestResult, json_response, no_content_response, put_response};
@@ -37,7 +37,7 @@ const CATALOG_BYTES_MAX: usize = 16 << 20;
 const CONFLICT_TIMEOUT_MS: i64 = 5000;
 
 pub(super) fn router(context: Arc<ProviderContext>) -> Router {
-    let keys = async |caller: Caller| {
+    let keys = async |PossiblySuspended(caller): PossiblySuspended| {
         caller.key.require(Role::Owner)?;
         json_response(Ok(caller.settings.list_keys()))
     };
@@ -159,7 +159,7 @@ async fn add_key(mut caller: Caller, rights: DeferredExtraction<Body<Key>>) -> R
     Ok(put_response((NewKey { key, rights }, is_new)))
 }
 
-async fn delete_key(mut caller: Caller, Segment(name): Segment) -> RestResult {
+async fn delete_key(PossiblySuspended(mut caller): PossiblySuspended, Segment(name): Segment) -> RestResult {
     edit_settings(&mut caller, |settings| settings.remove_key(&name))
         .await
         .map(no_content_response)

@@ -127,6 +127,9 @@ pub(crate) struct LiveMessage {
     /// The module's settings, which it offers when their version is newer than the provider's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) settings: Option<Settings>,
+    /// The hashes of the module's latest revoked keys, while the home is suspended and its settings are not taken.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) revoked: Vec<String>,
 }
 
 /// A message from the provider to a module. Each part is optional.
@@ -148,6 +151,9 @@ pub(crate) struct DownMessage {
     /// A problem at the provider, for the module's log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) error: Option<String>,
+    /// True if the operator has suspended the home. That lasts until the provider next responds with `seen`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) suspended: bool,
 }
 
 /// The provider's response to a batch of readings. `journal` and `after` identify the batch, and the readings up to

@@ -232,6 +232,11 @@ impl UplinkSender {
         self.settings_offered_at = NEVER;
     }
 
+    /// Makes the next poll send a live message, even if the last one has had no response.
+    pub(crate) fn hurry_live(&mut self) {
+        self.live_sent_at = NEVER;
+    }
+
     /// Processes the acknowledgements in a message from the provider, and any request to resend everything.
     pub(crate) fn receive(&mut self, down: &DownMessage, now: i64) {
         // `seen` acknowledges a live message, and `stored` a batch of readings.

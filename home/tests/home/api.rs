@@ -237,7 +237,7 @@ fn at_most_32_streams_are_open() {
 const METHODS: [&str; 5] = ["DELETE", "GET", "PATCH", "POST", "PUT"];
 
 /// Every route of a module with its methods. `*` stands for a path parameter.
-const ROUTES: [(&str, &[&str]); 31] = [
+const ROUTES: [(&str, &[&str]); 36] = [
     ("/api/asyncapi.json", &["GET"]),
     ("/api/commands", &["GET"]),
     ("/api/commands/*", &["GET", "PUT"]),
@@ -264,6 +264,11 @@ const ROUTES: [(&str, &[&str]); 31] = [
     ("/api/status/rules/*/resume", &["POST"]),
     ("/api/status/channels", &["GET"]),
     ("/api/status/channels/*/test", &["POST"]),
+    ("/api/status/alarms", &["GET"]),
+    ("/api/status/alarms/acknowledge", &["POST"]),
+    ("/api/status/heartbeat", &["GET"]),
+    ("/api/status/offline", &["GET"]),
+    ("/api/heartbeat", &["DELETE", "GET", "PUT"]),
     ("/api/session", &["GET"]),
     ("/api/settings/replaced", &["GET", "POST"]),
     ("/api/stream", &["GET"]),

@@ -7,9 +7,6 @@
 //! A rule with `keep` retries until the device confirms the wanted value, which is its *goal*. `start_house` starts a
 //! module with the devices `lamp` and `meter`.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpListener;
-
 use serde_json::{Value, json};
 use test_support::until_seen;
 
@@ -18,45 +15,8 @@ use crate::support::http::ApiClient;
 use crate::support::module::Module;
 use crate::support::process::{program, run};
 use crate::support::provider::Provider;
+use crate::support::receiver::NotificationServer;
 use crate::support::{assert_json_matches, await_match, column};
-
-/// An HTTP server for notifications, which responds only when the test calls `answer_next`.
-struct NotificationServer(TcpListener);
-
-impl NotificationServer {
-    fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.set_nonblocking(true).unwrap();
-        Self(listener)
-    }
-
-    fn url(&self, path: &str) -> String {
-        format!("http://{}{path}", self.0.local_addr().unwrap())
-    }
-
-    /// Waits for the next request, and responds with `status`. Returns the head and the body of the request.
-    fn answer_next(&self, status: u16) -> (String, Value) {
-        let (stream, _) = until_seen("a notification", || self.0.accept(), Result::is_ok).unwrap();
-        stream.set_nonblocking(false).unwrap();
-        let mut reader = BufReader::new(&stream);
-
-        let head: Vec<_> = reader
-            .by_ref()
-            .lines()
-            .map(Result::unwrap)
-            .take_while(|line| !line.is_empty())
-            .collect();
-        let length = head
-            .iter()
-            .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok())
-            .unwrap();
-        let body = serde_json::from_reader(reader.take(length)).unwrap();
-
-        let response = format!("HTTP/1.1 {status} X\r\nretry-after: 600\r\ncontent-length: 0\r\n\r\n");
-        (&stream).write_all(response.as_bytes()).unwrap();
-        (head.join("\n"), body)
-    }
-}
 
 /// Returns the rule condition that the meter is above 5.
 fn meter_above_5() -> Value {

@@ -421,6 +421,23 @@ impl House {
         }
     }
 
+    /// Ends the published commands for a lamp's effect, after the lamp has answered that it knows of no effect.
+    ///
+    /// Zigbee lamps run effects such as `blink` and yet always report null, so no confirmation will come.
+    pub(super) fn end_unreported_effects(&mut self, handle: PointHandle) {
+        let is_effect = |point: &&LivePoint| point.description.traits.class.as_deref() == Some("effect");
+        let Some(LivePoint { description, .. }) = self.point(handle).filter(is_effect) else {
+            return;
+        };
+        let device = description.device.clone();
+        let point = description.point.clone();
+
+        self.finish_commands_where(|OpenCommand { command, published_at, .. }| {
+            let is_answered = published_at.is_some() && command.device == device && command.point == point;
+            is_answered.then_some(CommandOutcome::Unconfirmed(UnconfirmedReason::NeverReports))
+        });
+    }
+
     /// Confirms the commands that have had their effect in time. Call `match_open_commands` for all reports of a
     /// message first.
     pub(super) fn confirm_commands(&mut self, now: Now) {

@@ -361,7 +361,9 @@ impl House {
             self.rules.wake(handle);
         }
 
-        let Some(value) = value else { return };
+        let Some(value) = value else {
+            return self.end_unreported_effects(handle);
+        };
         self.match_open_commands(handle, &value, now);
         if let Some((series, at)) = reading {
             self.unsaved.add_reading(series, at, value);

@@ -66,12 +66,12 @@ impl Description {
             .point_options(&self.device, &self.point)
             .and_then(|options| options.alarm);
         chosen
-            .or_else(|| self.alarm_name())
+            .or_else(|| self.described_alarm())
             .filter(|&alarm| alarm != AlarmClass::NoAlarm)
     }
 
     /// Returns the alarm that follows from the point's class.
-    pub(super) fn alarm_name(&self) -> Option<AlarmClass> {
+    pub(super) fn described_alarm(&self) -> Option<AlarmClass> {
         let is_binary_sensor = self.kind == PointKind::Bool && !self.writable;
         let class = self.traits.class.as_deref().filter(|_| is_binary_sensor)?;
         Some(match (class, self.traits.category) {

@@ -128,6 +128,9 @@ impl Settings {
 
         let scenes = &self.extended.scenes;
         self.level3.scene_titles.retain(|name, _| scenes.contains_key(name));
+
+        let channels = &self.extended.channels;
+        self.level3.channels.retain(|name, _| channels.contains_key(name));
     }
 
     /// Returns the entries that would be lost if `next` replaced these settings, or `None` if there are none.

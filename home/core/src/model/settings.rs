@@ -318,14 +318,19 @@ impl Settings {
 
     /// Prepares these settings to replace `replaced`, by taking over its revocations. A revoked key thus stays revoked.
     pub(super) fn inherit_revocations(&mut self, replaced: &Self) {
-        let revoked: BTreeSet<_> = replaced.revoked.iter().collect();
-        self.revoke_keys(|hash, key| key.name != OWNER_KEY_NAME && revoked.contains(hash));
+        self.revoke_hashes(&replaced.revoked);
 
         for hash in replaced.revoked.iter().rev() {
             if self.revoked.len() < REVOKED_MAX && !self.revoked.contains(hash) {
                 self.revoked.insert(0, hash.clone());
             }
         }
+    }
+
+    /// Revokes the keys with these hashes, except for the key named `owner`. Returns whether there were any.
+    pub fn revoke_hashes(&mut self, hashes: &[String]) -> bool {
+        let hashes: BTreeSet<_> = hashes.iter().collect();
+        self.revoke_keys(|hash, key| key.name != OWNER_KEY_NAME && hashes.contains(hash))
     }
 
     /// Revokes the keys that `is_chosen` selects. Returns whether there were any.

@@ -40,6 +40,9 @@ pub struct Session {
     pub outdated: Option<&'static str>,
     /// The highest level of the settings that both module and provider understand.
     pub level: u32,
+    /// True at a module whose provider has suspended the home. The module then revokes keys itself.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub suspended: bool,
 }
 
 /// An item of an event stream: the new state of a device or a command.

@@ -2,7 +2,8 @@
 //!
 //! It saves batches of readings in the history store. It passes *live messages*, which carry changes of descriptions,
 //! settings, values and commands, to the other roles over the bus. `embedded` and `external` are its two MQTT
-//! transports, and `recent` remembers commands for modules that reconnect.
+//! transports, and `recent` remembers commands for modules that reconnect. `suspension` keeps the revocation of keys
+//! working while a home is suspended.
 //!
 //! The *registry* is the role that keeps descriptions and settings, and the *commander* keeps values and commands. A
 //! *shard* is the history store of one region. A module's *level* says which kinds of settings it understands.
@@ -10,6 +11,7 @@
 pub(super) mod embedded;
 pub(super) mod external;
 mod recent;
+mod suspension;
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -224,7 +226,20 @@ impl Collector {
         self.context.activity.record_message(&home, |tally| {
             tally.record_status(live.program.take(), live.backlog.take());
         });
-        home.check_active()?;
+
+        // A module lists its revocations from when it learns of a suspension until it learns of its end.
+        if home.is_suspended || !live.revoked.is_empty() {
+            down.settings = suspension::exchange_revocations(database, &mut home, &live).await?;
+            live.revoked.clear();
+        }
+        if let Err(refusal) = home.check_active() {
+            return Ok(DownMessage {
+                suspended: true,
+                error: Some(refusal.detail),
+                ..down
+            });
+        }
+
         if home.level != live.level {
             home.level = live.level;
             database.set_level(&home).await?;

@@ -198,6 +198,8 @@ async fn get_session(caller: Caller) -> RestResult {
         uplink,
         outdated,
         level: caller.home.level.min(model::extended::SETTINGS_LEVEL),
+        // A suspended home gets no session at its provider.
+        suspended: false,
     }))
 }
 

@@ -42,7 +42,8 @@ pub(super) struct Home {
 impl Home {
     /// Fails while the home is suspended.
     pub(super) fn check_active(&self) -> Result<(), Problem> {
-        let detail = "the operator has suspended this home. Its module still works at home, and keeps its readings";
+        let detail = "the operator has suspended this home. Its module still works at home, and keeps its readings. \
+            An owner can still revoke keys";
         if self.is_suspended {
             Err(Problem::new(403, "home suspended", detail))
         } else {

@@ -143,6 +143,10 @@ async fn list_regions(operator: Operator) -> RestResult {
 async fn suspend_home(operator: Operator, Segment(name): Segment) -> RestResult {
     let home = operator.home(&name).await?;
     operator.context.database.set_suspended(&home, true).await?;
+
+    // Without this message, an idle module would refuse to revoke keys until its next report.
+    let notice = DownMessage { suspended: true, ..DownMessage::default() };
+    operator.context.bus.publish(Subject::Down, &name, &notice).await;
     info!("suspended the home {name}");
     Ok(no_content_response(()))
 }

@@ -12,6 +12,7 @@ pub(crate) mod mosquitto;
 pub(crate) mod mqtt;
 pub(crate) mod process;
 pub(crate) mod provider;
+pub(crate) mod receiver;
 pub(crate) mod relay;
 
 use serde_json::Value;

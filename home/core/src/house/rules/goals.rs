@@ -17,7 +17,7 @@ use super::entry::RuleEntry;
 use super::reached::ReachedGoal;
 use super::triggers::RUN_INTERVAL_MIN;
 use crate::house::causes::ChangeSource;
-use crate::house::commands::UnconfirmedReason;
+use crate::house::commands::{NEVER_REPORTS, UnconfirmedReason};
 use crate::house::{House, LivePoint};
 use crate::model::Now;
 use crate::model::command::{Command, CommandState};
@@ -249,6 +249,10 @@ impl RuleEntry {
             episode.goals.remove(index);
             episode.reached.push(ReachedGoal::new(target));
             self.progress.conclude_action(serial, RunOutcome::Done, None);
+        } else if silence == Some(UnconfirmedReason::NeverReports) {
+            // Another try could not be confirmed either, and would only run a lamp's effect again.
+            let goal = episode.goals.remove(index);
+            self.conclude_goal(house, serial, &goal, RunOutcome::Done, NEVER_REPORTS);
         } else if is_silent && goal.tries >= SILENT_TRIES_MAX && house.certainly_has_value(&target, now) {
             let goal = episode.goals.remove(index);
             episode.reached.push(ReachedGoal::new(target));

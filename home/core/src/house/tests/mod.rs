@@ -7,6 +7,7 @@
 
 mod alarms;
 mod household;
+mod likeness;
 mod notifications;
 mod precedence;
 mod restoring;

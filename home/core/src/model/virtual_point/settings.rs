@@ -249,7 +249,7 @@ fn shared_class(descriptions: &[&Description]) -> Option<String> {
     let class = descriptions.first()?.traits.class.clone()?;
     let is_inheritable = |description: &&Description| {
         description.traits.class.as_ref() == Some(&class)
-            && description.alarm_name().is_none()
+            && description.described_alarm().is_none()
             && !description.is_battery()
     };
     descriptions.iter().all(is_inheritable).then_some(class)
