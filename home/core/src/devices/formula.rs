@@ -103,7 +103,7 @@ mod tests {
             ("{{ a - c }}", "it uses `c`"),
             ("{{ value_json.x }}", "it uses `value_json`"),
             ("a - b", "between {{ and }}"),
-            ("{{ a - }}", "syntax error"),
+            ("{{ a - }}", "incomplete"),
         ] {
             let error = Formula::compile(source, 2).err().unwrap();
             assert!(error.contains(reason), "{source}: {error}");
