@@ -35,7 +35,7 @@ impl Driver {
     pub(super) fn send_notifications(&mut self, now: Now) {
         for delivery in self.house.channels.poll(now) {
             let at = delivery.notification.at;
-            let time = (now.wall - at >= LATE_AFTER_MS).then(|| self.house.format_time(at));
+            let time = (now.wall - at >= LATE_AFTER_MS).then(|| self.house.settings().format_time(at));
 
             self.notifier.spawn(async move {
                 let result = deliver(&delivery.channel, &delivery.notification, time).await;

@@ -65,8 +65,12 @@ impl LivePoint {
     }
 
     /// Returns whether the point has gone without a fresh report for longer than the owner allows.
+    ///
+    /// A report that is dated far ahead counts as old too. Otherwise, setting a wrong clock right would hide a silence
+    /// until the clock had caught up.
     pub(super) fn exceeds_silence_max(&self, now: Now) -> bool {
-        self.has_been_silent_for(self.silence_max, now)
+        let is_far_ahead = |limit: i64| self.series.at.is_some_and(|at| at.saturating_sub(now.wall) >= limit);
+        self.has_been_silent_for(self.silence_max, now) || self.silence_max.is_some_and(is_far_ahead)
     }
 
     fn has_been_silent_for(&self, limit: Option<i64>, now: Now) -> bool {

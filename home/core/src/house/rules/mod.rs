@@ -220,8 +220,8 @@ impl RuleEngine {
                         }
                     }
                 }
-                CommandEvent::Ended(command, origin, _) if origin.purpose == CommandPurpose::Restoration => {
-                    house.on_restoration_try_ended(&command, now);
+                CommandEvent::Ended(command, origin, reason) if origin.purpose == CommandPurpose::Restoration => {
+                    house.on_restoration_try_ended(&command, reason, now);
                     self.awake.extend(self.position(&origin.rule));
                 }
                 CommandEvent::Ended(command, origin, reason) => {

@@ -12,6 +12,7 @@ use super::triggers::RECONNECT_WAIT;
 use super::{CommandOrigin, CommandPurpose, RuleEngine};
 use crate::house::House;
 use crate::house::causes::RuleChain;
+use crate::house::commands::{NEVER_REPORTS, UnconfirmedReason};
 use crate::model::Now;
 use crate::model::command::{Command, CommandState};
 use crate::model::point::Value;
@@ -33,9 +34,9 @@ pub(super) struct Restoration {
     /// The id of the command that awaits its result.
     #[serde(skip)]
     open_command: Option<String>,
-    /// True if the device has confirmed a try.
+    /// The detail for the rule's run, once no further try is needed.
     #[serde(skip)]
-    is_confirmed: bool,
+    success: Option<&'static str>,
     /// The time of the next try in ticks, or `None` to try at once.
     #[serde(skip)]
     pub(super) retry_at: Option<i64>,
@@ -190,8 +191,8 @@ impl RuleEngine {
 impl Restoration {
     /// Decides what to do next for the point of `hold`.
     fn next_step(&mut self, house: &House, hold: &Hold, now: Now) -> RestorationStep {
-        if self.is_confirmed {
-            return RestorationStep::End(RunOutcome::Done, Some("its earlier value was restored"));
+        if self.success.is_some() {
+            return RestorationStep::End(RunOutcome::Done, self.success);
         }
         if self.open_command.is_some() {
             return RestorationStep::Wait(i64::MAX);
@@ -277,11 +278,20 @@ impl Restoration {
 
 impl House {
     /// Records the result of a command that was sent for a restoration.
-    pub(super) fn on_restoration_try_ended(&mut self, command: &Command, now: Now) {
+    pub(super) fn on_restoration_try_ended(
+        &mut self,
+        command: &Command,
+        unconfirmed: Option<UnconfirmedReason>,
+        now: Now,
+    ) {
         let restorations = self.holds.holds.iter_mut().filter_map(|hold| hold.restoration.as_mut());
         for restoration in restorations.filter(|it| it.open_command.as_ref() == Some(&command.id)) {
             restoration.open_command = None;
-            restoration.is_confirmed = command.state == CommandState::Confirmed;
+            restoration.success = match (command.state, unconfirmed) {
+                (CommandState::Confirmed, _) => Some("its earlier value was restored"),
+                (_, Some(UnconfirmedReason::NeverReports)) => Some(NEVER_REPORTS),
+                _ => None,
+            };
             restoration.retry_at = Some(now.ticks + retry_delay(restoration.tries));
             restoration.problem.clone_from(&command.reason);
         }

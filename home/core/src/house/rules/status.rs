@@ -13,7 +13,6 @@ use super::conditions::{Truth, VALID_CLOCK_MIN};
 use super::entry::RuleEntry;
 use super::progress::{RUNS_MAX, RunRecord};
 use crate::house::House;
-use crate::model::place::Calendar;
 use crate::model::point::{PointKind, Value};
 use crate::model::rule::{Action, Comparison, Condition, PointDescriptions as _, PointTest};
 use crate::model::settings::Settings;
@@ -217,14 +216,6 @@ impl House {
         self.rules.wake_all();
         self.run_rules(now);
         self.rule_status(name, now)
-    }
-
-    /// Formats a Unix time in the home's time zone, or in UTC if the home has none.
-    pub fn format_time(&self, time: i64) -> String {
-        self.calendar.as_ref().map_or_else(
-            || Calendar::UTC.format_time(time) + " UTC",
-            |calendar| calendar.format_time(time),
-        )
     }
 
     /// Explains the first condition that is false or, failing that, the first that is unknown. Returns `None` if all

@@ -236,7 +236,7 @@ impl RuleEntry {
         };
         let detail = format!(
             "it missed {}{others}: the module was down, or its clock jumped",
-            house.format_time(due)
+            house.settings.format_time(due)
         );
         self.progress.trigger(position).next = house.next_time_true(when, missed_until);
         self.report_failure(house, &detail, now);

@@ -73,6 +73,17 @@ fn silence_counts_while_the_module_is_down() {
 }
 
 #[test]
+fn setting_the_clock_back_does_not_hide_a_silence() {
+    let mut home = home_with_thermostat();
+    home.report_and_wait("temperature", "18");
+
+    home.now.wall -= 24 * HOUR;
+    home.run_for(HOUR);
+    assert_eq!(home.take_commands().len(), 2);
+    assert!(!home.plug("heater").is_on);
+}
+
+#[test]
 fn closing_a_window_does_not_restore_a_heater_whose_sensor_is_lost() {
     let mut home = home_with_thermostat();
     let when = condition("motion", json!({"is": true}));
