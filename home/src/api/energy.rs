@@ -1,12 +1,149 @@
-//! The REST routes for a home's energy settings, which are the same at a module and at a provider.
+//! The REST routes for a home's energy: the overview of the house, the choice of meters, and the corrections of meters.
+//! They are the same at a module (the process in a household) and at a provider (the service for many homes).
+
+use std::ops::Range;
 
 use axum::Router;
 use axum::extract::FromRequestParts;
+use axum::routing::{get, put};
+use gossip_node::http::{Body, Parameters, Segment};
+use home_core::model::energy::corrections::CorrectionRequest;
+use home_core::model::energy::overview::{EnergyOverview, OverviewCount};
+use home_core::model::energy::plan::{CorrectionError, CorrectionPlan};
+use home_core::model::energy::roles::{EnergySetup, find_point};
+use home_core::model::settings::Role;
+use home_core::model::summary::Sample;
+use home_core::model::summary::periods::PeriodQuery;
+use home_core::model::view::DeviceView;
 
-use super::automation::HomeAccess;
+use super::automation::{HomeAccess, require_owner_body};
+use super::web::{DeferredExtraction, RestResult, json_response, no_content_response, put_response};
+use crate::clock;
+use crate::problem::Problem;
 
-/// Returns the routes that read and change the energy settings.
-#[allow(clippy::extra_unused_type_parameters, reason = "there are no routes")]
+/// An authenticated caller's access to the history of a home's meters. Each method needs the role `member`.
+pub(crate) trait MeterHistory: Send + Sync + 'static {
+    fn home(&self) -> &impl HomeAccess;
+
+    /// Returns all devices. Their points need not have values.
+    fn all_devices(&self) -> impl Future<Output = Result<Vec<DeviceView>, Problem>> + Send;
+
+    /// Passes the summaries of its meters to `count`, and returns the result.
+    fn count_house(&self, count: OverviewCount) -> impl Future<Output = Result<EnergyOverview, Problem>> + Send;
+
+    /// Returns a point's readings within `times`, in order of time. It may stop once it has more than
+    /// [`CorrectionPlan::READINGS_MAX`]. Fails if the point has neither a description nor any history.
+    fn meter_readings(
+        &self,
+        device: &str,
+        point: &str,
+        times: Range<i64>,
+    ) -> impl Future<Output = Result<Vec<(i64, Sample)>, Problem>> + Send;
+}
+
+/// Returns the routes that need only the settings.
 pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
+    let get_setup = async |caller: A| {
+        json_response(caller.read_settings(Role::Member, |settings| settings.level3.energy.setup.clone()))
+    };
+    Router::new().route("/api/energy/setup", get(get_setup).put(put_setup::<A>))
+}
+
+/// Returns the routes that need the history.
+pub(crate) fn history_routes<H: MeterHistory + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
+    let list_corrections = async |caller: H| {
+        let home = caller.home();
+        json_response(home.read_settings(Role::Member, |settings| settings.level3.energy.list_corrections()))
+    };
+
     Router::new()
+        .route("/api/energy", get(get_overview::<H>))
+        .route("/api/energy/corrections", get(list_corrections))
+        .route(
+            "/api/energy/corrections/{name}",
+            put(put_correction::<H>).delete(delete_correction::<H>),
+        )
+}
+
+async fn put_setup<A: HomeAccess>(caller: A, body: DeferredExtraction<Body<EnergySetup>>) -> RestResult {
+    let setup = require_owner_body(&caller, body)?;
+    let is_extended = true;
+    let saved = caller.edit_settings(is_extended, move |settings, points| {
+        settings.set_energy_setup(setup.clone(), points)
+    });
+    json_response(saved.await)
+}
+
+async fn get_overview<H: MeterHistory>(caller: H, query: DeferredExtraction<Parameters<PeriodQuery>>) -> RestResult {
+    let devices = caller.all_devices().await?;
+    let query = query?.0;
+
+    let count = caller.home().read_settings(Role::Member, |settings| {
+        OverviewCount::new(&query, settings, &devices, clock::now().wall)
+    })??;
+    json_response(caller.count_house(count).await)
+}
+
+async fn put_correction<H: MeterHistory>(
+    caller: H,
+    Segment(name): Segment,
+    body: DeferredExtraction<Body<CorrectionRequest>>,
+) -> RestResult {
+    let request = require_owner_body(caller.home(), body)?;
+    let devices = caller.all_devices().await?;
+    let point = find_point(&devices, &request.device, &request.point);
+
+    let plan = caller.home().read_settings(Role::Owner, |settings| {
+        settings
+            .level3
+            .energy
+            .plan_put(&name, &request, point, clock::now().wall)
+    })??;
+    if point.is_none() {
+        // A meter that has been removed can still be corrected. This fails for one that has never existed.
+        caller.meter_readings(&request.device, &request.point, 0..0).await?;
+    }
+
+    let is_new = plan.has_changes();
+    let plan = carry_out(&caller, plan).await?;
+    Ok(put_response((plan.correction(&name), is_new)))
+}
+
+async fn delete_correction<H: MeterHistory>(caller: H, Segment(name): Segment) -> RestResult {
+    let plan = caller.home().read_settings(Role::Owner, |settings| {
+        settings.level3.energy.plan_removal(&name, clock::now().wall)
+    })??;
+    carry_out(&caller, plan).await.map(drop).map(no_content_response)
+}
+
+/// Gives a plan the readings that it needs, and commits it. Returns the completed plan.
+async fn carry_out(caller: &impl MeterHistory, mut plan: CorrectionPlan) -> Result<CorrectionPlan, Problem> {
+    while let Some(times) = plan.wanted_times() {
+        let readings = caller.meter_readings(&plan.device, &plan.point, times).await?;
+        plan.handle_readings(&readings)?;
+    }
+
+    if plan.has_changes() {
+        let change = plan.clone();
+        let is_extended = true;
+        let home = caller.home().clone();
+        home.edit_settings(is_extended, move |settings, _| {
+            Ok(settings.level3.energy.apply(&change))
+        })
+        .await??;
+    }
+    Ok(plan)
+}
+
+impl From<CorrectionError> for Problem {
+    fn from(error: CorrectionError) -> Self {
+        match error {
+            CorrectionError::Invalid(error) => error.into(),
+            CorrectionError::NoCorrection => Self::new(404, "no such correction", error),
+            CorrectionError::NameTaken => Self::new(409, "name taken", error).with_field("name"),
+            CorrectionError::AlreadyDiscarded(_) => Self::new(409, "already discarded", error).with_field("discard"),
+            CorrectionError::LatestReading => Self::new(409, "latest reading", error).with_field("discard"),
+            CorrectionError::ChangedMeanwhile => Self::new(409, "changed meanwhile", error),
+        }
+    }
 }

@@ -16,8 +16,8 @@ use home_core::model::settings::{DevicePatch, Key, Role};
 use home_core::model::summary::consumption;
 
 use super::service::{Caller, HomeHandle};
-use crate::api::automation;
 use crate::api::web::{self, DeferredExtraction, RestResult, json_response, no_content_response, put_response};
+use crate::api::{automation, energy};
 use crate::problem::Problem;
 
 pub(super) fn router(home: HomeHandle) -> Router {
@@ -41,6 +41,7 @@ pub(super) fn router(home: HomeHandle) -> Router {
         .route("/api/commands/{id}", get(get_command).put(submit_order))
         .route("/api/history", get(history))
         .route("/api/consumption", get(consumption))
+        .merge(energy::history_routes::<Caller, _>())
         .route("/api/stream", get(stream_updates))
         .merge(automation::settings_routes::<Caller, _>())
         .merge(automation::operation_routes::<Caller, _>())

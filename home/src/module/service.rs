@@ -6,6 +6,7 @@
 //! A *point* is one value of a device, and an *order* is a caller's request for a command to a device. The
 //! *provider* is the service for many homes, which a module may have joined.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use gossip_node::http::gauge;
@@ -13,11 +14,13 @@ use gossip_node::reply::wait_for_reply;
 use home_core::house::House;
 use home_core::model;
 use home_core::model::command::{Command, Order};
+use home_core::model::energy::overview::{EnergyOverview, OverviewCount};
 use home_core::model::history::{History, HistoryQuery};
 use home_core::model::reconcile::ReplacedSettings;
 use home_core::model::rule::PointDescriptions;
 use home_core::model::settings::{DevicePatch, Key, NewKey, Role, Settings};
 use home_core::model::status::Inquiry;
+use home_core::model::summary::Sample;
 use home_core::model::summary::consumption::{self, Consumption};
 use home_core::model::view::{DeviceList, DeviceView, STREAMS_MAX, Session};
 use server_base::secret;
@@ -27,6 +30,7 @@ use tokio::task::spawn_blocking;
 use super::driver::{Driver, DriverSignals, QueuedInput, read_failure};
 use super::joined::ProviderSession;
 use crate::api::automation::HomeAccess;
+use crate::api::energy::MeterHistory;
 use crate::api::key_hash;
 use crate::clock;
 use crate::folder;
@@ -284,34 +288,40 @@ impl Caller {
     pub(crate) async fn history(&self, query: HistoryQuery) -> Result<History, Problem> {
         let prepare = move |house: &House| {
             let period = query.period(clock::now().wall + 1)?;
-            Ok((period, house.series_id(&query.device, &query.point)?))
+            let series = house.series_id(&query.device, &query.point)?;
+            let discarded = house
+                .settings()
+                .level3
+                .energy
+                .discarded_runs(&query.device, &query.point);
+            Ok(move |reader: &HistoryReader| reader.history(series, period, discarded))
         };
-        self.query_history(prepare, HistoryReader::history).await
+        self.query_history(prepare).await
     }
 
     pub(crate) async fn consumption(&self, query: consumption::ConsumptionQuery) -> Result<Consumption, Problem> {
         let prepare = move |house: &House| {
             let description = house.description(&query.device, &query.point).ok();
-            let periods = query.prepare(description, house.settings().extended.place.zone(), clock::now().wall)?;
-            Ok((periods, house.series_id(&query.device, &query.point)?))
+            let query = query.prepare(description, house.settings(), clock::now().wall)?;
+            let series = house.series_id(&query.meter.device, &query.meter.point)?;
+            Ok(move |reader: &HistoryReader| reader.consumption(series, query))
         };
-        self.query_history(prepare, HistoryReader::consumption).await
+        self.query_history(prepare).await
     }
 
-    /// Runs a history query. `prepare` validates it on the driver's thread, and finds the database id of its point.
-    /// `run` then reads the database on a blocking thread.
-    async fn query_history<Q: Send + 'static, T: Send + 'static>(
+    /// Runs a history query. `prepare` validates it on the driver's thread, and finds the database ids of its points.
+    /// The function that it returns then reads the database on a blocking thread.
+    async fn query_history<T: Send + 'static, Q: FnOnce(&HistoryReader) -> rusqlite::Result<T> + Send + 'static>(
         &self,
-        prepare: impl FnOnce(&House) -> Result<(Q, Option<i64>), Problem> + Send + 'static,
-        run: fn(&HistoryReader, Q) -> rusqlite::Result<T>,
+        prepare: impl FnOnce(&House) -> Result<Q, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
         let (reader, query) = self
             .run_with_role(Role::Member, move |driver, _| {
-                let (query, series) = prepare(&driver.house)?;
+                let query = prepare(&driver.house)?;
                 // Commit first, because a caller who has seen a value expects its reading in the history. A failure is
                 // ignored, since older readings can still be read.
                 let _ = driver.require_writable().and_then(|()| driver.commit());
-                Ok((driver.store.history_reader(series), query))
+                Ok((driver.store.history_reader(), query))
             })
             .await?;
 
@@ -319,7 +329,7 @@ impl Caller {
         // The permit moves into the closure, so that it is held until the query ends even if the caller leaves.
         let read = spawn_blocking(move || {
             let _permit = permit;
-            run(&reader, query)
+            query(&reader)
         });
         read.await.map_err(read_failure)?.map_err(read_failure)
     }
@@ -385,5 +395,41 @@ impl HomeAccess for Caller {
 
     async fn submit(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
         self.submit_order(id, order).await
+    }
+}
+
+impl MeterHistory for Caller {
+    fn home(&self) -> &impl HomeAccess {
+        self
+    }
+
+    async fn all_devices(&self) -> Result<Vec<DeviceView>, Problem> {
+        self.key.require(Role::Member)?;
+        Ok(self.devices().await?.devices)
+    }
+
+    async fn count_house(&self, count: OverviewCount) -> Result<EnergyOverview, Problem> {
+        let prepare = move |house: &House| {
+            // A meter that the owner chose at the provider may never have existed in this database.
+            let meters = count.meters().iter();
+            let series = Vec::from_iter(meters.map(|meter| house.series_id(&meter.device, &meter.point).ok()?));
+            Ok(move |reader: &HistoryReader| reader.count_house(&series, count))
+        };
+        self.query_history(prepare).await
+    }
+
+    async fn meter_readings(
+        &self,
+        device: &str,
+        point: &str,
+        times: Range<i64>,
+    ) -> Result<Vec<(i64, Sample)>, Problem> {
+        let device = device.to_owned();
+        let point = point.to_owned();
+        let prepare = move |house: &House| {
+            let series = house.series_id(&device, &point)?;
+            Ok(move |reader: &HistoryReader| reader.meter_readings(series, times))
+        };
+        self.query_history(prepare).await
     }
 }

@@ -43,10 +43,11 @@ pub(crate) const PROVIDER_FILE: &str = "provider.db";
 const SCHEMA_VERSION: i64 = MIGRATIONS.len() as i64;
 
 /// The statements that upgrade the schema to each version from the previous one.
-const MIGRATIONS: [&str; 3] = [
+const MIGRATIONS: [&str; 4] = [
     include_str!("0001.sql"),
     include_str!("0002.sql"),
     include_str!("0003.sql"),
+    include_str!("0004.sql"),
 ];
 
 /// How long a statement waits for a lock that another process holds. The whole home is blocked meanwhile.
@@ -133,7 +134,7 @@ impl Store {
             Ok(SavedHouse {
                 settings: settings.optional()?.unwrap_or_default(),
                 points: self.query_all(
-                    "SELECT id, device, point, value, at, stored_value, stored_at FROM points",
+                    "SELECT id, device, point, value, at, stored_value, stored_at, unit FROM points",
                     read_point,
                 )?,
                 descriptions: self.query_all("SELECT topic, payload FROM descriptions ORDER BY n", read_message)?,
@@ -209,8 +210,8 @@ impl Store {
 
 fn save_readings(connection: &Connection, unsaved: &UnsavedChanges) -> Result<()> {
     let mut save = connection.prepare_cached(
-        "INSERT INTO points VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
-        ON CONFLICT (id) DO UPDATE SET value = ?4, at = ?5, stored_value = ?6, stored_at = ?7",
+        "INSERT INTO points VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)
+        ON CONFLICT (id) DO UPDATE SET value = ?4, at = ?5, stored_value = ?6, stored_at = ?7, unit = ?8",
     )?;
     for (id, SavedPoint { device, point, series }) in &unsaved.points {
         save.execute(params![
@@ -220,7 +221,8 @@ fn save_readings(connection: &Connection, unsaved: &UnsavedChanges) -> Result<()
             series.value.as_ref().map(Column),
             series.at,
             series.stored_value.as_ref().map(Column),
-            series.stored_at
+            series.stored_at,
+            series.unit
         ])?;
     }
     readings::insert(connection, &unsaved.readings)
@@ -272,6 +274,7 @@ fn read_point(row: &Row<'_>) -> Result<SavedPoint> {
         at: row.get(4)?,
         stored_value: column::get_optional(row, 5)?,
         stored_at: row.get(6)?,
+        unit: row.get(7)?,
     };
     Ok(SavedPoint { device: row.get(1)?, point: row.get(2)?, series })
 }

@@ -15,12 +15,12 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use home_core::model::DAY;
-use home_core::model::summary::{BATCH_DAYS_MAX, Summaries, SummaryProgress, covering_ranges, day_of};
+use home_core::model::summary::{BATCH_DAYS_MAX, Sample, Summaries, SummaryProgress, covering_ranges, day_of};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OptionalExtension as _, Result};
 use tracing::warn;
 
-use super::history::for_each_number;
+use super::history::for_each_sample;
 use crate::folder::save_replaced;
 
 /// The number of readings that one transaction adds to the summaries. It is limited because commands wait for the
@@ -74,19 +74,25 @@ pub(super) fn add_batch(connection: &Connection, readings_max: usize) -> Result<
     let mut rows = select.query([readings_max as i64])?;
     let mut count = 0;
     let mut last = 0_i64;
-    let mut points: BTreeMap<i64, Vec<(i64, f64)>> = BTreeMap::new();
+    let mut points: BTreeMap<i64, Vec<(i64, Sample)>> = BTreeMap::new();
     while let Some(row) = rows.next()? {
         count += 1;
         last = row.get(0)?;
-        if let Some(number) = numeric_value(row.get_ref(3)?) {
-            points.entry(row.get(1)?).or_default().push((row.get(2)?, number));
+        if let Some(sample) = sample_of(row.get_ref(3)?) {
+            points.entry(row.get(1)?).or_default().push((row.get(2)?, sample));
         }
     }
 
-    for (point, numbers) in points {
-        let days = covering_ranges(numbers.iter().map(|&(at, _)| at), DAY);
+    for (point, samples) in points {
+        let days = covering_ranges(samples.iter().map(|&(at, _)| at), DAY);
         let mut summaries = load(connection, point, days, usize::MAX)?;
-        numbers.into_iter().for_each(|(at, number)| summaries.add(at, number));
+        for (at, sample) in &samples {
+            summaries.add_sample(*at, sample);
+        }
+
+        for days in summaries.days_to_amend() {
+            load_days(connection, point, &mut summaries, days, usize::MAX)?;
+        }
         save(connection, point, &summaries)?;
     }
 
@@ -165,26 +171,36 @@ pub(super) fn load(
     });
     let mut summaries = Summaries::new(progress.optional()?.unwrap_or_default());
 
-    let mut select = connection
-        .prepare_cached("SELECT day, hours FROM summaries WHERE point = ?1 AND day >= ?2 AND day < ?3 ORDER BY day")?;
     // If the progress is damaged, the first stored day is loaded too, which restores the time of the oldest reading.
-    let first_day = summaries.progress.damaged.as_ref().map(|_| (0..i64::MAX, 1));
-    for (Range { start, end }, days_max) in first_day
-        .into_iter()
-        .chain(ranges.into_iter().map(|range| (range, days_max)))
-    {
-        let rows = select.query((point, start, end))?.mapped(|row| {
-            let day = row.get(0)?;
-            let hours = stored_bytes(row.get_ref(1)?);
-            if summaries.load_day(day, hours).is_err() {
-                summaries.rebuild_day(day, STANDARD.encode(hours), recompute_day(connection, point, day)?);
-            }
-            Ok(())
-        });
-        rows.take(days_max).collect::<Result<()>>()?;
+    if summaries.progress.damaged.is_some() {
+        load_days(connection, point, &mut summaries, 0..i64::MAX, 1)?;
+    }
+    for range in ranges {
+        load_days(connection, point, &mut summaries, range, days_max)?;
     }
 
     Ok(summaries)
+}
+
+/// Adds the first `days_max` stored days of a range to the loaded summaries of a point.
+fn load_days(
+    connection: &Connection,
+    point: i64,
+    summaries: &mut Summaries,
+    range: Range<i64>,
+    days_max: usize,
+) -> Result<()> {
+    let mut select = connection
+        .prepare_cached("SELECT day, hours FROM summaries WHERE point = ?1 AND day >= ?2 AND day < ?3 ORDER BY day")?;
+    let rows = select.query((point, range.start, range.end))?.mapped(|row| {
+        let day = row.get(0)?;
+        let hours = stored_bytes(row.get_ref(1)?);
+        if summaries.load_day(day, hours).is_err() {
+            summaries.rebuild_day(day, STANDARD.encode(hours), recompute_day(connection, point, day)?);
+        }
+        Ok(())
+    });
+    rows.take(days_max).collect()
 }
 
 /// Returns the bytes of a text or a blob. A value of any other type yields bytes that are treated as damaged.
@@ -202,8 +218,8 @@ fn recompute_day(connection: &Connection, point: i64, day: i64) -> Result<Summar
     let select = "SELECT at, value FROM readings
         WHERE point = ?1 AND at >= ?2 AND at < ?3 AND +n <= (SELECT n FROM summarised) ORDER BY at";
     let mut summaries = Summaries::default();
-    for_each_number(connection, select, (point, day - DAY, day + DAY), |at, number| {
-        summaries.add(at, number);
+    for_each_sample(connection, select, (point, day - DAY, day + DAY), |at, sample| {
+        summaries.add_sample(at, &sample);
     })?;
     Ok(summaries)
 }
@@ -242,11 +258,11 @@ fn save(connection: &Connection, point: i64, summaries: &Summaries) -> Result<()
     save.execute((point, summaries.progress.to_json())).map(drop)
 }
 
-/// Returns a stored value as a number, with a boolean as 0 or 1. Returns `None` for a text.
-pub(super) fn numeric_value(value: ValueRef<'_>) -> Option<f64> {
+/// Returns a stored value as the summaries use it, or `None` for an ordinary text.
+pub(super) fn sample_of(value: ValueRef<'_>) -> Option<Sample> {
     match value {
-        ValueRef::Integer(flag) => Some(flag as f64),
-        ValueRef::Real(number) => Some(number),
-        _ => None,
+        ValueRef::Integer(flag) => Some(Sample::Number(flag as f64)),
+        ValueRef::Real(number) => Some(Sample::Number(number)),
+        other => Sample::from_text(other.as_str().ok()?),
     }
 }

@@ -237,7 +237,7 @@ fn at_most_32_streams_are_open() {
 const METHODS: [&str; 5] = ["DELETE", "GET", "PATCH", "POST", "PUT"];
 
 /// Every route of a module with its methods. `*` stands for a path parameter.
-const ROUTES: [(&str, &[&str]); 36] = [
+const ROUTES: [(&str, &[&str]); 40] = [
     ("/api/asyncapi.json", &["GET"]),
     ("/api/commands", &["GET"]),
     ("/api/commands/*", &["GET", "PUT"]),
@@ -245,6 +245,10 @@ const ROUTES: [(&str, &[&str]); 36] = [
     ("/api/devices/*", &["DELETE", "GET", "PATCH"]),
     ("/api/history", &["GET"]),
     ("/api/consumption", &["GET"]),
+    ("/api/energy", &["GET"]),
+    ("/api/energy/corrections", &["GET"]),
+    ("/api/energy/corrections/*", &["DELETE", "PUT"]),
+    ("/api/energy/setup", &["GET", "PUT"]),
     ("/api/keys", &["GET", "POST"]),
     ("/api/keys/*", &["DELETE"]),
     ("/api/openapi.json", &["GET"]),

@@ -26,6 +26,8 @@ pub struct Series {
     pub stored_value: Option<Value>,
     /// Time of the last reading.
     pub stored_at: Option<i64>,
+    /// The last unit that a description has given the point, and so the unit of its latest readings.
+    pub unit: Option<String>,
 }
 
 /// A series with the ids of its point.

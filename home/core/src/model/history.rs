@@ -1,9 +1,12 @@
 //! Defines the API's queries for the history of a point (one value of a device), and their results. Times are Unix
 //! milliseconds.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 use super::point::Value;
+use super::summary::Sample;
 use super::{DAY, Error, invalid};
 
 /// The maximum number of readings or buckets in one response.
@@ -32,6 +35,13 @@ pub struct HistoryPeriod {
     pub step: Option<i64>,
 }
 
+/// Successive readings with one value, which the owner has discarded.
+#[derive(Debug, Clone, PartialEq)]
+pub struct DiscardedRun {
+    pub(crate) times: Range<i64>,
+    pub(crate) value: f64,
+}
+
 /// The result of a query.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
@@ -55,9 +65,15 @@ impl History {
     }
 
     /// Builds a page of readings. The caller passes up to `PAGE_ITEMS_MAX + 1`, and the extra one gives `next`.
-    pub fn page(mut readings: Vec<(i64, Value)>) -> Self {
+    /// The page lacks the `discarded` readings, and the marks of new units.
+    pub fn page(mut readings: Vec<(i64, Value)>, discarded: &[DiscardedRun]) -> Self {
         let next = readings.get(PAGE_ITEMS_MAX).map(|(at, _)| *at);
         readings.truncate(PAGE_ITEMS_MAX);
+
+        readings.retain(|(at, value)| {
+            let is_mark = matches!(value, Value::Text(text) if Sample::from_text(text).is_some());
+            !is_mark && !discarded.iter().any(|run| run.times.contains(at))
+        });
         Self::Readings { readings, next }
     }
 }

@@ -193,7 +193,8 @@ async fn forward(State(gateway): State<Gateway>, request: Request) -> Result<Res
         "session" | "devices" | "commands" | "stream" | "status" | "skipped" => Role::Commander,
         "homes" | "regions" | "keys" | "rules" | "scenes" | "channels" | "place" | "settings" => Role::Registry,
         "virtual" | "heartbeat" => Role::Registry,
-        "history" | "consumption" => Role::Telemetry,
+        "energy" if parts.uri.path() == "/api/energy/setup" => Role::Registry,
+        "history" | "consumption" | "energy" => Role::Telemetry,
         _ => return Err(crate::api::web::no_route()),
     };
 

@@ -118,12 +118,13 @@ impl HistoryKeeper {
                 }
 
                 // This reads one page of numeric readings, and moves the start of `unsummarised` past it.
-                let numbers = reader.next_numbers(&mut unsummarised).await?;
-                let days = covering_ranges(numbers.iter().map(|&(at, _)| at), DAY);
+                let samples = reader.next_samples(&mut unsummarised).await?;
+                let days = covering_ranges(samples.iter().map(|&(at, _)| at), DAY);
                 let mut summaries = reader.load_summaries(stored_progress.clone(), days, ALL_DAYS).await?;
-                for (at, number) in numbers {
-                    summaries.append(at, number);
+                for (at, sample) in samples {
+                    summaries.append(at, &sample);
                 }
+                reader.amend_earlier_days(&mut summaries).await?;
                 summaries.progress.until = unsummarised.start;
 
                 updates.push(SummaryUpdate::new(name, stored_progress, summaries, Vec::new()));

@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 
 use home_core::model::DAY;
 use home_core::model::point::Value;
-use home_core::model::summary::{HOUR, covering_ranges};
+use home_core::model::summary::{HOUR, Sample, covering_ranges};
 
 use super::keeper::{HistoryKeeper, POINTS_PER_COMMIT_MAX, SummaryUpdate};
-use super::reader::{ALL_DAYS, SeriesReader, numeric_value};
+use super::reader::{ALL_DAYS, SeriesReader};
 use super::{CACHED_HOMES_MAX, CACHED_SERIES_MAX, HistoryStore, JournalCursor, SeriesName};
 use crate::mutex::lock;
 use crate::problem::Problem;
@@ -69,7 +69,7 @@ impl LateDetector {
         let mut late = BTreeSet::new();
         for (device, point, at, value) in &batch.readings {
             let end = times.entry(self.hasher.hash_one((device, point))).or_default();
-            if at < end && numeric_value(value).is_some() {
+            if at < end && !matches!(value, Value::Text(_)) {
                 late.insert((device.clone(), point.clone()));
             }
             *end = (at + 1).max(*end);
@@ -147,15 +147,17 @@ pub(super) async fn save(
         let mut new_readings = Vec::new();
         for (at, value) in readings {
             let is_repeat = repeats.contains(&at) || !seen.insert(at);
-            match numeric_value(value) {
-                Some(number) if is_resync => summaries.add_resent(at, number, is_repeat),
-                Some(number) if !is_repeat => summaries.add(at, number),
+            match Sample::from_value(value) {
+                Some(sample) if is_resync => summaries.add_resent(at, &sample, is_repeat),
+                Some(sample) if !is_repeat => summaries.add_sample(at, &sample),
                 _ => {}
             }
             if !is_repeat {
                 new_readings.push((at, value.clone()));
             }
         }
+
+        reader.amend_earlier_days(&mut summaries).await?;
 
         let has_unreadable_rows = !summaries.damaged.is_empty();
         if !new_readings.is_empty() || summaries.progress != stored_progress || has_unreadable_rows {
@@ -174,7 +176,8 @@ async fn stored_times(reader: SeriesReader<'_>, times: &[i64]) -> Result<Vec<i64
     let mut stored = Vec::new();
     for mut rest in covering_ranges(times.iter().copied(), HOUR) {
         while !rest.is_empty() {
-            stored.extend(reader.next_numbers(&mut rest).await?.into_iter().map(|(at, _)| at));
+            let samples = reader.next_samples(&mut rest).await?;
+            stored.extend(samples.iter().filter_map(|(at, sample)| sample.number().and(Some(*at))));
         }
     }
     Ok(stored)

@@ -9,10 +9,9 @@ use std::ops::Range;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use home_core::model::DAY;
-use home_core::model::history::{History, HistoryPeriod, PAGE_ITEMS_MAX};
-use home_core::model::point::Value;
-use home_core::model::summary::consumption::Consumption;
-use home_core::model::summary::{Chart, Summaries, SummaryProgress};
+use home_core::model::energy::plan::CorrectionPlan;
+use home_core::model::history::{DiscardedRun, History, HistoryPeriod, PAGE_ITEMS_MAX};
+use home_core::model::summary::{Chart, Sample, Summaries, SummaryProgress};
 use tracing::warn;
 
 use super::{HistoryStore, SeriesName};
@@ -41,16 +40,17 @@ impl SeriesReader<'_> {
     pub(in crate::provider) async fn history(
         self,
         HistoryPeriod { from, to, step }: HistoryPeriod,
+        discarded: Vec<DiscardedRun>,
     ) -> Result<History, Problem> {
         let Self { store, home, name } = self;
         let Some(step) = step else {
             return store
                 .readings(home, name, from..to, PAGE_ITEMS_MAX + 1)
                 .await
-                .map(History::page);
+                .map(|readings| History::page(readings, &discarded));
         };
 
-        let mut chart = Chart::new(from..to, step);
+        let mut chart = Chart::new(from..to, step).without(discarded);
         let mut ranges = vec![chart.range.clone()];
         // A chart whose step is shorter than an hour uses no summaries. `add_summaries` returns the ranges of time that
         // must still be filled from readings.
@@ -60,7 +60,7 @@ impl SeriesReader<'_> {
             ranges = chart.add_summaries(&summaries, self.oldest_time().await?);
         }
 
-        for range in ranges {
+        for range in chart.readable_parts(ranges) {
             for (start, totals) in store.buckets(home, name, range, &chart).await? {
                 chart.add(start, totals);
             }
@@ -69,20 +69,31 @@ impl SeriesReader<'_> {
         Ok(chart.finish())
     }
 
-    /// Fills in a meter's consumption for each period, from the summaries and from the readings that are not yet
-    /// summarised.
-    pub(in crate::provider) async fn consumption(self, periods: Consumption) -> Result<Consumption, Problem> {
+    /// Loads the summaries of some days, and adds the readings that are not summarised yet. Those of later days are
+    /// added too, because they can show that an earlier reading was false, or change the unit.
+    pub(in crate::provider) async fn current_summaries(self, days: Range<i64>) -> Result<Summaries, Problem> {
         let progress = self.progress().await?.unwrap_or_default();
-        let mut unread = progress.until..periods.days().end;
-        let mut summaries = self.load_summaries(progress, vec![periods.days()], ALL_DAYS).await?;
+        let mut unread = progress.until..i64::MAX;
+        let mut summaries = self.load_summaries(progress, vec![days], ALL_DAYS).await?;
 
         while !unread.is_empty() {
-            for (at, number) in self.next_numbers(&mut unread).await? {
-                summaries.append(at, number);
+            for (at, sample) in self.next_samples(&mut unread).await? {
+                summaries.append(at, &sample);
             }
         }
+        Ok(summaries)
+    }
 
-        Ok(periods.fill(&summaries))
+    /// Returns the readings of a meter for a correction. It stops once it has more than a correction takes.
+    pub(in crate::provider) async fn meter_readings(
+        self,
+        mut times: Range<i64>,
+    ) -> Result<Vec<(i64, Sample)>, Problem> {
+        let mut readings = Vec::new();
+        while !times.is_empty() && readings.len() <= CorrectionPlan::READINGS_MAX {
+            readings.extend(self.next_samples(&mut times).await?);
+        }
+        Ok(readings)
     }
 
     async fn progress(self) -> Result<Option<SummaryProgress>, Problem> {
@@ -95,9 +106,9 @@ impl SeriesReader<'_> {
         Ok(readings.first().map(|&(at, _)| at))
     }
 
-    /// Reads one page from the start of `range`, and returns the times and values of its numeric readings. Moves the
-    /// start of `range` past that page.
-    pub(super) async fn next_numbers(self, range: &mut Range<i64>) -> Result<Vec<(i64, f64)>, Problem> {
+    /// Reads one page from the start of `range`, and returns those of its readings that summaries use. Moves the start
+    /// of `range` past that page.
+    pub(super) async fn next_samples(self, range: &mut Range<i64>) -> Result<Vec<(i64, Sample)>, Problem> {
         let page = self
             .store
             .readings(self.home, self.name, range.clone(), PAGE_ITEMS_MAX)
@@ -105,7 +116,7 @@ impl SeriesReader<'_> {
         range.start = page.get(PAGE_ITEMS_MAX - 1).map_or(range.end, |(at, _)| at + 1);
         Ok(page
             .iter()
-            .filter_map(|(at, value)| Some((*at, numeric_value(value)?)))
+            .filter_map(|(at, value)| Some((*at, Sample::from_value(value)?)))
             .collect())
     }
 
@@ -120,22 +131,35 @@ impl SeriesReader<'_> {
         let mut summaries = Summaries::new(progress);
         // If the progress is damaged, the first stored day is loaded too, which restores the time of the oldest
         // reading.
-        let first_day = summaries.progress.damaged.as_ref().map(|_| (0..i64::MAX, 1));
-        for (range, limit) in first_day
-            .into_iter()
-            .chain(days.into_iter().zip(std::iter::repeat(limit)))
-        {
-            for (day, row) in self.store.summary_days(self.home, self.name, range, limit).await? {
-                let is_loaded = STANDARD
-                    .decode(&row)
-                    .is_ok_and(|bytes| summaries.load_day(day, &bytes).is_ok());
-                if !is_loaded {
-                    let recomputed = self.recompute_day(day, summaries.progress.until).await?;
-                    summaries.rebuild_day(day, row, recomputed);
-                }
-            }
+        if summaries.progress.damaged.is_some() {
+            self.load_days(&mut summaries, 0..i64::MAX, 1).await?;
+        }
+        for range in days {
+            self.load_days(&mut summaries, range, limit).await?;
         }
         Ok(summaries)
+    }
+
+    /// Loads and amends the earlier days in which readings have turned out to be false.
+    pub(super) async fn amend_earlier_days(self, summaries: &mut Summaries) -> Result<(), Problem> {
+        for days in summaries.days_to_amend() {
+            self.load_days(summaries, days, ALL_DAYS).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds the first `limit` stored days of a range to the loaded summaries.
+    async fn load_days(self, summaries: &mut Summaries, range: Range<i64>, limit: usize) -> Result<(), Problem> {
+        for (day, row) in self.store.summary_days(self.home, self.name, range, limit).await? {
+            let is_loaded = STANDARD
+                .decode(&row)
+                .is_ok_and(|bytes| summaries.load_day(day, &bytes).is_ok());
+            if !is_loaded {
+                let recomputed = self.recompute_day(day, summaries.progress.until).await?;
+                summaries.rebuild_day(day, row, recomputed);
+            }
+        }
+        Ok(())
     }
 
     /// Recomputes the summaries of a day from its readings. The previous day is read too, because a meter's consumption
@@ -151,8 +175,8 @@ impl SeriesReader<'_> {
         let mut summaries = Summaries::default();
         let mut unread = day - DAY..until.min(day + DAY);
         while !unread.is_empty() {
-            for (at, number) in self.next_numbers(&mut unread).await? {
-                summaries.add(at, number);
+            for (at, sample) in self.next_samples(&mut unread).await? {
+                summaries.add_sample(at, &sample);
             }
         }
         Ok(summaries)
@@ -164,14 +188,5 @@ impl SeriesReader<'_> {
         let days = from..i64::MAX;
         self.load_summaries(progress.unwrap_or_default(), vec![days], limit)
             .await
-    }
-}
-
-/// Returns a value as a number, with a boolean as 0 or 1. Returns `None` for a text.
-pub(super) fn numeric_value(value: &Value) -> Option<f64> {
-    match value {
-        Value::Bool(flag) => Some(f64::from(*flag)),
-        Value::Number(number) => Some(*number),
-        Value::Text(_) => None,
     }
 }

@@ -197,7 +197,7 @@ async fn a_reading_is_summarised_once_after_a_lost_progress_and_beside_another_p
     let chart = shard
         .keeper
         .reader(&home, &name)
-        .history(HistoryPeriod { from: 0, to: HOUR, step: Some(HOUR) })
+        .history(HistoryPeriod { from: 0, to: HOUR, step: Some(HOUR) }, Vec::new())
         .await;
     // A bucket has its start, minimum, mean and maximum. The mean of three times on and once off is 0.75.
     assert_eq!(chart.unwrap(), History::Buckets { buckets: vec![(0, 0.0, 0.75, 1.0)] });

@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use super::{HOUR, HourSummary, Summaries, Totals, day_of};
-use crate::model::history::History;
+use crate::model::history::{DiscardedRun, History};
 
 /// The maximum number of separate ranges in which readings are fetched. One further range covers all later readings.
 const RANGES_MAX: usize = 400;
@@ -17,6 +17,8 @@ pub struct Chart {
     pub range: Range<i64>,
     pub step: i64,
     buckets: Vec<Totals>,
+    /// The readings that the owner has discarded, in order of time.
+    discarded: Vec<DiscardedRun>,
 }
 
 impl Chart {
@@ -26,7 +28,27 @@ impl Chart {
             range,
             step,
             buckets: vec![Totals::EMPTY; count as usize],
+            discarded: Vec::new(),
         }
+    }
+
+    /// Leaves readings out of the chart.
+    pub fn without(self, mut discarded: Vec<DiscardedRun>) -> Self {
+        discarded.sort_by_key(|run| run.times.start);
+        Self { discarded, ..self }
+    }
+
+    /// Returns the parts of `ranges` that have no discarded readings.
+    pub fn readable_parts(&self, ranges: Vec<Range<i64>>) -> Vec<Range<i64>> {
+        let mut parts = Vec::new();
+        for mut rest in ranges {
+            for run in &self.discarded {
+                push_range(&mut parts, rest.start..run.times.start.min(rest.end));
+                rest.start = rest.start.max(run.times.end);
+            }
+            push_range(&mut parts, rest);
+        }
+        parts
     }
 
     /// Returns the days whose summaries the chart needs, or `None` if its step is shorter than an hour.
@@ -80,8 +102,14 @@ impl Chart {
                 break;
             }
 
+            // A summary cannot tell what the minimum or maximum would be without a discarded reading.
+            let is_spoilt = self.discarded.iter().any(|run| {
+                let is_extreme = run.value == hour.totals.min || run.value == hour.totals.max;
+                is_extreme && run.times.start <= hour.last_at && hour.first_at < run.times.end
+            });
+
             // An hour whose readings have all been deleted counts as a whole, even if it does not fit one bucket.
-            if hour.last_at < oldest || self.fits_one_bucket(hour) {
+            if !is_spoilt && (hour.last_at < oldest || self.fits_one_bucket(hour)) {
                 self.add(hour.first_at.midpoint(hour.last_at), hour.totals);
             } else {
                 push_range(&mut ranges, hour.start().max(from)..(hour.start() + HOUR).min(to));

@@ -1,22 +1,16 @@
-//! Answers queries for the consumption of a counter, such as an energy meter, per local day or month.
+//! Answers queries for the consumption of one counter, such as an energy meter, per local hour, day or month.
 //!
-//! `ConsumptionQuery::prepare` validates a query and lays out its periods, and `Consumption::fill` takes their amounts
-//! from the hourly summaries of the counter's *point*, which is one value of a device. Times are Unix milliseconds.
+//! `ConsumptionQuery::prepare` validates a query, and `PreparedConsumption::answer` takes the amounts from the hourly
+//! summaries of the counter's *point*, which is one value of a device.
 
-use std::ops::Range;
-
-use jiff::civil::Date;
-use jiff::tz::TimeZone;
-use jiff::{Span, Timestamp, ToSpan as _};
 use serde::{Deserialize, Serialize};
 
-use super::{HourSummary, Summaries, day_of};
-use crate::model::history::PAGE_ITEMS_MAX;
-use crate::model::point::{CounterKind, Description, PointKind};
+use super::Summaries;
+use super::periods::{Period, PeriodQuery, PeriodUnit, Periods};
+use crate::model::energy::counting::{Counting, MeterCount, rounded};
+use crate::model::point::{Description, PointKind};
+use crate::model::settings::Settings;
 use crate::model::{Error, invalid};
-
-/// The latest time that a query may name: the start of the year 9999, whose last days not every time zone can express.
-const TIME_MAX: i64 = 253_370_764_800_000;
 
 /// A query as the caller states it.
 #[derive(Debug, Clone, Deserialize)]
@@ -29,15 +23,15 @@ pub struct ConsumptionQuery {
     from: Option<i64>,
     to: Option<i64>,
     zone: Option<String>,
+    #[serde(default)]
+    counting: Counting,
 }
 
-/// The length of each period.
-#[derive(Debug, Clone, Copy, Default, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum PeriodUnit {
-    #[default]
-    Day,
-    Month,
+/// A valid query.
+pub struct PreparedConsumption {
+    pub meter: MeterCount,
+    periods: Periods,
+    counting: Counting,
 }
 
 /// The result of a query.
@@ -45,138 +39,75 @@ enum PeriodUnit {
 pub struct Consumption {
     zone: String,
     periods: Vec<ConsumptionPeriod>,
-    #[serde(skip)]
-    counter: CounterKind,
 }
 
 #[derive(Debug, Serialize)]
 struct ConsumptionPeriod {
-    date: String,
-    from: i64,
-    to: i64,
+    #[serde(flatten)]
+    period: Period,
     /// The consumption in the point's unit, or `None` if the period has no reading.
     amount: Option<f64>,
+    /// True if the other way of counting gives another amount.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    irregular: bool,
+    /// True if a correction by the owner touches the period.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    corrected: bool,
 }
 
 impl ConsumptionQuery {
-    /// Validates the query, and returns its periods without amounts. `description` is `None` for a point that no longer
-    /// exists.
+    /// Validates the query. `description` is `None` for a point that no longer exists.
     pub fn prepare(
-        &self,
+        self,
         description: Option<&Description>,
-        home_zone: Option<TimeZone>,
+        settings: &Settings,
         now: i64,
-    ) -> Result<Consumption, Error> {
-        if let Some(kind) = description
-            .map(|point| point.kind)
-            .filter(|&kind| kind != PointKind::Number)
-        {
-            return Err(invalid(
-                "point",
-                format!("it has the type {}: use a number that adds up", kind.name()),
-            ));
-        }
-        for (field, time) in [("from", self.from), ("to", self.to)] {
-            if time.is_some_and(|time| !(0..=TIME_MAX).contains(&time)) {
-                return Err(invalid(field, "use Unix milliseconds between the years 1970 and 9998"));
-            }
-        }
-        if self.from.zip(self.to).is_some_and(|(from, to)| to < from) {
-            return Err(invalid("to", "it is before `from`: use a later time"));
+    ) -> Result<PreparedConsumption, Error> {
+        if let Some(description) = description {
+            require_number(description.kind)?;
         }
 
-        let unknown_zone = || invalid("zone", "it is unknown: use an IANA name, such as Europe/Berlin");
-        let named_zone = self
-            .zone
-            .as_ref()
-            .map(|name| TimeZone::get(name.trim()).map_err(|_| unknown_zone()));
-        let zone = named_zone.transpose()?.or(home_zone).unwrap_or(TimeZone::UTC);
-
-        let periods = self
-            .periods(&zone, self.to.unwrap_or(now + 1))
-            .map_err(|error| invalid("to", error))?;
-        if periods.len() > PAGE_ITEMS_MAX {
-            return Err(invalid(
-                "from",
-                format!("at most {PAGE_ITEMS_MAX} periods fit: use a later time"),
-            ));
-        }
-
-        let counter = description
-            .and_then(|point| point.traits.counter)
-            .unwrap_or(CounterKind::Increasing);
-        Ok(Consumption {
-            zone: zone.iana_name().ok_or_else(unknown_zone)?.to_owned(),
-            periods,
-            counter,
-        })
-    }
-
-    /// Returns the whole periods that overlap the query's range, which ends at `end`. Stops at one period more than
-    /// `PAGE_ITEMS_MAX`, so that the caller can detect a range that is too long.
-    fn periods(&self, zone: &TimeZone, end: i64) -> Result<Vec<ConsumptionPeriod>, jiff::Error> {
-        let (length, default_span, format, period_start): (Span, Span, _, fn(Date) -> Date) = match self.by {
-            PeriodUnit::Day => (1.day(), 30.days(), "%Y-%m-%d", |date| date),
-            PeriodUnit::Month => (1.month(), 11.months(), "%Y-%m", Date::first_of_month),
-        };
-        let date_at = |time| Timestamp::from_millisecond(time).map(|time| period_start(zone.to_datetime(time).date()));
-        let start_of = |date: Date| zone.to_timestamp(date.into()).map(Timestamp::as_millisecond);
-
-        let mut date = match self.from {
-            Some(from) if from >= end => return Ok(Vec::new()),
-            Some(from) => date_at(from)?,
-            // The default is the last 31 days or 12 months, including the current one.
-            None => date_at(end - 1)?.checked_sub(default_span)?,
-        };
-
-        let mut periods = Vec::new();
-        let mut from = start_of(date)?;
-        while from < end && periods.len() <= PAGE_ITEMS_MAX {
-            let next = date.checked_add(length)?;
-            let to = start_of(next)?;
-            periods.push(ConsumptionPeriod {
-                date: date.strftime(format).to_string(),
-                from,
-                to,
-                amount: None,
-            });
-            date = next;
-            from = to;
-        }
-
-        Ok(periods)
+        let Self { device, point, by, from, to, zone, counting } = self;
+        let periods = PeriodQuery { by, from, to, zone }.lay_out(settings.extended.place.zone(), now)?;
+        let counter = description.and_then(|point| point.traits.counter);
+        let meter = MeterCount::new(device, point, counter, &settings.level3.energy, &periods);
+        Ok(PreparedConsumption { meter, periods, counting })
     }
 }
 
-impl Consumption {
-    /// Returns the range of time whose summaries `fill` needs. It begins at the start of a UTC day.
-    pub fn days(&self) -> Range<i64> {
-        self.periods
-            .first()
-            .zip(self.periods.last())
-            .map_or(0..0, |(first, last)| day_of(first.from)..last.to)
+/// Fails unless a point of this type can be read as a counter.
+pub(crate) fn require_number(kind: PointKind) -> Result<(), Error> {
+    if kind == PointKind::Number {
+        return Ok(());
     }
+    Err(invalid(
+        "point",
+        format!("it has the type {}: use a number that adds up", kind.name()),
+    ))
+}
 
-    /// Sets the amount of each period from the quarter hours in `summaries`.
-    pub fn fill(mut self, summaries: &Summaries) -> Self {
-        for (start, change) in summaries.hours().flat_map(HourSummary::quarters) {
-            let index = self.periods.partition_point(|period| period.to <= start);
-            if let Some(period) = self.periods.get_mut(index).filter(|period| period.from <= start) {
-                // A `Net` counter can also count backwards. An `Increasing` one falls only when its meter is reset.
-                let amount = if self.counter == CounterKind::Net {
-                    change.net
-                } else {
-                    change.increase
-                };
-                *period.amount.get_or_insert(0.0) += amount;
-            }
+impl PreparedConsumption {
+    /// Returns the result. `summaries` must have the days that the meter asks for.
+    pub fn answer(self, summaries: &Summaries) -> Consumption {
+        let other_counting = match self.counting {
+            Counting::Plain => Counting::Checked,
+            Counting::Checked => Counting::Plain,
+        };
+        let [amounts, other_amounts] = [self.counting, other_counting].map(|counting| {
+            let sums = self.meter.sum_periods(summaries, counting, &self.periods);
+            Vec::from_iter(sums.iter().map(|sum| sum.map(|sum| rounded(sum.total))))
+        });
+
+        let periods = self.periods.list.into_iter().enumerate();
+        let periods = periods.map(|(index, period)| ConsumptionPeriod {
+            amount: amounts[index],
+            irregular: amounts[index] != other_amounts[index],
+            corrected: self.meter.is_corrected(&period),
+            period,
+        });
+        Consumption {
+            zone: self.periods.zone,
+            periods: periods.collect(),
         }
-
-        for amount in self.periods.iter_mut().filter_map(|period| period.amount.as_mut()) {
-            // Round to six decimals, because differences of decimal fractions are not exact. Adding 0 turns -0 into 0.
-            *amount = (*amount * 1e6).round() / 1e6 + 0.0;
-        }
-
-        self
     }
 }

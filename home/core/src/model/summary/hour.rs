@@ -14,15 +14,22 @@
 //! The words are the bits of these f64 values: the minimum, the maximum, the sum, and each quarter's net change and
 //! increase. The maximum and each increase are XORed with the preceding word. They often equal that word, and then
 //! become 0 and take no space.
+//!
+//! Version 2 of the format adds the *checked* increase, which leaves false readings out. If that differs from the
+//! increase, a *supplement* follows the hour. It has the same fields and times, no readings, and `SUPPLEMENT_FLAG` in
+//! place of the quarters. For each quarter that differs, its two words are the checked increase and the increase.
+//! Release 0.1.3 takes a supplement for an hour without readings, and keeps it. What that release adds to the hour
+//! afterwards shows as a difference between the two increases, and counts as checked too.
+
+use std::iter::once;
 
 use bytes::{Buf as _, BufMut as _, TryGetError};
 
 use super::meter::MeterChange;
-use super::{HOUR, day_of, hour_of};
+use super::{Amounts, HOUR, QUARTER_HOUR, day_of, hour_of};
 
-/// A quarter of an hour in milliseconds. Consumption is kept per quarter, because in every time zone a day starts at a
-/// multiple of this.
-const QUARTER_HOUR: i64 = HOUR / 4;
+/// The value of `quarter_mask` that identifies a supplement.
+const SUPPLEMENT_FLAG: u8 = 1 << 4;
 
 /// The number of f64 values of an hour: three statistics, and two values for each quarter.
 const WORDS_PER_HOUR: usize = 11;
@@ -73,6 +80,8 @@ pub(super) struct HourSummary {
     quarter_mask: u8,
     /// The consumption in each quarter.
     changes: [MeterChange; 4],
+    /// The checked increase in each quarter.
+    checked: [f64; 4],
 }
 
 impl HourSummary {
@@ -83,6 +92,7 @@ impl HourSummary {
             totals: Totals::EMPTY,
             quarter_mask: 0,
             changes: Default::default(),
+            checked: [0.0; 4],
         }
     }
 
@@ -90,26 +100,87 @@ impl HourSummary {
         hour_of(self.first_at)
     }
 
-    pub(super) fn add(&mut self, at: i64, number: f64, change: MeterChange) {
+    /// Adds a reading to the hour's statistics, without any consumption.
+    pub(super) fn add(&mut self, at: i64, number: f64) {
         self.first_at = self.first_at.min(at);
         self.last_at = self.last_at.max(at);
         self.totals.add(Totals::from_reading(number));
-        self.add_consumption(at, change);
+        self.quarter_mask |= 1 << quarter_index(at);
     }
 
     /// Adds consumption to the quarter that contains `at`, without changing the hour's statistics.
     pub(super) fn add_consumption(&mut self, at: i64, change: MeterChange) {
-        let quarter = (at.rem_euclid(HOUR) / QUARTER_HOUR) as usize;
+        let quarter = quarter_index(at);
         self.quarter_mask |= 1 << quarter;
         self.changes[quarter].net += change.net;
         self.changes[quarter].increase += change.increase;
     }
 
-    /// Returns the start and the consumption of each quarter that has readings.
-    pub(super) fn quarters(&self) -> impl Iterator<Item = (i64, MeterChange)> {
-        let seen = (0..4).filter(|quarter| self.quarter_mask & (1 << quarter) != 0);
-        seen.map(|quarter| (self.start() + quarter as i64 * QUARTER_HOUR, self.changes[quarter]))
+    /// Returns the checked increase of the quarter that contains `at`.
+    pub(super) fn checked_mut(&mut self, at: i64) -> &mut f64 {
+        &mut self.checked[quarter_index(at)]
     }
+
+    /// Converts the consumption of the quarter that contains `at` to another unit.
+    pub(super) fn convert_quarter(&mut self, at: i64, factor: f64) {
+        let quarter = quarter_index(at);
+        self.changes[quarter].net *= factor;
+        self.changes[quarter].increase *= factor;
+        self.checked[quarter] *= factor;
+    }
+
+    /// Returns the start and the consumption of each quarter that has readings.
+    pub(super) fn quarters(&self) -> impl Iterator<Item = (i64, Amounts)> {
+        let start = self.start();
+        let seen = (0..4).filter(|quarter| self.quarter_mask & (1 << quarter) != 0);
+        seen.map(move |quarter| {
+            let amounts = Amounts {
+                net: self.changes[quarter].net,
+                plain: self.changes[quarter].increase,
+                checked: self.checked[quarter],
+            };
+            (start + quarter as i64 * QUARTER_HOUR, amounts)
+        })
+    }
+
+    /// Returns the record that holds the checked increases, or `None` if they are the plain ones.
+    fn supplement(&self) -> Option<Self> {
+        let changes = std::array::from_fn(|quarter| {
+            let increase = self.changes[quarter].increase;
+            let checked = self.checked[quarter];
+            if checked == increase {
+                MeterChange::default()
+            } else {
+                MeterChange { net: checked, increase }
+            }
+        });
+
+        // Release 0.1.3 adds these totals to its charts. A minimum and maximum that are NaN change nothing there.
+        let totals = Totals { count: 0, min: f64::NAN, max: f64::NAN, sum: 0.0 };
+        (changes != [MeterChange::default(); 4]).then(|| Self {
+            totals,
+            quarter_mask: SUPPLEMENT_FLAG,
+            changes,
+            ..self.clone()
+        })
+    }
+
+    fn apply_supplement(&mut self, supplement: &Self) {
+        for (quarter, stored) in supplement.changes.iter().enumerate() {
+            let increase = self.changes[quarter].increase;
+            let added_since = if increase == stored.increase {
+                0.0
+            } else {
+                increase - stored.increase
+            };
+            self.checked[quarter] = stored.net + added_since;
+        }
+    }
+}
+
+/// Returns which quarter of its hour contains `at`.
+fn quarter_index(at: i64) -> usize {
+    (at.rem_euclid(HOUR) / QUARTER_HOUR) as usize
 }
 
 /// Encodes the hours of the day that starts at `day` as a row.
@@ -117,7 +188,13 @@ pub(super) fn encode_row(day: i64, hours: &[HourSummary]) -> Vec<u8> {
     let pair = |one: f64, other: f64| [one.to_bits(), one.to_bits() ^ other.to_bits()];
 
     let mut row = Vec::new();
-    for HourSummary { first_at, last_at, totals, quarter_mask, changes } in hours {
+    for record in hours
+        .iter()
+        .flat_map(|hour| once(hour.clone()).chain(hour.supplement()))
+    {
+        let HourSummary {
+            first_at, last_at, totals, quarter_mask, changes, ..
+        } = record;
         let changes = changes.iter().flat_map(|change| pair(change.net, change.increase));
         let words = pair(totals.min, totals.max)
             .into_iter()
@@ -132,7 +209,7 @@ pub(super) fn encode_row(day: i64, hours: &[HourSummary]) -> Vec<u8> {
         row.put_u32_le((first_at - day) as u32);
         row.put_u32_le((last_at - day) as u32);
         row.put_u32_le(totals.count as u32);
-        row.put_u8(*quarter_mask);
+        row.put_u8(quarter_mask);
         row.put_u16_le(word_mask);
         words.filter(|&word| word != 0).for_each(|word| row.put_u64_le(word));
     }
@@ -141,9 +218,14 @@ pub(super) fn encode_row(day: i64, hours: &[HourSummary]) -> Vec<u8> {
 }
 
 pub(super) fn decode_row(day: i64, mut row: &[u8]) -> Result<Vec<HourSummary>, DamagedRow> {
-    let mut hours = Vec::with_capacity(24);
+    let mut hours: Vec<HourSummary> = Vec::with_capacity(24);
     while !row.is_empty() {
-        hours.push(decode_hour(day, &mut row).map_err(|_| DamagedRow)?);
+        let record = decode_hour(day, &mut row).map_err(|_| DamagedRow)?;
+        if record.quarter_mask != SUPPLEMENT_FLAG {
+            hours.push(record);
+        } else if let Some(hour) = hours.last_mut().filter(|hour| hour.start() == record.start()) {
+            hour.apply_supplement(&record);
+        }
     }
 
     let is_valid = |hour: &HourSummary| {
@@ -186,5 +268,6 @@ fn decode_hour(day: i64, row: &mut &[u8]) -> Result<HourSummary, TryGetError> {
         },
         quarter_mask,
         changes,
+        checked: changes.map(|change| change.increase),
     })
 }

@@ -1,13 +1,15 @@
 //! Turns the successive readings of a counter, such as an energy meter, into the consumption for hourly summaries.
 //!
-//! A *net* counter can count in both directions. An *increasing* counter only rises, except when it is reset.
+//! A *net* counter can count in both directions. An *increasing* counter only rises, except when it is reset. This
+//! file has its *plain* counting, which takes every reading as true, and `checked` has the other.
 
 use serde::{Deserialize, Serialize};
 
 use super::HOUR;
+use super::checked::{CheckedChange, RecentSteps};
 
 /// An increasing counter that falls below this fraction of its value has been reset. Home Assistant has the same limit.
-const RESET_FRACTION: f64 = 0.9;
+pub(super) const RESET_FRACTION: f64 = 0.9;
 
 /// A counter that returns from 0 to within this fraction of its former total has not been reset.
 const RETURN_TOLERANCE: f64 = 0.1;
@@ -35,6 +37,13 @@ struct MeterReading {
 }
 
 impl MeterReading {
+    fn convert(&mut self, factor: f64) {
+        self.number *= factor;
+        for level in [&mut self.level, &mut self.former, &mut self.first_step] {
+            *level = level.map(|level| level * factor);
+        }
+    }
+
     /// Moves an increasing counter to `level`. Returns its increase, which is negative after a small fall.
     fn rise_to(&mut self, level: f64) -> f64 {
         let Some(before) = self.level.replace(level).filter(|&before| before != level) else {
@@ -68,20 +77,37 @@ pub(super) struct Meter {
     last: Option<MeterReading>,
     /// The last reading before both the time and the number fell, as they do when old history arrives late.
     interrupted: Option<MeterReading>,
+    /// Release 0.1.3 drops this field. The checked counting then goes on from `last`.
+    #[serde(default)]
+    pub(super) recent: RecentSteps,
 }
 
 impl Meter {
-    /// Records a reading, and returns the consumption since the reading that it continues.
-    pub(super) fn add_reading(&mut self, at: i64, number: f64) -> MeterChange {
+    /// Records a reading, and returns the plain and the checked consumption since the reading that it continues.
+    pub(super) fn add_reading(&mut self, at: i64, number: f64) -> (MeterChange, CheckedChange) {
         let previous = self.continued_reading(at, number);
+        let previous_at = previous.map_or(at, |previous| previous.at);
+        self.recent
+            .continue_from(previous_at, previous.and_then(|previous| previous.level));
+
         let last = self
             .last
             .insert(MeterReading { at, number, ..previous.unwrap_or_default() });
-        let increase = if number < 0.0 { 0.0 } else { last.rise_to(number) };
-        MeterChange {
-            net: previous.map_or(0.0, |previous| number - previous.number),
-            increase,
+        let net = previous.map_or(0.0, |previous| number - previous.number);
+        if number < 0.0 {
+            return (MeterChange { net, increase: 0.0 }, CheckedChange::default());
         }
+
+        let plain = MeterChange { net, increase: last.rise_to(number) };
+        (plain, self.recent.add_level(at, at - previous_at, number))
+    }
+
+    /// Converts the state to another unit, in which consumption is booked from the quarter hour `since` on.
+    pub(super) fn convert(&mut self, factor: f64, since: i64) {
+        for reading in self.last.iter_mut().chain(&mut self.interrupted) {
+            reading.convert(factor);
+        }
+        self.recent.convert(factor, since);
     }
 
     /// Returns the reading that a new reading continues, or `None` if counting starts afresh.
@@ -108,7 +134,7 @@ fn increases_follow_the_order_of_arrival() {
         Vec::from_iter(
             readings
                 .iter()
-                .map(|&(hour, number)| meter.add_reading(hour * HOUR, number.into()).increase as i32),
+                .map(|&(hour, number)| meter.add_reading(hour * HOUR, number.into()).0.increase as i32),
         )
     };
 

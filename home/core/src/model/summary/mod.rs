@@ -4,29 +4,43 @@
 //! household) and the provider (the service for many homes) both use this code, and their stores keep one row for each
 //! point and UTC day. All times are Unix milliseconds.
 //!
-//! `meter` turns the readings of a counter into consumption, `replay` updates the summaries while a module sends all
-//! its readings again, and `ahead` tracks the age of history that is dated far in the future.
+//! `meter` turns the readings of a counter into consumption, `checked` recognises false readings among them, and
+//! `units` follows changes of their unit. `replay` updates the summaries while a module sends all its readings again,
+//! and `ahead` tracks the age of history that is dated far in the future.
 
 pub mod ahead;
 mod chart;
+pub(crate) mod checked;
 pub mod consumption;
 mod hour;
 mod meter;
+pub mod periods;
 mod replay;
+#[cfg(test)]
+pub(crate) mod tests;
+pub mod units;
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
 use super::DAY;
 pub use chart::Chart;
+use checked::Step;
 pub use hour::Totals;
 use hour::{DamagedRow, HourSummary};
 use meter::Meter;
+pub use units::Sample;
+use units::UnitChanges;
 
 /// One hour in milliseconds.
 pub const HOUR: i64 = 3_600_000;
+
+/// A quarter of an hour in milliseconds. Consumption is kept per quarter, because in every time zone a day starts at a
+/// multiple of this.
+pub(crate) const QUARTER_HOUR: i64 = HOUR / 4;
 
 /// The maximum number of days that are loaded or changed at a time, in operations that may cover any number of days.
 pub const BATCH_DAYS_MAX: usize = 500;
@@ -41,6 +55,11 @@ pub(crate) fn hour_of(at: i64) -> i64 {
     at - at.rem_euclid(HOUR)
 }
 
+/// Returns the start of the quarter hour that contains `at`.
+pub(crate) fn quarter_of(at: i64) -> i64 {
+    at - at.rem_euclid(QUARTER_HOUR)
+}
+
 /// Returns the ranges of the whole hours or days (according to `length`) that contain `times`. Adjacent ranges are
 /// merged.
 pub fn covering_ranges(times: impl IntoIterator<Item = i64>, length: i64) -> Vec<Range<i64>> {
@@ -52,6 +71,27 @@ pub fn covering_ranges(times: impl IntoIterator<Item = i64>, length: i64) -> Vec
         .collect()
 }
 
+/// The consumption of a quarter hour, in each way of counting.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Amounts {
+    /// The change of a counter that counts in both directions.
+    pub(crate) net: f64,
+    /// The increase of a counter that only rises, if every reading is taken as true.
+    pub(crate) plain: f64,
+    /// That increase without false readings.
+    pub(crate) checked: f64,
+}
+
+impl Amounts {
+    pub(crate) fn scaled(self, factor: f64) -> Self {
+        Self {
+            net: self.net * factor,
+            plain: self.plain * factor,
+            checked: self.checked * factor,
+        }
+    }
+}
+
 /// The state from which the summaries of a point continue. It is stored as JSON.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct SummaryProgress {
@@ -60,6 +100,8 @@ pub struct SummaryProgress {
     /// The exclusive end of the summarised time: no reading at or after it is in the summaries.
     pub until: i64,
     meter: Meter,
+    #[serde(default, skip_serializing_if = "UnitChanges::is_empty")]
+    pub(crate) units: UnitChanges,
     /// True if hours before `oldest` have expired, so that `oldest` is not the point's first reading.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_cut: bool,
@@ -83,7 +125,7 @@ impl SummaryProgress {
 }
 
 /// The progress of a point's summaries, and the days that have been loaded. If the result will be stored, a day must be
-/// loaded before readings are added to it.
+/// loaded before readings are added to it, and afterwards the days of [`Self::days_to_amend`].
 #[derive(Debug, Default)]
 pub struct Summaries {
     pub progress: SummaryProgress,
@@ -91,17 +133,20 @@ pub struct Summaries {
     days: BTreeMap<i64, Vec<HourSummary>>,
     /// The stored rows that could not be read, each with its day. A damaged progress is listed without a day.
     pub damaged: Vec<(Option<i64>, String)>,
+    /// The false steps whose consumption is booked in days that are not loaded, in the order of their withdrawal.
+    unwithdrawn: Vec<Step>,
 }
 
 impl Summaries {
     pub fn new(progress: SummaryProgress) -> Self {
         let damaged = progress.damaged.iter().map(|text| (None, text.clone())).collect();
-        Self { progress, days: BTreeMap::new(), damaged }
+        Self { progress, damaged, ..Self::default() }
     }
 
     /// Decodes the stored row of a day, and adds it to the loaded days.
     pub fn load_day(&mut self, day: i64, row: &[u8]) -> Result<(), DamagedRow> {
         self.days.insert(day, hour::decode_row(day, row)?);
+        self.withdraw_waiting_steps();
 
         // A damaged progress has lost the time of the oldest reading, so it is recovered from the hours.
         if self.progress.damaged.is_some() {
@@ -117,6 +162,7 @@ impl Summaries {
     pub fn rebuild_day(&mut self, day: i64, row: String, mut new: Self) {
         self.days.insert(day, new.days.remove(&day).unwrap_or_default());
         self.damaged.push((Some(day), row));
+        self.withdraw_waiting_steps();
     }
 
     pub fn last_day(&self) -> Option<i64> {
@@ -129,7 +175,7 @@ impl Summaries {
             let Totals { count, min, max, sum } = hour.totals;
             // Each quarter of an hour has its consumption twice: as the `increase` of a counter that only rises, and as
             // the `net` change of one that counts in both directions.
-            let quarters = Vec::from_iter(hour.quarters().map(|(at, change)| (at, change.increase, change.net)));
+            let quarters = Vec::from_iter(hour.quarters().map(|(at, amounts)| (at, amounts.plain, amounts.net)));
             serde_json::json!({
                 "at": hour.start(), "count": count, "min": min, "max": max, "sum": sum, "quarters": quarters,
             })
@@ -142,6 +188,14 @@ impl Summaries {
         self.days
             .iter()
             .map(|(&day, hours)| (day, hour::encode_row(day, hours)))
+    }
+
+    /// Returns the start and the consumption of each loaded quarter hour that has readings, in the present unit.
+    pub(crate) fn quarters(&self) -> impl Iterator<Item = (i64, Amounts)> {
+        let units = &self.progress.units;
+        self.hours()
+            .flat_map(HourSummary::quarters)
+            .map(|(start, amounts)| (start, amounts.scaled(units.factor_of_quarter(start))))
     }
 
     fn hours(&self) -> impl DoubleEndedIterator<Item = &HourSummary> {
@@ -158,8 +212,63 @@ impl Summaries {
 
     /// Adds a reading. Each reading must be added once, in the order in which the device reported them.
     pub fn add(&mut self, at: i64, number: f64) {
-        let change = self.advance(at, number);
-        self.hour_mut(at).add(at, number, change);
+        self.advance(at);
+        self.hour_mut(at).add(at, number);
+
+        let mut meter = mem::take(&mut self.progress.meter);
+        self.book_consumption(&mut meter, at, number);
+        self.progress.meter = meter;
+    }
+
+    /// Works like [`Self::add`], for a reading that may be the mark of a new unit.
+    pub fn add_sample(&mut self, at: i64, sample: &Sample) {
+        match sample {
+            Sample::Number(number) => self.add(at, *number),
+            Sample::UnitMark { factor, unit } => self.progress.units.add_mark(at, *factor, unit),
+        }
+    }
+
+    /// Passes a reading to `meter`, and books the consumption that follows from it.
+    fn book_consumption(&mut self, meter: &mut Meter, at: i64, number: f64) {
+        if let Some(factor) = self.progress.units.settle(meter, quarter_of(at), number) {
+            self.hour_mut(at).convert_quarter(at, factor);
+        }
+
+        let (plain, checked) = meter.add_reading(at, number);
+        for step in checked.withdrawn.into_iter().rev() {
+            self.withdraw(step);
+        }
+
+        let hour = self.hour_mut(at);
+        hour.add_consumption(at, plain);
+        if let Some(amount) = checked.amount {
+            meter.recent.set_booked_before(*hour.checked_mut(at));
+            *hour.checked_mut(at) += amount;
+        }
+    }
+
+    /// Takes back the checked consumption of a false step, or keeps the step until its day is loaded.
+    fn withdraw(&mut self, step: Step) {
+        let Some(hours) = self.days.get_mut(&day_of(step.at)) else {
+            self.unwithdrawn.push(step);
+            return;
+        };
+
+        if let Some(hour) = hours.iter_mut().find(|hour| hour.start() == hour_of(step.at)) {
+            let checked = hour.checked_mut(step.at);
+            *checked = step.booked_before.unwrap_or(*checked - step.amount);
+        }
+    }
+
+    fn withdraw_waiting_steps(&mut self) {
+        for step in mem::take(&mut self.unwithdrawn) {
+            self.withdraw(step);
+        }
+    }
+
+    /// Returns the days that are not loaded, but in which readings have turned out to be false. Loading amends them.
+    pub fn days_to_amend(&self) -> Vec<Range<i64>> {
+        covering_ranges(self.unwithdrawn.iter().map(|step| step.at), DAY)
     }
 
     /// Returns the summary of the hour that contains `at`, and creates it if it is missing.
@@ -175,20 +284,23 @@ impl Summaries {
 
     /// Adds the next reading in order of time. If the stored days are ahead of the progress, the reading's hour may
     /// include it already, and then only the progress advances.
-    pub fn append(&mut self, at: i64, number: f64) {
-        if self.hour(at).is_some_and(|hour| at <= hour.last_at) {
-            self.advance(at, number);
-        } else {
-            self.add(at, number);
-        }
+    pub fn append(&mut self, at: i64, sample: &Sample) {
+        let is_included = self.hour(at).is_some_and(|hour| at <= hour.last_at);
+        let Some(number) = sample.number().filter(|_| is_included) else {
+            return self.add_sample(at, sample);
+        };
+
+        self.advance(at);
+        let SummaryProgress { meter, units, .. } = &mut self.progress;
+        units.settle(meter, quarter_of(at), number);
+        meter.add_reading(at, number);
     }
 
-    /// Advances the progress past a reading. Returns the consumption since the previous reading.
-    fn advance(&mut self, at: i64, number: f64) -> meter::MeterChange {
-        let SummaryProgress { oldest, until, meter, .. } = &mut self.progress;
+    /// Extends the summarised time to a reading.
+    fn advance(&mut self, at: i64) {
+        let SummaryProgress { oldest, until, .. } = &mut self.progress;
         *oldest = Some(oldest.map_or(at, |oldest| oldest.min(at)));
         *until = (*until).max(at + 1);
-        meter.add_reading(at, number)
     }
 
     /// Returns whether the reading at `at` is a repeat. `stored` has the sorted times of the numeric readings that are

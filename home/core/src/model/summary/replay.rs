@@ -7,8 +7,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::meter::{Meter, MeterChange};
-use super::{Summaries, SummaryProgress};
+use super::meter::Meter;
+use super::{Sample, Summaries, SummaryProgress};
 
 /// The position of the last resent reading, relative to the readings that the summaries already had.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -36,7 +36,16 @@ impl SummaryProgress {
 
 impl Summaries {
     /// Processes the next reading of a resynchronisation. `is_repeat` is true if the provider has the reading already.
-    pub fn add_resent(&mut self, at: i64, number: f64, is_repeat: bool) {
+    pub fn add_resent(&mut self, at: i64, sample: &Sample, is_repeat: bool) {
+        let Some(number) = sample.number() else {
+            // Among the summarised readings, consumption has been counted across the change of unit already.
+            let is_before = matches!(self.progress.replay, Some(ResyncState::Before(_, end)) if at < end);
+            if is_before || at >= self.progress.until {
+                self.add_sample(at, sample);
+            }
+            return;
+        };
+
         let oldest = self.progress.oldest.unwrap_or(self.progress.until);
         let state = match self.progress.replay.take() {
             Some(ResyncState::Expected) if at < oldest && !is_repeat => {
@@ -48,7 +57,8 @@ impl Summaries {
         self.progress.replay = match state {
             Some(ResyncState::Before(mut meter, end)) if at < end => {
                 if !is_repeat {
-                    self.add_with_change(at, number, meter.add_reading(at, number));
+                    self.add_without_consumption(at, number);
+                    self.book_consumption(&mut meter, at, number);
                 }
                 Some(ResyncState::Before(meter, end))
             }
@@ -57,22 +67,22 @@ impl Summaries {
             Some(ResyncState::Before(mut meter, end))
                 if at == end && !self.progress.is_cut && self.hour(at).is_some() =>
             {
-                self.hour_mut(at).add_consumption(at, meter.add_reading(at, number));
+                self.book_consumption(&mut meter, at, number);
                 Some(ResyncState::Among)
             }
             _ if is_repeat => Some(ResyncState::Among),
             Some(_) if at < self.progress.until => {
-                self.add_with_change(at, number, MeterChange::default());
+                self.add_without_consumption(at, number);
                 Some(ResyncState::Among)
             }
             _ => return self.add(at, number),
         };
     }
 
-    /// Adds a reading with the given consumption, without advancing the point's own meter.
-    fn add_with_change(&mut self, at: i64, number: f64, change: MeterChange) {
+    /// Adds a reading to the statistics of its hour, without advancing the point's own meter.
+    fn add_without_consumption(&mut self, at: i64, number: f64) {
         self.progress.oldest = Some(self.progress.oldest.map_or(at, |oldest| oldest.min(at)));
-        self.hour_mut(at).add(at, number, change);
+        self.hour_mut(at).add(at, number);
     }
 }
 
@@ -87,13 +97,13 @@ fn the_total_is_right_whichever_readings_were_missing() {
             .for_each(|at| summaries.add(at, 100.0 + at as f64));
 
         summaries.progress.begin_resync();
-        (0..6).for_each(|at| summaries.add_resent(at, 100.0 + at as f64, has(at)));
-        (0..6).for_each(|at| summaries.add_resent(at, 100.0 + at as f64, true));
+        (0..6).for_each(|at| summaries.add_resent(at, &Sample::Number(100.0 + at as f64), has(at)));
+        (0..6).for_each(|at| summaries.add_resent(at, &Sample::Number(100.0 + at as f64), true));
         summaries.add(6, 106.0);
 
         let hour = summaries.hour(0).unwrap();
         assert_eq!(
-            (hour.totals.count, hour.quarters().map(|it| it.1.increase).sum()),
+            (hour.totals.count, hour.quarters().map(|it| it.1.plain).sum()),
             (7, 6.0),
             "{present:b}"
         );

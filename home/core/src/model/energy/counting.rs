@@ -1,0 +1,274 @@
+//! Computes the consumption of one meter per period, from its hourly summaries and the owner's corrections.
+//!
+//! The work is done on *quarters*: the start and the consumption of each quarter hour that has readings, in order of
+//! time. Discarded readings are applied first, and then the corrected periods, in the order in which they were made.
+
+use std::ops::Range;
+
+use serde::Deserialize;
+
+use super::EnergySettings;
+use super::corrections::{Correction, CorrectionKind, RecountedQuarter};
+use crate::model::DAY;
+use crate::model::point::CounterKind;
+use crate::model::summary::checked::EXCURSION_LEVELS_MAX;
+use crate::model::summary::periods::{Period, Periods};
+use crate::model::summary::units::UnitChanges;
+use crate::model::summary::{Amounts, QUARTER_HOUR, Summaries, day_of, quarter_of};
+
+/// A quarter of a net counter is false if it is this many times as large as those before it, and is soon cancelled.
+const NET_JUMP_FACTOR: f64 = 20.0;
+
+/// The number of earlier quarters with which a quarter of a net counter is compared.
+const NET_NEIGHBOURS: usize = 8;
+
+/// A way to turn readings into consumption.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Counting {
+    /// Every reading is taken as true.
+    #[default]
+    Plain,
+    /// False readings book nothing.
+    Checked,
+}
+
+/// The consumption of a period that has readings.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(crate) struct PeriodSum {
+    pub(crate) total: f64,
+    /// The sum of the quarters in which the meter ran backwards, as a positive number.
+    pub(crate) backwards: f64,
+}
+
+/// All that is needed to count one meter, apart from its summaries.
+pub struct MeterCount {
+    pub device: String,
+    pub point: String,
+    /// The time whose summaries are needed. It begins at the start of a UTC day.
+    pub days: Range<i64>,
+    pub(super) counter: CounterKind,
+    /// The corrections that matter within `days`, oldest first.
+    corrections: Vec<Correction>,
+}
+
+type Quarters = Vec<(i64, f64)>;
+
+impl MeterCount {
+    /// A point that does not say what kind of `counter` it is counts as an increasing one.
+    pub(crate) fn new(
+        device: String,
+        point: String,
+        counter: Option<CounterKind>,
+        settings: &EnergySettings,
+        periods: &Periods,
+    ) -> Self {
+        let mut corrections = Vec::from_iter(settings.corrections_of(&device, &point).cloned());
+        corrections.sort_by_key(|correction| correction.made_at);
+
+        // A corrected amount is spread over all of its period, and depends on the earlier corrections there.
+        let mut range = periods.range();
+        for correction in corrections.iter().rev() {
+            if matches!(correction.kind, CorrectionKind::Amount { .. }) && correction.overlaps(&range) {
+                range = range.start.min(correction.from)..range.end.max(correction.to);
+            }
+        }
+
+        // A false reading of a net counter may be cancelled just outside the range.
+        let counter = counter.unwrap_or(CounterKind::Increasing);
+        let margin = if counter == CounterKind::Net { DAY } else { 0 };
+        let days = day_of(range.start - margin)..range.end + margin;
+        corrections.retain(|correction| correction.overlaps(&days));
+
+        Self { device, point, days, counter, corrections }
+    }
+
+    pub(crate) fn is_corrected(&self, period: &Period) -> bool {
+        let times = period.from..period.to;
+        self.corrections.iter().any(|correction| correction.overlaps(&times))
+    }
+
+    /// Returns the consumption of each period in the meter's present unit, or `None` for a period without readings.
+    pub(crate) fn sum_periods(
+        &self,
+        summaries: &Summaries,
+        counting: Counting,
+        periods: &Periods,
+    ) -> Vec<Option<PeriodSum>> {
+        let mut sums = vec![None; periods.list.len()];
+        let mut index = 0;
+        for (start, amount) in self.corrected_quarters(summaries, counting) {
+            while periods.list.get(index).is_some_and(|period| period.to <= start) {
+                index += 1;
+            }
+
+            if periods.list.get(index).is_some_and(|period| period.from <= start) {
+                let sum: &mut PeriodSum = sums[index].get_or_insert_default();
+                sum.total += amount;
+                sum.backwards -= amount.min(0.0);
+            }
+        }
+        sums
+    }
+
+    fn corrected_quarters(&self, summaries: &Summaries, counting: Counting) -> Quarters {
+        let units = &summaries.progress.units;
+        let pick = |amounts: Amounts| match (self.counter, counting) {
+            (CounterKind::Net, _) => amounts.net,
+            (CounterKind::Increasing, Counting::Plain) => amounts.plain,
+            (CounterKind::Increasing, Counting::Checked) => amounts.checked,
+        };
+        let stored = Vec::from_iter(summaries.quarters().map(|(start, amounts)| (start, pick(amounts))));
+
+        let mut quarters = stored.clone();
+        for (recounted, factor) in self.recounted_quarters(units) {
+            // A server that lacks the quarter's readings has booked their consumption later, or not at all.
+            let Ok(index) = stored.binary_search_by_key(&recounted.start, |&(start, _)| start) else {
+                continue;
+            };
+            let added_since = recounted.seen.map_or(0.0, |seen| stored[index].1 - pick(seen) * factor);
+            quarters[index].1 = pick(recounted.amounts) * factor + added_since;
+        }
+
+        if (self.counter, counting) == (CounterKind::Net, Counting::Checked) {
+            cancel_net_excursions(&mut quarters);
+        }
+
+        for correction in &self.corrections {
+            if let CorrectionKind::Amount { amount, seen } = correction.kind {
+                let factor = units.factor_since(correction.made_at);
+                let seen = seen.map(|seen| pick(seen) * factor);
+                self.set_amount(&mut quarters, correction, amount * factor, seen);
+            }
+        }
+        quarters
+    }
+
+    /// Returns the quarters that discarded readings change, each with the factor that gives it in the present unit.
+    fn recounted_quarters(&self, units: &UnitChanges) -> Vec<(&RecountedQuarter, f64)> {
+        let mut all = Vec::new();
+        for correction in &self.corrections {
+            if let CorrectionKind::Discard { quarters, counted_until, .. } = &correction.kind {
+                let factor = units.factor_since(*counted_until);
+                all.extend(quarters.iter().map(|quarter| (quarter, factor)));
+            }
+        }
+        all
+    }
+
+    /// Makes the quarters of a corrected period add up to `amount`. If the period had not ended, `seen` is what the
+    /// quarter of the correction had by then, and all later consumption comes on top.
+    fn set_amount(&self, quarters: &mut Quarters, correction: &Correction, amount: f64, seen: Option<f64>) {
+        let end = match seen {
+            Some(_) => quarter_of(correction.made_at) + QUARTER_HOUR,
+            None => correction.to,
+        };
+        let first = quarters.partition_point(|&(start, _)| start < correction.from);
+        let after = quarters.partition_point(|&(start, _)| start < end);
+
+        let mut amounts = vec![0.0; ((end - correction.from) / QUARTER_HOUR) as usize];
+        for &(start, amount) in &quarters[first..after] {
+            amounts[((start - correction.from) / QUARTER_HOUR) as usize] = amount;
+        }
+
+        let last = amounts.len() - 1;
+        let mut added_since = seen.map_or(0.0, |seen| std::mem::replace(&mut amounts[last], seen) - seen);
+        if self.counter == CounterKind::Increasing {
+            // What had been seen may have been a false reading, which has been withdrawn since.
+            added_since = added_since.max(0.0);
+        }
+
+        fit_to_total(&mut amounts, amount);
+        amounts[last] += added_since;
+
+        let starts = (correction.from..end).step_by(QUARTER_HOUR as usize);
+        quarters.splice(first..after, starts.zip(amounts));
+    }
+}
+
+/// Rounds to six decimals, because differences of decimal fractions are not exact.
+pub(crate) fn rounded(amount: f64) -> f64 {
+    // Adding 0 turns -0 into 0.
+    (amount * 1e6).round() / 1e6 + 0.0
+}
+
+/// Changes `amounts` so that they add up to `total`, and keeps as much of their shape as it can.
+///
+/// The amounts that lie furthest in the wrong direction give way first, because a false reading spoils few quarters.
+/// If that is not enough, the others grow in proportion, or evenly if they are all 0.
+fn fit_to_total(amounts: &mut [f64], total: f64) {
+    // Raising the sum is the mirror image of lowering it.
+    let sign = if amounts.iter().sum::<f64>() >= total {
+        1.0
+    } else {
+        -1.0
+    };
+    let total = sign * total;
+    let mut positive = Vec::from_iter(
+        amounts
+            .iter()
+            .map(|amount| sign * amount)
+            .filter(|&amount| amount > 0.0),
+    );
+    let negative_sum: f64 = amounts.iter().map(|amount| (sign * amount).min(0.0)).sum();
+
+    if total < negative_sum {
+        let even_share = total / amounts.len() as f64;
+        for amount in amounts {
+            let proportional_share = total * (sign * *amount).min(0.0) / negative_sum;
+            *amount = sign
+                * if negative_sum < 0.0 {
+                    proportional_share
+                } else {
+                    even_share
+                };
+        }
+        return;
+    }
+
+    // The cap is found from the smallest amount upwards, so that an absurd one enters no sum.
+    positive.sort_by(f64::total_cmp);
+    let mut remainder = total - negative_sum;
+    let mut cap = f64::INFINITY;
+    for (index, &amount) in positive.iter().enumerate() {
+        let even_share = remainder / (positive.len() - index) as f64;
+        if amount > even_share {
+            cap = even_share;
+            break;
+        }
+        remainder -= amount;
+    }
+
+    for amount in amounts {
+        *amount = sign * (sign * *amount).min(cap);
+    }
+}
+
+/// Removes the false readings of a net counter. Within one quarter they cancel by themselves. Otherwise they leave a
+/// huge amount that one of the next few takes back, and only the rest is booked, with the return.
+fn cancel_net_excursions(quarters: &mut Quarters) {
+    let mut changes = Vec::from_iter(
+        quarters
+            .iter_mut()
+            .map(|(_, amount)| amount)
+            .filter(|amount| **amount != 0.0),
+    );
+
+    for first in 0..changes.len() {
+        let limit = changes[first].abs() / NET_JUMP_FACTOR;
+        let is_calm = |others: &[&mut f64]| others.iter().all(|amount| amount.abs() < limit);
+        if !is_calm(&changes[first.saturating_sub(NET_NEIGHBOURS)..first]) {
+            continue;
+        }
+
+        let mut rest = *changes[first];
+        for last in first + 1..changes.len().min(first + 1 + EXCURSION_LEVELS_MAX) {
+            rest += *changes[last];
+            if rest.abs() < limit {
+                changes[first..last].iter_mut().for_each(|amount| **amount = 0.0);
+                *changes[last] = rest;
+                break;
+            }
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! The energy of a home: the owner's settings for it, and what is computed from them.
+//!
+//! A *meter* is a point (one value of a device) that counts up. `corrections` has the owner's corrections of meters,
+//! `plan` makes and undoes them, and `counting` applies them to a meter's hourly summaries. `roles` says what each
+//! meter measures, and `overview` adds the meters up to the whole house.
+//!
+//! Corrections are settings, and never change the stored history. The module (the process in the household) and its
+//! provider therefore agree on them as they do on all settings, and each can be undone.
+
+pub mod corrections;
+pub mod counting;
+pub mod overview;
+pub mod plan;
+pub mod roles;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::level3::entries_lost_to;
+use super::{Error, check_id};
+use corrections::Correction;
+use roles::EnergySetup;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EnergySettings {
+    #[serde(skip_serializing_if = "EnergySetup::is_empty")]
+    pub setup: EnergySetup,
+    /// The corrections by the names that their callers have chosen.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    corrections: BTreeMap<String, Correction>,
+}
+
+impl EnergySettings {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns the number of entries. The setup counts as one.
+    pub(crate) fn len(&self) -> usize {
+        self.corrections.len() + usize::from(!self.setup.is_empty())
+    }
+
+    /// Returns the entries of these settings that `next` lacks or has changed.
+    pub(super) fn lost_to(&self, next: &Self) -> Self {
+        let lost_setup = (self.setup != next.setup).then(|| self.setup.clone());
+        Self {
+            setup: lost_setup.unwrap_or_default(),
+            corrections: entries_lost_to(&self.corrections, &next.corrections),
+        }
+    }
+
+    /// Adds the entries of other settings, which replace existing entries.
+    pub(super) fn merge(&mut self, other: Self) {
+        if !other.setup.is_empty() {
+            self.setup = other.setup;
+        }
+        self.corrections.extend(other.corrections);
+    }
+
+    /// Validates entries that were not added through their own API routes.
+    pub(super) fn check_form(&self) -> Result<(), Error> {
+        for (name, correction) in &self.corrections {
+            check_id("name", name)?;
+            correction.check_form()?;
+        }
+
+        self.check_correction_count()?;
+        self.setup.check_form()
+    }
+}

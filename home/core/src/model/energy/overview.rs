@@ -1,0 +1,229 @@
+//! Adds the energy meters of a home up to the whole house: grid, solar, use and cost per period, all in kWh.
+//!
+//! The caller passes the summaries of one meter after the other, so that only one meter's are in memory at a time.
+//! The counting is always the checked one.
+
+use serde::Serialize;
+
+use super::counting::{Counting, MeterCount, PeriodSum, rounded};
+use super::roles::{AssignedMeter, EnergySetup, HOUSE_UNIT, METERS_MAX, MeterRole};
+use crate::model::point::CounterKind;
+use crate::model::settings::Settings;
+use crate::model::summary::Summaries;
+use crate::model::summary::periods::{Period, PeriodQuery, Periods};
+use crate::model::summary::units::conversion_factor;
+use crate::model::view::DeviceView;
+use crate::model::{Error, invalid};
+
+/// The most periods of one overview, which has an amount for each of them and each meter.
+const PERIODS_MAX: usize = 1000;
+
+/// An overview that is being computed.
+pub struct OverviewCount {
+    periods: Periods,
+    setup: EnergySetup,
+    /// All meters, sorted by role. The first ones are those of `counts`.
+    meters: Vec<AssignedMeter>,
+    counts: Vec<MeterCount>,
+    /// The consumption per period in kWh, for each meter that has been counted so far.
+    sums: Vec<Vec<Option<PeriodSum>>>,
+}
+
+/// The energy of a house.
+#[derive(Debug, Serialize)]
+pub struct EnergyOverview {
+    zone: String,
+    unit: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    price: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    export_price: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    currency: Option<String>,
+    total: Balance,
+    periods: Vec<PeriodBalance>,
+    /// Sorted by role, and the largest first.
+    meters: Vec<MeterTotal>,
+}
+
+/// The flows of energy in some time. Each is `None` if its meters have no reading in that time.
+#[derive(Debug, Clone, Copy, Default, Serialize)]
+struct Balance {
+    import: Option<f64>,
+    export: Option<f64>,
+    solar: Option<f64>,
+    /// What the house has used: import and solar, less export.
+    #[serde(rename = "use")]
+    used: Option<f64>,
+    /// The sum of the meters of consumers.
+    consumers: Option<f64>,
+    /// The price of the import, less the payment for the export.
+    cost: Option<f64>,
+}
+
+#[derive(Debug, Serialize)]
+struct PeriodBalance {
+    #[serde(flatten)]
+    period: Period,
+    #[serde(flatten)]
+    balance: Balance,
+}
+
+#[derive(Debug, Serialize)]
+struct MeterTotal {
+    #[serde(flatten)]
+    meter: AssignedMeter,
+    total: Option<f64>,
+    /// The amount of each period. It is empty for a meter that is not counted.
+    amounts: Vec<Option<f64>>,
+}
+
+impl OverviewCount {
+    /// Validates a query. `devices` are all devices of the home.
+    pub fn new(query: &PeriodQuery, settings: &Settings, devices: &[DeviceView], now: i64) -> Result<Self, Error> {
+        let periods = query.lay_out(settings.extended.place.zone(), now)?;
+        if periods.list.len() > PERIODS_MAX {
+            return Err(invalid(
+                "from",
+                format!("at most {PERIODS_MAX} periods fit: use a later time"),
+            ));
+        }
+
+        let energy = &settings.level3.energy;
+        let mut meters = energy.setup.assign_roles(devices);
+        for meter in meters.iter_mut().skip(METERS_MAX) {
+            meter.role = MeterRole::Ignored;
+        }
+
+        let counted = meters.iter().take_while(|meter| meter.role != MeterRole::Ignored);
+        let counts = counted
+            .map(|meter| {
+                MeterCount::new(
+                    meter.device.clone(),
+                    meter.point.clone(),
+                    meter.counter,
+                    energy,
+                    &periods,
+                )
+            })
+            .collect();
+        Ok(Self {
+            periods,
+            setup: energy.setup.clone(),
+            meters,
+            counts,
+            sums: Vec::new(),
+        })
+    }
+
+    /// Returns all meters whose summaries are needed, in the order in which they must be passed.
+    pub fn meters(&self) -> &[MeterCount] {
+        &self.counts
+    }
+
+    /// Takes the summaries of the next meter.
+    pub fn add_summaries(&mut self, summaries: &Summaries) {
+        let meter = &self.meters[self.sums.len()];
+        let count = &self.counts[self.sums.len()];
+
+        // The unit of a removed meter may have changed after the owner chose it.
+        let marked_unit = summaries.progress.units.latest_unit().filter(|_| meter.removed);
+        let unit = marked_unit.or(meter.unit.as_deref());
+        let factor = unit.and_then(|unit| conversion_factor(unit, HOUSE_UNIT));
+
+        let in_house_unit = |sum: Option<PeriodSum>| {
+            let (sum, factor) = sum.zip(factor)?;
+            Some(PeriodSum {
+                total: sum.total * factor,
+                backwards: sum.backwards * factor,
+            })
+        };
+        let sums = count.sum_periods(summaries, Counting::Checked, &self.periods);
+        self.sums.push(sums.into_iter().map(in_house_unit).collect());
+    }
+
+    pub fn finish(self) -> EnergyOverview {
+        let balances = Vec::from_iter((0..self.periods.list.len()).map(|index| self.balance(index)));
+        let total_of = |flow: fn(&Balance) -> Option<f64>| sum_known(balances.iter().map(flow));
+        let total = Balance {
+            import: total_of(|balance| balance.import),
+            export: total_of(|balance| balance.export),
+            solar: total_of(|balance| balance.solar),
+            used: total_of(|balance| balance.used),
+            consumers: total_of(|balance| balance.consumers),
+            cost: total_of(|balance| balance.cost),
+        };
+
+        let mut sums = self.sums.into_iter();
+        let mut meters = Vec::new();
+        for meter in self.meters {
+            let totals = sums.next().unwrap_or_default().into_iter();
+            let amounts = Vec::from_iter(totals.map(|sum| sum.map(|sum| rounded(sum.total))));
+            meters.push(MeterTotal {
+                meter,
+                total: sum_known(amounts.iter().copied()),
+                amounts,
+            });
+        }
+        meters.sort_by(|one, other| {
+            let by_size = other.total.unwrap_or(0.0).total_cmp(&one.total.unwrap_or(0.0));
+            one.meter.role.cmp(&other.meter.role).then(by_size)
+        });
+
+        let periods = self.periods.list.into_iter().zip(balances);
+        EnergyOverview {
+            zone: self.periods.zone,
+            unit: HOUSE_UNIT,
+            price: self.setup.price,
+            export_price: self.setup.export_price,
+            currency: self.setup.currency,
+            total,
+            periods: periods
+                .map(|(period, balance)| PeriodBalance { period, balance })
+                .collect(),
+            meters,
+        }
+    }
+
+    /// Returns the balance of the period with this index.
+    fn balance(&self, index: usize) -> Balance {
+        let sum_of = |role: MeterRole, part: fn(PeriodSum, CounterKind) -> Option<f64>| {
+            let meters = self.meters.iter().zip(&self.counts).zip(&self.sums);
+            let of_role = meters.filter(|((meter, _), _)| meter.role == role);
+            sum_known(of_role.map(|((_, count), sums)| part(sums[index]?, count.counter)))
+        };
+        let whole = |sum: PeriodSum, _| Some(sum.total);
+
+        // One net counter measures both directions. Its export counts unless another meter measures that.
+        let import = sum_of(MeterRole::Import, |sum, counter| match counter {
+            CounterKind::Net => Some(sum.total + sum.backwards),
+            CounterKind::Increasing => Some(sum.total),
+        });
+        let export = if self.meters.iter().any(|meter| meter.role == MeterRole::Export) {
+            sum_of(MeterRole::Export, whole)
+        } else {
+            sum_of(MeterRole::Import, |sum, counter| {
+                (counter == CounterKind::Net).then_some(sum.backwards)
+            })
+        };
+        let solar = sum_of(MeterRole::Solar, whole);
+
+        let exported = export.unwrap_or(0.0);
+        let payment = exported * self.setup.export_price.unwrap_or(0.0);
+        Balance {
+            import,
+            export,
+            solar,
+            used: import.map(|import| rounded(import + solar.unwrap_or(0.0) - exported)),
+            consumers: sum_of(MeterRole::Consumer, whole),
+            cost: import
+                .zip(self.setup.price)
+                .map(|(import, price)| rounded(import * price - payment)),
+        }
+    }
+}
+
+/// Returns the rounded sum of the known amounts, or `None` if there are none.
+fn sum_known(amounts: impl Iterator<Item = Option<f64>>) -> Option<f64> {
+    amounts.flatten().reduce(|sum, amount| sum + amount).map(rounded)
+}

@@ -1,0 +1,334 @@
+//! Makes and undoes the owner's corrections of a meter, and recounts the quarter hours that they concern.
+//!
+//! A change has three steps. [`EnergySettings::plan_put`] or [`EnergySettings::plan_removal`] validates it. The caller
+//! then passes the readings of [`CorrectionPlan::wanted_times`] to [`CorrectionPlan::handle_readings`], until none are
+//! wanted. Finally, [`EnergySettings::apply`] stores the result.
+//!
+//! A discarded reading also changes what its neighbours have counted, so those are recounted with it.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::EnergySettings;
+use super::corrections::{Correction, CorrectionKind, CorrectionRequest, CorrectionView, RecountedQuarter};
+use crate::model::summary::checked::{EXCURSION_LEVELS_MAX, STEPS_MAX};
+use crate::model::summary::{Amounts, HOUR, QUARTER_HOUR, Sample, Summaries, quarter_of};
+use crate::model::view::PointView;
+use crate::model::{DAY, Error, check_id, invalid};
+
+/// How far the readings are fetched on each side of a correction. The next margin is tried if there are too few.
+const MARGINS: [i64; 6] = [HOUR, 6 * HOUR, DAY, 3 * DAY, 10 * DAY, 31 * DAY];
+
+/// A change of one meter's corrections that is being prepared.
+#[derive(Debug, Clone)]
+pub struct CorrectionPlan {
+    pub device: String,
+    pub point: String,
+    now: i64,
+    /// The meter's corrections before the change.
+    before: BTreeMap<String, Correction>,
+    after: BTreeMap<String, Correction>,
+    /// The corrections that wait for readings. The last one is served next.
+    waiting: Vec<WaitingRecount>,
+    /// The index in `MARGINS` for the readings before the next correction that waits.
+    margin_before: usize,
+    margin_after: usize,
+}
+
+#[derive(Debug, Clone)]
+enum WaitingRecount {
+    /// A reading whose value and repeats are not known yet.
+    NewDiscard(String),
+    /// A stored correction.
+    Known(String),
+    /// A discarded reading that is being brought back. Only its neighbours need a recount.
+    Removed(Box<Correction>),
+}
+
+/// The reason why a correction cannot be made now, although the request is valid.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CorrectionError {
+    #[error(transparent)]
+    Invalid(#[from] Error),
+    #[error("no correction has this name")]
+    NoCorrection,
+    #[error("another correction has this name: delete it, or choose a new name")]
+    NameTaken,
+    #[error("the correction {0} has discarded this reading already")]
+    AlreadyDiscarded(String),
+    #[error("the meter has not reported another value since: wait for that, or correct the period")]
+    LatestReading,
+    #[error("the meter's corrections were changed at the same time: try again")]
+    ChangedMeanwhile,
+}
+
+impl EnergySettings {
+    /// Plans a new correction. A new amount replaces an earlier one for the same period. A repeated request plans no
+    /// change.
+    pub fn plan_put(
+        &self,
+        name: &str,
+        request: &CorrectionRequest,
+        point: Option<&PointView>,
+        now: i64,
+    ) -> Result<CorrectionPlan, CorrectionError> {
+        check_id("name", name)?;
+        let correction = request.to_correction(point, now)?;
+        let mut plan = self.start_plan(&correction, now);
+
+        match self.corrections.get(name) {
+            Some(existing) if request.is_repeat_of(existing) => return Ok(plan),
+            Some(_) => return Err(CorrectionError::NameTaken),
+            None => {}
+        }
+
+        if request.discard.is_some() {
+            if let Some((other, _)) = plan.before.iter().find(|(_, other)| request.is_repeat_of(other)) {
+                return Err(CorrectionError::AlreadyDiscarded(other.clone()));
+            }
+            plan.waiting.push(WaitingRecount::NewDiscard(name.to_owned()));
+        } else {
+            let period = (correction.from, correction.to);
+            plan.after
+                .retain(|_, other| other.discarded_run().is_some() || (other.from, other.to) != period);
+            if correction.core_times().is_some() {
+                plan.waiting.push(WaitingRecount::Known(name.to_owned()));
+            }
+        }
+
+        plan.after.insert(name.to_owned(), correction);
+        Ok(plan)
+    }
+
+    /// Plans to undo a correction.
+    pub fn plan_removal(&self, name: &str, now: i64) -> Result<CorrectionPlan, CorrectionError> {
+        let correction = self.corrections.get(name).ok_or(CorrectionError::NoCorrection)?;
+        let mut plan = self.start_plan(correction, now);
+
+        plan.after.remove(name);
+        if correction.discarded_run().is_some() && !plan.after.is_empty() {
+            plan.waiting.push(WaitingRecount::Removed(Box::new(correction.clone())));
+        }
+        Ok(plan)
+    }
+
+    fn start_plan(&self, Correction { device, point, .. }: &Correction, now: i64) -> CorrectionPlan {
+        let before = self.named_corrections_of(device, point);
+        CorrectionPlan {
+            device: device.clone(),
+            point: point.clone(),
+            now,
+            after: before.clone(),
+            before,
+            waiting: Vec::new(),
+            margin_before: 0,
+            margin_after: 0,
+        }
+    }
+
+    fn named_corrections_of(&self, device: &str, point: &str) -> BTreeMap<String, Correction> {
+        let mut corrections = self.corrections.clone();
+        corrections.retain(|_, correction| correction.device == device && correction.point == point);
+        corrections
+    }
+
+    /// Stores the result of a plan that wants no more readings. Nothing changes if it fails.
+    pub fn apply(&mut self, plan: &CorrectionPlan) -> Result<(), CorrectionError> {
+        if self.named_corrections_of(&plan.device, &plan.point) != plan.before {
+            return Err(CorrectionError::ChangedMeanwhile);
+        }
+
+        let mut changed = self.clone();
+        changed.corrections.retain(|name, _| !plan.before.contains_key(name));
+        if plan.after.keys().any(|name| changed.corrections.contains_key(name)) {
+            return Err(CorrectionError::NameTaken);
+        }
+        changed.corrections.extend(plan.after.clone());
+        if plan.after.len() > plan.before.len() {
+            changed.check_correction_count()?;
+        }
+
+        *self = changed;
+        Ok(())
+    }
+}
+
+impl CorrectionPlan {
+    /// The most readings that a plan takes at a time.
+    pub const READINGS_MAX: usize = 200_000;
+
+    /// Returns one of the meter's corrections as it is after the change.
+    pub fn correction(&self, name: &str) -> Option<CorrectionView> {
+        Some(self.after.get(name)?.view(name))
+    }
+
+    /// Returns whether the plan changes anything.
+    pub fn has_changes(&self) -> bool {
+        self.before != self.after
+    }
+
+    /// Returns the times of the readings that the plan needs next, or `None` if it is complete.
+    pub fn wanted_times(&self) -> Option<Range<i64>> {
+        let core = self.subject(self.waiting.last()?).core_times()?;
+        let start = quarter_of(core.start) - MARGINS[self.margin_before];
+        let end = quarter_of(core.end) + QUARTER_HOUR + MARGINS[self.margin_after];
+        Some(start.max(0)..end)
+    }
+
+    fn subject<'a>(&'a self, recount: &'a WaitingRecount) -> &'a Correction {
+        match recount {
+            WaitingRecount::NewDiscard(name) | WaitingRecount::Known(name) => &self.after[name],
+            WaitingRecount::Removed(correction) => correction,
+        }
+    }
+
+    /// Takes all readings within [`Self::wanted_times`], in order of time.
+    pub fn handle_readings(&mut self, readings: &[(i64, Sample)]) -> Result<(), CorrectionError> {
+        let (Some(fetched), Some(recount)) = (self.wanted_times(), self.waiting.pop()) else {
+            return Ok(());
+        };
+        if readings.len() > Self::READINGS_MAX {
+            let detail = "it has too many readings around this time: correct a period that has ended";
+            return Err(invalid("point", detail).into());
+        }
+
+        let mut subject = self.subject(&recount).clone();
+        if matches!(recount, WaitingRecount::NewDiscard(_)) {
+            extend_to_run(&mut subject, readings)?;
+        }
+
+        // A recount is the same as the original count only if it starts early enough to know the meter's pace.
+        let core = subject.core_times().unwrap_or_default();
+        let changes = times_of_changes(readings);
+        let earlier = &changes[..changes.partition_point(|&at| at < core.start)];
+        let later = &changes[changes.partition_point(|&at| at < core.end)..];
+        let reach_start = earlier.iter().nth_back(EXCURSION_LEVELS_MAX).copied();
+        let reach_end = later.get(EXCURSION_LEVELS_MAX).copied();
+
+        let has_enough_before =
+            reach_start.is_some_and(|start| earlier.partition_point(|&at| at < quarter_of(start)) >= STEPS_MAX);
+        let has_enough_after = reach_end.is_some() || fetched.end > self.now;
+        let widens_before = !has_enough_before && self.margin_before + 1 < MARGINS.len();
+        let widens_after = !has_enough_after && self.margin_after + 1 < MARGINS.len();
+        if widens_before || widens_after {
+            self.margin_before += usize::from(widens_before);
+            self.margin_after += usize::from(widens_after);
+            self.waiting.push(recount);
+            return Ok(());
+        }
+        self.margin_before = 0;
+        self.margin_after = 0;
+
+        let reach = quarter_of(reach_start.unwrap_or(fetched.start))..reach_end.map_or(fetched.end, |end| end + 1);
+        match recount {
+            WaitingRecount::NewDiscard(_) if later.is_empty() => return Err(CorrectionError::LatestReading),
+            WaitingRecount::NewDiscard(name) => {
+                self.queue_neighbours(Some(&name), &reach);
+                self.after.insert(name.clone(), subject);
+                self.recount(&name, readings, &reach)?;
+            }
+            WaitingRecount::Known(name) => self.recount(&name, readings, &reach)?,
+            WaitingRecount::Removed(_) if has_reading(readings, core.start) => self.queue_neighbours(None, &reach),
+            // Without the readings, a quarter that was recounted for several of them cannot be taken apart again.
+            WaitingRecount::Removed(_) => self.after.retain(|_, other| {
+                let mut quarters = other.quarter_starts();
+                !quarters.any(|start| subject.quarter_starts().any(|own| own == start))
+            }),
+        }
+        Ok(())
+    }
+
+    /// Lets the corrections near a changed one wait for a recount, except for the one called `changed`.
+    fn queue_neighbours(&mut self, changed: Option<&String>, reach: &Range<i64>) {
+        let quarters = reach.start..quarter_of(reach.end) + QUARTER_HOUR;
+        for (name, other) in &self.after {
+            let is_near = other.core_times().is_some() && other.overlaps(&quarters);
+            if is_near && Some(name) != changed {
+                self.waiting.push(WaitingRecount::Known(name.clone()));
+            }
+        }
+    }
+
+    /// Renews what a correction holds of the readings. A discarded reading can change the quarters within `reach`.
+    fn recount(&mut self, name: &str, readings: &[(i64, Sample)], reach: &Range<i64>) -> Result<(), Error> {
+        let discarded = Vec::from_iter(self.after.values().filter_map(Correction::discarded_run));
+        let kept = readings
+            .iter()
+            .filter(|(at, sample)| sample.number().is_none() || !discarded.iter().any(|run| run.times.contains(at)));
+        let now = self.now;
+        let Some(Correction { kind, from, made_at, .. }) = self.after.get_mut(name) else {
+            return Ok(());
+        };
+
+        match kind {
+            CorrectionKind::Amount { seen, .. } => {
+                let counted = count_quarters(kept.filter(|(at, _)| at <= made_at))?;
+                *seen = counted.get(&quarter_of(*made_at)).copied().or(*seen);
+            }
+            CorrectionKind::Discard { quarters, counted_until, .. } if has_reading(readings, *from) => {
+                *counted_until = readings.last().map_or(*from, |(at, _)| *at);
+                let without = count_quarters(kept)?;
+                let with = count_quarters(readings.iter())?;
+
+                // A provider can be a little behind its module, so a quarter stays open for an hour after its end.
+                let is_open = |start: i64| start == quarter_of(*counted_until) && now < start + QUARTER_HOUR + HOUR;
+                let recounted = with.range(reach.clone()).filter_map(|(&start, &original)| {
+                    let amounts = without.get(&start).copied().unwrap_or_default();
+                    let seen = is_open(start).then_some(original);
+                    (amounts != original).then_some(RecountedQuarter { start, amounts, seen })
+                });
+                *quarters = recounted.collect();
+            }
+            // The readings have been deleted, so the former recount stays.
+            CorrectionKind::Discard { .. } => {}
+        }
+        Ok(())
+    }
+}
+
+fn has_reading(readings: &[(i64, Sample)], at: i64) -> bool {
+    readings.binary_search_by_key(&at, |&(at, _)| at).is_ok()
+}
+
+/// Gives a new discard the value of its reading, and extends it to the repeats of that value on both sides.
+fn extend_to_run(discard: &mut Correction, readings: &[(i64, Sample)]) -> Result<(), Error> {
+    let mut runs = readings.chunk_by(|(_, one), (_, next)| one == next);
+    let run = runs.find(|run| has_reading(run, discard.from));
+    let Some(run @ [(first_at, Sample::Number(number)), ..]) = run else {
+        return Err(invalid(
+            "discard",
+            "no reading is stored for this time: use a time from /api/history, or correct the period",
+        ));
+    };
+
+    discard.from = *first_at;
+    discard.to = run[run.len() - 1].0 + 1;
+    if let CorrectionKind::Discard { value, .. } = &mut discard.kind {
+        *value = *number;
+    }
+    Ok(())
+}
+
+/// Returns the times of the readings whose number differs from the one before.
+fn times_of_changes(readings: &[(i64, Sample)]) -> Vec<i64> {
+    let mut numbers = Vec::from_iter(readings.iter().filter_map(|(at, sample)| Some((*at, sample.number()?))));
+    numbers.dedup_by_key(|&mut (_, number)| number);
+    numbers.into_iter().map(|(at, _)| at).collect()
+}
+
+/// Returns the consumption of each quarter hour, in the unit of the last reading.
+fn count_quarters<'a>(readings: impl Iterator<Item = &'a (i64, Sample)>) -> Result<BTreeMap<i64, Amounts>, Error> {
+    let mut summaries = Summaries::default();
+    for (at, sample) in readings {
+        summaries.add_sample(*at, sample);
+    }
+
+    // JSON has no infinite numbers, so the settings could not be read again.
+    let quarters = BTreeMap::from_iter(summaries.quarters());
+    let is_finite = |amounts: &Amounts| (amounts.net + amounts.plain + amounts.checked).is_finite();
+    if !quarters.values().all(is_finite) {
+        let detail = "its readings around this time are too large to count: correct the period once it has ended";
+        return Err(invalid("point", detail));
+    }
+    Ok(quarters)
+}

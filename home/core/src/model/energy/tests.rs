@@ -1,0 +1,269 @@
+//! Tests corrections, the guessed roles of meters, and the overview of a house.
+
+use serde_json::{Value, json};
+
+use super::overview::OverviewCount;
+use super::plan::{CorrectionError, CorrectionPlan};
+use crate::model::DAY;
+use crate::model::point::Description;
+use crate::model::settings::Settings;
+use crate::model::summary::consumption::ConsumptionQuery;
+use crate::model::summary::tests::{StoredSummaries, samples};
+use crate::model::summary::{HOUR, Sample};
+use crate::model::view::DeviceView;
+
+const MINUTE: i64 = 60_000;
+
+/// A meter with its history and the settings of its home. Its first reading is at the time 0.
+#[derive(Default)]
+struct Meter {
+    readings: Vec<(i64, Sample)>,
+    stored: StoredSummaries,
+    settings: Settings,
+    /// The time of the next reading.
+    now: i64,
+    is_net: bool,
+}
+
+impl Meter {
+    fn with_readings(readings: &str, interval: i64) -> Self {
+        let mut meter = Self::default();
+        meter.report(readings, interval);
+        meter
+    }
+
+    fn report(&mut self, readings: &str, interval: i64) {
+        for sample in samples(readings) {
+            self.readings.push((self.now, sample));
+            self.stored.run_pass(&self.readings[self.readings.len() - 1..]);
+            self.now += interval;
+        }
+    }
+
+    fn put(&mut self, name: &str, mut request: Value) -> Result<(), CorrectionError> {
+        request["device"] = json!("d");
+        request["point"] = json!("p");
+        let request = serde_json::from_value(request).unwrap();
+
+        let plan = self
+            .settings
+            .level3
+            .energy
+            .plan_put(name, &request, None, self.now - 1)?;
+        self.carry_out(plan)
+    }
+
+    fn undo(&mut self, name: &str) {
+        let plan = self.settings.level3.energy.plan_removal(name, self.now - 1);
+        self.carry_out(plan.unwrap()).unwrap();
+    }
+
+    fn carry_out(&mut self, mut plan: CorrectionPlan) -> Result<(), CorrectionError> {
+        while let Some(times) = plan.wanted_times() {
+            let readings = self.readings.iter().filter(|(at, _)| times.contains(at));
+            plan.handle_readings(&Vec::from_iter(readings.cloned()))?;
+        }
+        self.settings.level3.energy.apply(&plan)?;
+
+        // The other side gets the settings as they are stored.
+        self.settings = serde_json::from_str(&self.settings.to_json().unwrap()).unwrap();
+        self.settings.level3.energy.check_form().unwrap();
+        Ok(())
+    }
+
+    /// Returns the amounts of the periods from the time `from` to the last reading.
+    fn amounts_from(&self, from: i64, by: &str, counting: &str) -> Vec<f64> {
+        let query = json!({ "device": "d", "point": "p", "by": by, "from": from, "counting": counting });
+        let query: ConsumptionQuery = serde_json::from_value(query).unwrap();
+        let counter = if self.is_net { "net" } else { "increasing" };
+        let description = describe("d", "p", "kWh", counter);
+
+        let query = query.prepare(Some(&description), &self.settings, self.now - 1).unwrap();
+        let summaries = self.stored.load(vec![query.meter.days.clone()]);
+        let answer = json!(query.answer(&summaries));
+        let periods = answer["periods"].as_array().unwrap().iter();
+        periods.filter_map(|period| period["amount"].as_f64()).collect()
+    }
+
+    /// Asserts the amounts of all periods in both ways of counting.
+    #[track_caller]
+    fn assert_amounts(&self, by: &str, expected: &[f64]) {
+        for counting in ["plain", "checked"] {
+            assert_eq!(self.amounts_from(0, by, counting), expected, "{counting}");
+        }
+    }
+}
+
+fn describe(device: &str, point: &str, unit: &str, counter: &str) -> Description {
+    let description = json!({
+        "device": device, "point": point, "name": point, "type": "number", "writable": false, "reports": true,
+        "unit": unit, "counter": counter,
+    });
+    serde_json::from_value(description).unwrap()
+}
+
+#[test]
+fn a_discarded_reading_stays_out_after_the_readings_are_gone_and_can_come_back() {
+    let mut meter = Meter::with_readings("9 10 900 900 0.5 1", 12 * HOUR);
+    meter.assert_amounts("day", &[1.0, 890.0, 1.0]);
+
+    meter.put("spike", json!({ "discard": 36 * HOUR })).unwrap();
+    meter.readings.clear();
+    meter.assert_amounts("day", &[1.0, 0.0, 1.0]);
+
+    meter.report("kWh>Wh 1500", HOUR);
+    meter.assert_amounts("day", &[1000.0, 0.0, 1000.0, 500.0]);
+
+    meter.undo("spike");
+    meter.assert_amounts("day", &[1000.0, 890_000.0, 1000.0, 500.0]);
+}
+
+#[test]
+fn neighbouring_discards_can_be_undone_in_any_order() {
+    for interval in [1, 10 * MINUTE, HOUR] {
+        let mut meter = Meter::with_readings("100 101 7 900 102", interval);
+        meter.put("low", json!({ "discard": 2 * interval })).unwrap();
+        meter.put("high", json!({ "discard": 3 * interval })).unwrap();
+        meter.report("103", interval);
+        meter.assert_amounts("day", &[3.0]);
+
+        meter.undo("low");
+        assert_eq!(meter.amounts_from(0, "day", "plain"), [104.0]);
+        meter.undo("high");
+        assert_eq!(meter.amounts_from(0, "day", "plain"), [1004.0]);
+    }
+}
+
+#[test]
+fn a_false_first_reading_can_be_discarded_but_not_the_latest() {
+    let mut meter = Meter::with_readings("0 549.7 549.8 9999", MINUTE);
+    meter.put("first", json!({ "discard": 0 })).unwrap();
+
+    let latest = json!({ "discard": 3 * MINUTE });
+    assert_eq!(meter.put("latest", latest.clone()), Err(CorrectionError::LatestReading));
+    meter.report("549.9", MINUTE);
+    meter.put("latest", latest.clone()).unwrap();
+    meter.assert_amounts("day", &[0.2]);
+
+    assert_eq!(meter.put("latest", latest.clone()), Ok(()));
+    let already_discarded = CorrectionError::AlreadyDiscarded("latest".to_owned());
+    assert_eq!(meter.put("again", latest), Err(already_discarded));
+    assert_eq!(
+        meter.put("first", json!({ "discard": MINUTE })),
+        Err(CorrectionError::NameTaken)
+    );
+}
+
+#[test]
+fn a_corrected_amount_cuts_the_outlier_or_raises_all_hours() {
+    let mut meter = Meter::with_readings("0 1 5001 5003 5004", 6 * HOUR);
+    let day = |amount: f64| json!({ "from": 0, "to": DAY, "amount": amount });
+
+    meter.put("lower", day(6.0)).unwrap();
+    meter.assert_amounts("day", &[6.0, 1.0]);
+    let later_hours = meter.amounts_from(12 * HOUR, "hour", "checked");
+    assert_eq!([later_hours[0], later_hours[6]], [3.0, 2.0]);
+
+    meter.put("higher", day(10_006.0)).unwrap();
+    assert_eq!(meter.settings.level3.energy.len(), 1);
+    assert_eq!(meter.amounts_from(18 * HOUR, "hour", "checked")[0], 4.0);
+
+    meter.undo("higher");
+    meter.assert_amounts("day", &[5003.0, 1.0]);
+}
+
+#[test]
+fn consumption_after_the_correction_of_today_comes_on_top() {
+    let mut meter = Meter::with_readings("100 101 5000", MINUTE);
+    meter
+        .put("today", json!({ "from": 0, "to": DAY, "amount": 2 }))
+        .unwrap();
+    meter.assert_amounts("day", &[2.0]);
+
+    meter.report("5001 7 5002", MINUTE);
+    meter.put("low", json!({ "discard": 4 * MINUTE })).unwrap();
+    meter.report("5003 5004", HOUR);
+    meter.assert_amounts("day", &[6.0]);
+}
+
+#[test]
+fn a_false_reading_of_a_net_counter_spoils_neither_day() {
+    let mut meter = Meter::with_readings("500 499 498 0 0 501 502", 6 * HOUR);
+    meter.is_net = true;
+
+    assert_eq!(meter.amounts_from(0, "day", "plain"), [-500.0, 502.0]);
+    assert_eq!(meter.amounts_from(0, "day", "checked"), [-2.0, 4.0]);
+    assert_eq!(meter.amounts_from(DAY, "day", "checked"), [4.0]);
+}
+
+/// Returns the overview of a day. Each meter is its device, point, unit, kind and readings, which are an hour apart.
+fn overview(setup: Value, meters: &[[&str; 5]]) -> Value {
+    let mut settings = Settings::default();
+    settings.level3.energy.setup = serde_json::from_value(setup).unwrap();
+
+    let mut devices = Vec::new();
+    for points in meters.chunk_by(|one, next| one[0] == next[0]) {
+        let descriptions = Vec::from_iter(points.iter().map(|it| describe(it[0], it[1], it[2], it[3])));
+        let states = Vec::from_iter(descriptions.iter().map(|description| (description, None, None, true)));
+        devices.push(DeviceView::new(points[0][0], None, &settings).with_points(&states, &settings, 0));
+    }
+
+    let query = serde_json::from_value(json!({ "from": 0 })).unwrap();
+    let mut count = OverviewCount::new(&query, &settings, &devices, DAY - 1).unwrap();
+    for index in 0..count.meters().len() {
+        let wanted = &count.meters()[index];
+        let meter = meters.iter().find(|it| it[0] == wanted.device && it[1] == wanted.point);
+        let history = Meter::with_readings(meter.unwrap()[4], HOUR);
+        count.add_summaries(&history.stored.load(vec![wanted.days.clone()]));
+    }
+    json!(count.finish())
+}
+
+/// Returns the device, point and role of each meter of an overview.
+fn roles(overview: &Value) -> Vec<String> {
+    let meters = overview["meters"].as_array().unwrap().iter();
+    let words = meters.map(|meter| ["device", "point", "role"].map(|field| meter[field].as_str().unwrap()));
+    words.map(|words| words.join(" ")).collect()
+}
+
+#[test]
+fn a_house_adds_its_guessed_meters_up_in_one_unit() {
+    let meters = [
+        ["fridge", "energy", "Wh", "increasing", "0 400 900"],
+        ["fridge", "energy_today", "Wh", "increasing", "0 400 900"],
+        ["fridge", "ret_aenergy", "Wh", "increasing", "0 0"],
+        ["grid", "ExportActive", "kWh", "increasing", "50 53"],
+        ["grid", "Total", "MWh", "increasing", "2 2.004 65535 2.01"],
+        ["oven", "energy", "kWh", "increasing", "7 9"],
+        ["pv_roof", "energy", "kWh", "increasing", "100 105"],
+        ["water", "total", "L", "increasing", "1 2"],
+    ];
+    let house = overview(json!({ "price": 0.3, "export_price": 0.1 }), &meters);
+
+    let total = json!({ "import": 10.0, "export": 3.0, "solar": 5.0, "use": 12.0, "consumers": 2.9, "cost": 2.7 });
+    assert_eq!(house["total"], total);
+    let expected_roles = [
+        "grid Total import",
+        "grid ExportActive export",
+        "pv_roof energy solar",
+        "oven energy consumer",
+        "fridge energy consumer",
+        "fridge ret_aenergy ignored",
+        "fridge energy_today ignored",
+    ];
+    assert_eq!(roles(&house), expected_roles);
+}
+
+#[test]
+fn a_chosen_net_meter_measures_both_directions_and_silences_guesses() {
+    let meters = [
+        ["cellar", "balance", "kWh", "net", "100 104 101 102"],
+        ["grid", "total", "kWh", "increasing", "1 2"],
+    ];
+    let setup = json!({ "meters": [{ "device": "cellar", "point": "balance", "role": "import" }] });
+    let house = overview(setup, &meters);
+
+    let total = json!({ "import": 5.0, "export": 3.0, "solar": null, "use": 2.0, "consumers": null, "cost": null });
+    assert_eq!(house["total"], total);
+    assert_eq!(roles(&house), ["cellar balance import", "grid total ignored"]);
+}
