@@ -1,113 +1,102 @@
-// What a counter has added up per day or month, and the view of all counters.
-import { computed, ref, shallowRef, watch } from './vendor/vue.js'
-import { pointTitle, pointsOf, things } from './house.js'
-import { PointPicker } from './pickers.js'
+// What one counter has added up per hour, day or month. False readings are left out.
+import { computed, ref } from './vendor/vue.js'
+import { PeriodCorrection, canCorrect, periodLabel, useCorrected } from './corrections.js'
 import { browserZone } from './place.js'
 import { place, resource, useCurrent } from './stored.js'
-import { MINUTE, deviceLink, valueText } from './texts.js'
-import { sections } from './traits.js'
+import { MINUTE, valueText } from './texts.js'
 import { More, Problem, usePaging } from './widgets.js'
 
 const PERIODS_PER_PAGE = 12
-const COUNTERS_PER_PAGE = 6
 
-// The dates are the home's already. `Date` reads them as UTC.
-const FORMATS = {
-  day: new Intl.DateTimeFormat(undefined, { timeZone: 'UTC', weekday: 'short', month: 'short', day: 'numeric' }),
-  month: new Intl.DateTimeFormat(undefined, { timeZone: 'UTC', year: 'numeric', month: 'short' }),
+/**
+ * The periods to show. Without `from` and `to` they are the latest ones.
+ * @typedef {{ by: 'hour' | 'day' | 'month', from?: number, to?: number }} Span
+ */
+
+/** Returns the home's time zone once it is known, or else the browser's. */
+export function useZone() {
+  if (!place.isLoading) useCurrent(place, MINUTE)
+  return computed(() => place.data && (place.data.zone ?? browserZone))
+}
+
+/** Rounds an amount to the digits that matter beside the largest one. @param {number} amount @param {number} most */
+export function shortAmount(amount, most) {
+  if (Math.abs(amount) < 1) return Number(amount.toPrecision(3))
+  return Number(amount.toFixed(most >= 100 && Math.abs(amount) >= 100 ? 0 : 2))
 }
 
 /**
  * Returns the periods since the first with readings, newest first.
- * @param {{ date: string, amount: ?number }[]} periods @param {'day' | 'month'} by
+ * @param {import('./corrections.js').Period[]} periods
  */
-function barsOf(periods, by) {
+function barsOf(periods) {
   const first = periods.findIndex(period => period.amount !== null)
   const most = Math.max(...periods.map(period => Math.abs(period.amount))) || 1
-  const digits = most >= 100 ? 0 : most >= 1 ? 2 : 3
-  return (first < 0 ? [] : periods.slice(first)).reverse().map(({ date, amount }) => ({
-    date,
-    label: FORMATS[by].format(new Date(date)),
-    amount: amount && Number(Math.abs(amount) < 1 ? amount.toPrecision(3) : amount.toFixed(digits)),
-    width: `${100 * Math.abs(amount) / most}%`,
+  return (first < 0 ? [] : periods.slice(first)).reverse().map(period => ({
+    period,
+    label: periodLabel(period),
+    amount: period.amount && shortAmount(period.amount, most),
+    width: `${100 * Math.abs(period.amount) / most}%`,
+    note: period.corrected ? 'Corrected' : period.irregular ? 'False readings left out' : '',
   }))
 }
 
-const Bars = {
-  components: { More, Problem },
-  props: { point: Object, by: String, zone: String },
-  setup({ point, by, zone }) {
-    const query = new URLSearchParams({ device: point.device, point: point.id, by, zone })
-    const table = resource(() => `consumption?${query}`)
-    useCurrent(table, MINUTE)
-    const bars = computed(() => barsOf(table.data?.periods ?? [], by))
-    return { table, valueText, browserZone, ...usePaging(bars, PERIODS_PER_PAGE) }
+export const PeriodChoice = {
+  props: { by: String },
+  emits: ['choose'],
+  template: `
+    <div class="segments" role="group" aria-label="Period">
+      <button v-for="it in ['hour', 'day', 'month']" :aria-pressed="it === by" @click="$emit('choose', it)">
+        Per {{ it }}
+      </button>
+    </div>`,
+}
+
+// The owner can open a period to correct it.
+export const Bars = {
+  components: { More, PeriodCorrection, Problem },
+  props: { point: Object, span: Object, zone: String },
+  setup(props) {
+    const table = resource(() => {
+      const { point, span, zone } = props
+      const query = { device: point.device, point: point.id, ...span, zone, counting: 'checked' }
+      return `consumption?${new URLSearchParams(query)}`
+    })
+    useCorrected(table)
+    const bars = computed(() => barsOf(table.data?.periods ?? []))
+    return { table, canCorrect, valueText, opened: ref(null), ...usePaging(bars, PERIODS_PER_PAGE) }
   },
   template: `
     <problem :text="table.failure" />
     <p v-if="!shown.length && !table.failure" class="quiet">{{ table.data ? 'Nothing counted yet.' : 'Loading…' }}</p>
-    <ol class="bars">
-      <li v-for="{ date, label, amount, width } in shown" :key="date">
-        <time :datetime="date">{{ label }}</time>
-        <span :class="['bar', { negative: amount < 0 }]" :style="{ width }"></span>
-        <bdi :class="{ quiet: amount === null }">{{ amount === null ? 'No readings' : valueText(point, amount) }}</bdi>
+    <ol class="amounts periods">
+      <li v-for="{ period, label, amount, width, note } in shown" :key="period.from">
+        <component :is="canCorrect ? 'button' : 'div'" class="row"
+          :aria-expanded="canCorrect ? opened === period.from : null"
+          @click="opened = opened === period.from ? null : period.from">
+          <span><time :datetime="period.date">{{ label }}</time> <small v-if="note">{{ note }}</small></span>
+          <bdi :class="['amount', { quiet: amount === null }]">
+            {{ amount === null ? 'No readings' : valueText(point, amount) }}
+          </bdi>
+          <span :class="['bar', { negative: amount < 0 }]" :style="{ width }"></span>
+        </component>
+        <period-correction v-if="canCorrect && opened === period.from" :point="point" :period="period" :zone="zone"
+          @done="opened = null" />
       </li>
     </ol>
     <more :hidden="hidden" @click="showMore" />
-    <small v-if="zone !== browserZone">Time zone: {{ zone }}</small>`,
+    <small v-if="canCorrect && shown.length">Is an amount wrong? Choose it to correct it.</small>`,
 }
 
 export const Consumption = {
-  components: { Bars, Problem },
+  components: { Bars, PeriodChoice, Problem },
   props: { point: Object },
-  setup() {
-    if (!place.isLoading) useCurrent(place, MINUTE)
-    return { by: ref('day'), place, zone: computed(() => place.data?.zone ?? browserZone) }
-  },
+  setup: () => ({ by: ref('day'), place, browserZone, zone: useZone() }),
   template: `
     <div class="history">
-      <div class="segments" role="group" aria-label="Period">
-        <button v-for="it in ['day', 'month']" :aria-pressed="it === by" @click="by = it">Per {{ it }}</button>
-      </div>
-      <bars v-if="place.data" :key="point.key + by + zone" :point="point" :by="by" :zone="zone" />
+      <period-choice :by="by" @choose="by = $event" />
+      <bars v-if="zone" :key="point.key + point.unit + by + zone" :point="point" :span="{ by }" :zone="zone" />
       <problem v-else :text="place.failure" />
-    </div>`,
-}
-
-// Devices also count their uptime and their restarts.
-function countersOf(thing) {
-  const { main, diagnostics } = sections(pointsOf(thing))
-  return [...main, ...diagnostics.filter(point => point.class === 'energy')].filter(point => point.counter)
-}
-
-export const Energy = {
-  components: { Consumption, More, PointPicker },
-  setup() {
-    const [counters, other] = [shallowRef([]), shallowRef(null)]
-    // Reports do not make the list again.
-    watch(things, all => { counters.value = all.flatMap(countersOf) }, { immediate: true })
-    const accepts = point => point.type === 'number'
-    return { other, accepts, deviceLink, pointTitle, ...usePaging(counters, COUNTERS_PER_PAGE) }
-  },
-  template: `
-    <div class="stack">
-      <div class="heading"><h1>Energy</h1></div>
-      <p v-if="!shown.length" class="quiet">No device says that it counts energy, gas or water.</p>
-      <div class="cards">
-        <article v-for="point in shown" :key="point.key" class="card device" :data-counter="point.device">
-          <h3>
-            <a :href="deviceLink(point.device)"><bdi class="clamp">{{ pointTitle(point.device, point.id) }}</bdi></a>
-          </h3>
-          <consumption :point="point" />
-        </article>
-        <section class="card fields other-meter">
-          <h2>Another meter</h2>
-          <p class="quiet">Any number that counts up can be read as a meter.</p>
-          <point-picker :clause="{ device: other?.device, point: other?.id }" path="meter" :accepts="accepts"
-            @pick="other = $event" />
-          <consumption v-if="other" :point="other" />
-        </section>
-      </div>
-      <more :hidden="hidden" @click="showMore" />
+      <p v-if="zone && zone !== browserZone"><small>Time zone: {{ zone }}</small></p>
     </div>`,
 }
