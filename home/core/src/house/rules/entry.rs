@@ -31,6 +31,8 @@ pub(super) struct RuleEntry {
     pub(super) due_at: i64,
     /// True if all conditions of a rule with `keep` are known to hold.
     pub(super) conditions_hold: bool,
+    /// True if the conditions hold by saved values, and the rule waits for fresh ones after a start of the module.
+    pub(super) awaits_fresh_values: bool,
     /// The point that has just changed a condition, with the position of that condition.
     pub(super) causing_point: Option<(PointHandle, usize)>,
     /// The names of the rules that have led to this rule's present run.
@@ -64,6 +66,7 @@ impl RuleEntry {
             is_dirty: false,
             due_at: now.ticks,
             conditions_hold: false,
+            awaits_fresh_values: false,
             causing_point: None,
             chain: RuleChain::new(),
             ending_chain: RuleChain::new(),

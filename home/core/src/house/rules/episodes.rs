@@ -29,9 +29,10 @@ impl RuleEntry {
                 .find_point(&test.device, &test.point)
                 .is_ok_and(|(_, point)| !point.has_fresh_report)
         };
-        if now.ticks < house.started_at + RECONNECT_WAIT
-            && self.rule.point_tests().any(|(_, test)| lacks_fresh_report(test))
-        {
+        let must_wait = now.ticks < house.started_at + RECONNECT_WAIT
+            && self.rule.point_tests().any(|(_, test)| lacks_fresh_report(test));
+        self.awaits_fresh_values = must_wait && truth == Truth::True;
+        if must_wait {
             self.conditions_hold = false;
             self.wake_at(house.started_at + RECONNECT_WAIT);
         }

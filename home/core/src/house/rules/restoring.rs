@@ -69,6 +69,13 @@ impl RuleEngine {
             }
         }
 
+        // A rule that is about to act may want something else for the same point, and must go first.
+        let start_end = house.started_at + RECONNECT_WAIT;
+        if now.ticks < start_end && self.entries.iter().any(|entry| entry.awaits_fresh_values) {
+            house.holds.due_at = house.holds.due_at.min(start_end);
+            return;
+        }
+
         // All claims have ended first, so that the brightness of a lamp knows whether the lamp goes off.
         for index in (0..house.holds.holds.len()).rev() {
             self.pursue_restoration(house, index, now);

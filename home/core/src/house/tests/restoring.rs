@@ -149,6 +149,22 @@ fn restoring_outlasts_a_restart_and_an_absence_and_reports_the_delay() {
 }
 
 #[test]
+fn a_start_does_not_restore_what_a_rule_is_about_to_set_again() {
+    let mut home = home_with_airing();
+    home.report_and_wait("left", "ON");
+
+    // The backup of a module has the earlier values, but no episodes.
+    home.disk.states.remove("rule/airing");
+    home.restart(10_000);
+    home.run_for(10_000);
+    home.report_and_wait("left", "OFF");
+    assert_eq!(
+        home.take_commands(),
+        ["0 radiator 5", "25 radiator 5", "30 radiator 21"]
+    );
+}
+
+#[test]
 fn overlapping_rules_end_with_the_value_from_before_both() {
     for (first_to_end, second_to_end, expected) in [
         ("left", "motion", vec!["30 radiator 21"]),
