@@ -27,6 +27,7 @@ mod quota;
 mod rules;
 #[cfg(test)]
 mod tests;
+mod unit_marks;
 mod unsaved;
 mod views;
 mod virtual_points;
@@ -247,7 +248,10 @@ impl House {
     /// Applies a change that the translator has derived from a message.
     fn apply_change(&mut self, change: DeviceChange, now: Now) {
         match change {
-            DeviceChange::Described(handle, description) => self.describe_point(handle, *description),
+            DeviceChange::Described(handle, description) => {
+                self.describe_point(handle, *description);
+                self.mark_changed_unit(handle, now);
+            }
             DeviceChange::Removed(handle) => self.remove_point(handle),
             DeviceChange::Report { point, value, fresh: true } => self.on_report(point, value, now),
             DeviceChange::Report { point, value, fresh: false } => self.on_replay(point, value),

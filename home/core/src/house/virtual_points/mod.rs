@@ -158,7 +158,7 @@ impl House {
         self.virtual_points.dependents.clear();
         let mut computed = Vec::new();
         for (name, definition) in definitions {
-            let handle = self.describe_virtual_point(name, definition);
+            let handle = self.describe_virtual_point(name, definition, now);
             if definition.is_stored() {
                 self.prepare_stored_point(handle, definition, now);
                 continue;
@@ -179,7 +179,7 @@ impl House {
     }
 
     /// Gives a virtual point the description that follows from its definition, and returns its handle.
-    fn describe_virtual_point(&mut self, name: &str, definition: &VirtualPoint) -> PointHandle {
+    fn describe_virtual_point(&mut self, name: &str, definition: &VirtualPoint, now: Now) -> PointHandle {
         let handles = &mut self.virtual_points.handles;
         let handle = *handles
             .entry(name.to_owned())
@@ -188,6 +188,7 @@ impl House {
         let description = definition.description(name);
         if self.point(handle).is_none_or(|point| point.description != description) {
             self.describe_point(handle, description);
+            self.mark_changed_unit(handle, now);
         }
         handle
     }
