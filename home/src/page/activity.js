@@ -4,7 +4,7 @@ import { sentence, session, useTask } from './api.js'
 import { recent, refreshRecent } from './commands.js'
 import { findPoint, link } from './house.js'
 import { PointName } from './point.js'
-import { skipped, useCurrent } from './stored.js'
+import { ruleTitle, rules, skipped, useCurrent } from './stored.js'
 import { exactMoment, valueText } from './texts.js'
 import { More, Problem, usePaging } from './widgets.js'
 
@@ -15,10 +15,16 @@ const STATES = {
   unconfirmed: 'Not confirmed', expired: 'Expired', refused: 'Refused',
 }
 
+/** @param {{ by: string, by_title?: string }} command */
+function senderOf({ by, by_title }) {
+  const rule = /^rule:(.+)/.exec(by)?.[1]
+  return rule ? `the rule “${by_title ?? ruleTitle(rule)}”` : by
+}
+
 const Command = {
   components: { PointName },
   props: { command: Object },
-  setup: () => ({ exactMoment, findPoint, sentence, STATES, valueText }),
+  setup: () => ({ exactMoment, findPoint, senderOf, sentence, STATES, valueText }),
   template: `
     <li>
       <p>
@@ -27,7 +33,7 @@ const Command = {
       </p>
       <p class="quiet">
         <span :class="['tag', command.state]">{{ STATES[command.state] ?? command.state }}</span>
-        {{ exactMoment(command.at) }}, by {{ command.by.replace(/^rule:/, 'the rule ') }}
+        {{ exactMoment(command.at) }}, by <bdi>{{ senderOf(command) }}</bdi>
       </p>
       <p v-if="command.reason" class="quiet">{{ sentence(command.reason) }}</p>
     </li>`,
@@ -41,6 +47,7 @@ export const Activity = {
     load()
     watch(() => link.state === 'live', isLive => isLive && load())
     if (session.role !== 'guest') useCurrent(skipped, SKIPPED_INTERVAL)
+    if (session.role === 'owner') useCurrent(rules)
     const commands = usePaging(recent, ENTRIES_PER_PAGE)
     const topics = usePaging(computed(() => skipped.data ?? []), ENTRIES_PER_PAGE)
     return { session, skipped, failure, isBusy, commands, topics, sentence }

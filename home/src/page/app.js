@@ -1,20 +1,21 @@
 // The frame of the page. The address behind # is a key, or names a view, such as #/devices/lamp.
 import { computed, createApp, nextTick, shallowRef, watch } from './vendor/vue.js'
 import { Activity } from './activity.js'
-import { isProvider, session, signIn, signOut, storedKey } from './api.js'
+import { hasLevel3, isProvider, session, signIn, signOut, storedKey } from './api.js'
 import { Notice, pinned } from './attention.js'
 import { Channels } from './channels.js'
 import { attempts, isFailure } from './commands.js'
 import { Device } from './device.js'
 import { Devices } from './devices.js'
 import { Energy } from './energy.js'
-import { link, thingOf } from './house.js'
+import { isLockedOut, link, thingOf } from './house.js'
 import { Install } from './install.js'
 import { Keys } from './keys.js'
 import { Place } from './place.js'
 import { Outcome, PointName, shownPoints } from './point.js'
 import { Rules } from './rules.js'
 import { Scenes } from './scenes.js'
+import { Virtuals } from './virtual.js'
 import { SignIn } from './widgets.js'
 
 const OWNER = ['owner']
@@ -24,6 +25,7 @@ const VIEWS = [
   { path: 'energy', title: 'Energy', component: Energy, roles: ['owner', 'member'] },
   { path: 'rules', title: 'Rules', component: Rules, roles: OWNER },
   { path: 'scenes', title: 'Scenes', tab: 'Rules', component: Scenes, roles: OWNER },
+  { path: 'virtual', title: 'Virtual points', tab: 'Rules', component: Virtuals, roles: OWNER, needs: hasLevel3 },
   { path: 'activity', title: 'Activity', component: Activity },
   { path: 'notifications', title: 'Notifications', tab: 'Settings', component: Channels, roles: OWNER },
   { path: 'place', title: 'Place', tab: 'Settings', component: Place, roles: OWNER },
@@ -46,17 +48,19 @@ function readAddress() {
   }
 }
 
-const views = computed(() => VIEWS.filter(view => view.roles?.includes(session.role) ?? true))
+const views = computed(() =>
+  VIEWS.filter(view => (view.roles?.includes(session.role) ?? true) && (view.needs?.value ?? true)))
 const menu = computed(() => views.value.filter((view, index, all) => view.tab !== all[index - 1]?.tab))
 const place = computed(() => {
   const [path, ...rest] = words.value
   const [view, id] = [views.value.find(view => view.path === path) ?? VIEWS[0], rest[0]]
   const key = words.value.join('/')
-  if (view.path === 'rules') return { ...view, key, props: { words: rest } }
+  if (['rules', 'virtual'].includes(view.path)) return { ...view, key, props: { words: rest } }
   if (path !== 'devices' || !id) return { ...view, key: view.path }
   return { ...view, key, title: thingOf(id)?.name ?? 'Device', component: Device, props: { id } }
 })
-const siblings = computed(() => words.value[1] ? [] : views.value.filter(view => view.tab === place.value.tab))
+const siblings = computed(() =>
+  words.value[1] && words.value[0] !== 'virtual' ? [] : views.value.filter(view => view.tab === place.value.tab))
 
 const trouble = computed(() => {
   if (link.state === 'lost') {
@@ -92,8 +96,8 @@ watch(() => session.key && place.value.key, async (key, previous) => {
 })
 
 createApp({
-  components: { Notice, Outcome, PointName, SignIn },
-  setup: () => ({ session, link, menu, place, siblings, pinned, trouble, failuresElsewhere, signOut }),
+  components: { Keys, Notice, Outcome, PointName, SignIn },
+  setup: () => ({ session, link, menu, place, siblings, pinned, trouble, failuresElsewhere, isLockedOut, signOut }),
   template: `
     <header v-if="session.key">
       <span class="brand">Home</span>
@@ -125,6 +129,7 @@ createApp({
         The owner's key is in the file <code>owner-key</code> in the module's data folder. Everyone else gets a link
         from the owner.
       </sign-in>
+      <keys v-else-if="isLockedOut && !link.isLoaded" />
       <component v-else-if="link.isLoaded" :is="place.component" v-bind="place.props" :key="place.key" />
       <p v-else-if="!trouble" class="quiet">Loading…</p>
     </main>`,

@@ -1,15 +1,16 @@
 // The fields of a rule's conditions and actions.
 import { computed } from './vendor/vue.js'
-import { session } from './api.js'
-import { DAYS, isSolar, setPoint, watchPoint } from './drafts.js'
+import { hasLevel3, session } from './api.js'
+import { DAYS, conditionDraft, isSolar, setPoint, watchPoint } from './drafts.js'
 import { DurationField, Field } from './forms.js'
-import { findPoint } from './house.js'
+import { findPoint, pointsOf, things } from './house.js'
 import { PointPicker, ValueField } from './pickers.js'
 import { channels, place, scenes } from './stored.js'
-import { DAY, titleOf } from './texts.js'
-import { canConfirm } from './traits.js'
+import { DAY, entryTitle, titleOf } from './texts.js'
+import { canConfirm, compare } from './traits.js'
 
 export const DURATION_MAX = 30 * DAY
+const MEMBERS_MAX = 20
 
 // A time on the clock or by the sun. If `absent` has a word for it, the time may be empty.
 const TimeField = {
@@ -68,25 +69,78 @@ export const TimeFields = {
     </field>`,
 }
 
+// Fills an `any` with all points of one room that its form prefers, such as the windows.
+const RoomChoice = {
+  components: { Field },
+  props: { clause: Object, path: String },
+  setup({ clause, path }) {
+    const pointsIn = room => things.value.filter(it => it.room === room).flatMap(pointsOf).filter(clause.prefers)
+    const rooms = [...new Set(things.value.map(it => it.room))].filter(room => room && pointsIn(room).length)
+
+    function fill(room) {
+      clause.members = pointsIn(room)
+        .map(point => conditionDraft({ device: point.device, point: point.id, is: true, prefers: clause.prefers }))
+    }
+    return { rooms: rooms.sort(compare), fill, name: `${path}.room` }
+  },
+  template: `
+    <field v-if="rooms.length" :path="name" label="Take all of a room (optional)" class="whole">
+      <select :name="name" @change="fill($event.target.value)">
+        <option value="" disabled selected>Choose…</option>
+        <option v-for="room in rooms" :value="room">{{ room }}</option>
+      </select>
+    </field>`,
+}
+
+// `place` is where the condition stands: in `when`, in `if`, or as a `member` of an `any`.
 export const ConditionFields = {
-  components: { DurationField, Field, PointPicker, TimeFields, ValueField },
-  props: { clause: Object, path: String, isTrigger: Boolean },
-  setup: props => ({
-    point: computed(() => findPoint(props.clause.device, props.clause.point)),
-    accepts: point => canConfirm(point) && (props.isTrigger || point.type !== 'event'),
-    session, watchPoint, DURATION_MAX,
-  }),
+  name: 'ConditionFields',
+  components: { DurationField, Field, PointPicker, RoomChoice, TimeFields, ValueField },
+  props: { clause: Object, path: String, place: String },
+  setup(props) {
+    const { clause } = props
+    const isTrigger = props.place === 'when'
+    const point = computed(() => findPoint(clause.device, clause.point))
+
+    const kinds = computed(() => [
+      ['point', isTrigger ? 'A device reports something' : 'A device has a value', true],
+      ['moment', 'A time of day comes', isTrigger],
+      ['window', 'It is between two times', true],
+      ['lost', 'A device is lost', hasLevel3.value],
+      ['any', 'Any of several', hasLevel3.value && props.place !== 'member'],
+    ].filter(([kind, , isOffered]) => isOffered || kind === clause.kind))
+
+    function addMember() {
+      clause.members.push(conditionDraft({ prefers: clause.prefers }))
+    }
+    // What has been chosen so far becomes the first alternative.
+    function setKind(kind) {
+      if (kind === 'any' && !clause.members.length) {
+        const first = { ...clause, duration: 0, members: [] }
+        clause.members.push(first.kind === 'moment' ? conditionDraft() : first)
+        addMember()
+      }
+      clause.kind = kind
+    }
+
+    const isState = computed(() => clause.kind === 'point'
+      ? point.value && point.value.type !== 'event'
+      : clause.kind === 'lost' || clause.kind === 'any')
+    const hasDuration = computed(() => isTrigger && isState.value && !session.outdated)
+    return {
+      point, kinds, hasDuration, addMember, setKind, session, watchPoint, DURATION_MAX, MEMBERS_MAX,
+      accepts: it => canConfirm(it) && (it.type !== 'event' || (isTrigger && clause.kind === 'point')),
+    }
+  },
   template: `
     <field v-if="!session.outdated" :path="path" class="whole">
-      <select v-model="clause.kind" :name="path" aria-label="Kind of condition">
-        <option value="point">{{ isTrigger ? 'A device reports something' : 'A device has a value' }}</option>
-        <option v-if="isTrigger" value="moment">A time of day comes</option>
-        <option value="window">It is between two times</option>
+      <select :value="clause.kind" :name="path" aria-label="Kind of condition" @change="setKind($event.target.value)">
+        <option v-for="[kind, text] in kinds" :key="kind" :value="kind">{{ text }}</option>
       </select>
     </field>
+    <point-picker v-if="clause.kind === 'point' || clause.kind === 'lost'" :key="clause.kind" :clause="clause"
+      :path="path" :accepts="accepts" :prefers="clause.prefers" @pick="watchPoint(clause, $event)" />
     <template v-if="clause.kind === 'point'">
-      <point-picker :clause="clause" :path="path" :accepts="accepts" :prefers="clause.prefers"
-        @pick="watchPoint(clause, $event)" />
       <field v-if="point?.type === 'number'" :path="path + '.test'" label="Is">
         <select v-model="clause.test" :name="path + '.test'">
           <option value="above">Above</option><option value="below">Below</option><option value="is">Exactly</option>
@@ -94,24 +148,59 @@ export const ConditionFields = {
       </field>
       <value-field :clause="clause" :path="path + '.' + clause.test"
         :label="point?.type === 'number' ? 'Value' : 'Is'" />
-      <duration-field v-if="isTrigger && point && point.type !== 'event' && !session.outdated" v-model="clause.duration"
-        :path="path + '.for'" label="For at least (optional)" :max="DURATION_MAX" />
     </template>
-    <time-fields v-else :clause="clause" :path="path" :is-window="clause.kind === 'window'" has-days />`,
+    <field v-else-if="clause.kind === 'lost'" :path="path + '.lost'" label="Is"
+      hint="Lost means unavailable, silent for too long, or without a value.">
+      <select v-model="clause.isLost" :name="path + '.lost'">
+        <option :value="true">Lost</option><option :value="false">Not lost</option>
+      </select>
+    </field>
+    <template v-else-if="clause.kind === 'any'">
+      <room-choice v-if="clause.prefers" :clause="clause" :path="path" />
+      <fieldset v-for="(member, index) in clause.members" :key="member.key" class="member whole">
+        <legend>{{ index ? 'Or' : 'Either' }}</legend>
+        <button v-if="clause.members.length > 1" type="button" class="plain remove"
+          :aria-label="'Remove alternative ' + (index + 1)" @click="clause.members.splice(index, 1)">Remove</button>
+        <condition-fields :clause="member" :path="path + '.any[' + index + ']'" place="member" />
+      </fieldset>
+      <button v-if="clause.members.length < MEMBERS_MAX" type="button" class="plain add whole"
+        @click="addMember">Add alternative</button>
+    </template>
+    <time-fields v-else :clause="clause" :path="path" :is-window="clause.kind === 'window'" has-days />
+    <duration-field v-if="hasDuration" v-model="clause.duration" :path="path + '.for'"
+      label="For at least (optional)" :max="DURATION_MAX" />`,
+}
+
+export const MessageFields = {
+  components: { Field },
+  props: { clause: Object, path: String },
+  setup: () => ({ channels, titleOf }),
+  template: `
+    <field :path="path + '.notify'" label="Message">
+      <input v-model="clause.notify" :name="path + '.notify'" maxlength="255" required>
+    </field>
+    <field v-if="channels.data?.length" :path="path + '.channel'" label="To">
+      <select v-model="clause.channel" :name="path + '.channel'">
+        <option value="">All channels</option>
+        <option v-for="{ name } in channels.data" :value="name">{{ titleOf(name) }}</option>
+      </select>
+    </field>`,
 }
 
 export const ActionFields = {
-  components: { Field, PointPicker, ValueField },
+  components: { Field, MessageFields, PointPicker, ValueField },
   props: { clause: Object, path: String },
   setup: props => ({
     point: computed(() => findPoint(props.clause.device, props.clause.point)),
     accepts: point => point.writable,
-    canConfirm, channels, scenes, session, setPoint, titleOf,
+    isAdjustable: point => point.writable && point.type === 'number' && canConfirm(point),
+    canConfirm, entryTitle, hasLevel3, scenes, session, setPoint,
   }),
   template: `
     <field v-if="!session.outdated" :path="path" class="whole">
       <select v-model="clause.kind" :name="path" aria-label="Kind of action">
         <option value="set">Set a device</option>
+        <option v-if="hasLevel3 || clause.kind === 'step'" value="step">Raise or lower a value</option>
         <option value="scene">Run a scene</option>
         <option value="notify">Send a message</option>
       </select>
@@ -122,24 +211,27 @@ export const ActionFields = {
       <value-field v-if="point" :clause="clause" :path="path + '.value'" label="Set to" is-bounded
         :can-toggle="canConfirm(point) && !session.outdated" />
     </template>
+    <template v-else-if="clause.kind === 'step'">
+      <point-picker :clause="clause" :path="path" :accepts="isAdjustable" @pick="setPoint(clause, $event)" />
+      <field :path="path + '.step'" class="whole">
+        <span>Change{{ point?.unit ? ' (' + point.unit + ')' : '' }}</span>
+        <div class="pair">
+          <select v-model="clause.direction" :name="path + '.direction'" aria-label="Direction">
+            <option :value="1">Up by</option><option :value="-1">Down by</option>
+          </select>
+          <input v-model.number="clause.amount" :name="path + '.step'" type="number" min="0" step="any" required
+            aria-label="Size of the step">
+        </div>
+      </field>
+    </template>
     <template v-else-if="clause.kind === 'scene'">
       <field :path="path + '.scene'" label="Scene">
         <select v-model="clause.scene" :name="path + '.scene'" required>
           <option value="" disabled>{{ scenes.data?.length ? 'Choose…' : 'No scenes yet' }}</option>
-          <option v-for="{ name } in scenes.data" :value="name">{{ titleOf(name) }}</option>
+          <option v-for="scene in scenes.data" :value="scene.name">{{ entryTitle(scene) }}</option>
         </select>
       </field>
       <a v-if="!scenes.data?.length" class="rest whole" href="#/scenes">Leave this form, and make a scene first</a>
     </template>
-    <template v-else>
-      <field :path="path + '.notify'" label="Message">
-        <input v-model="clause.notify" :name="path + '.notify'" maxlength="255" required>
-      </field>
-      <field v-if="channels.data?.length" :path="path + '.channel'" label="To">
-        <select v-model="clause.channel" :name="path + '.channel'">
-          <option value="">All channels</option>
-          <option v-for="{ name } in channels.data" :value="name">{{ titleOf(name) }}</option>
-        </select>
-      </field>
-    </template>`,
+    <message-fields v-else :clause="clause" :path="path" />`,
 }

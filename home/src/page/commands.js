@@ -102,7 +102,9 @@ export const randomId = () =>
 
 function begin({ id, device, point, value }, description) {
   const key = pointKey(device, point)
-  attempts.set(key, reactive({ key, id, device, point, value, canConfirm: !description || canConfirm(description) }))
+  // Many lamps run an effect without reporting it.
+  const isConfirmable = !description || (canConfirm(description) && description.class !== 'effect')
+  attempts.set(key, reactive({ key, id, device, point, value, canConfirm: isConfirmable }))
   return attempts.get(key)
 }
 

@@ -1,43 +1,18 @@
-// The overview: what needs attention, the scenes, and all devices by room.
+// The overview: what needs attention, the scenes, the favourites, and all other devices by room.
 import { computed, ref } from './vendor/vue.js'
 import { session } from './api.js'
 import { Attention } from './attention.js'
-import { pointsOf, things } from './house.js'
-import { Point } from './point.js'
+import { Card } from './card.js'
+import { things } from './house.js'
 import { SceneButtons } from './scenes.js'
 import { skipped, useCurrent } from './stored.js'
-import { count, deviceLink, matcher } from './texts.js'
-import { cardPoints, compare } from './traits.js'
+import { count, matcher } from './texts.js'
+import { compare } from './traits.js'
 import { More, usePaging } from './widgets.js'
 
 const CARDS_PER_PAGE = 48
-const FOUND_PER_CARD = 3
-
-const Card = {
-  components: { Point },
-  props: { thing: Object, search: String },
-  setup(props) {
-    const points = computed(() => cardPoints(pointsOf(props.thing)))
-    // Further points that the search names, or one for an empty card. They may be settings, so they have no controls.
-    const found = computed(() => {
-      const title = `${props.thing.name} ${props.thing.room}`.toLowerCase()
-      const words = props.search.toLowerCase().split(/\s+/).filter(word => !title.includes(word))
-      const isNamed = point => words.some(word => point.name.toLowerCase().includes(word))
-      const others = pointsOf(props.thing).filter(point => !points.value.includes(point))
-      if (points.value.length || others.some(isNamed)) return others.filter(isNamed).slice(0, FOUND_PER_CARD)
-      return others.filter(point => point.value !== null).sort((a, b) => !!a.category - !!b.category).slice(0, 1)
-    })
-    return { points, found, deviceLink }
-  },
-  template: `
-    <article class="card device" :data-device="thing.id">
-      <h3><a :href="deviceLink(thing.id)"><bdi class="clamp">{{ thing.name }}</bdi></a></h3>
-      <ul>
-        <point v-for="point in points" :key="point.key" :point="point" />
-        <point v-for="point in found" :key="point.key" :point="point" is-read-only />
-      </ul>
-    </article>`,
-}
+// Stands for a room in the groups of cards. No real room can be confused with it.
+const FAVOURITES = Symbol('favourites')
 
 const Welcome = {
   setup() {
@@ -80,8 +55,9 @@ const byRoom = (a, b) => !a - !b || compare(a, b)
 export const Devices = {
   components: { Attention, Card, More, SceneButtons, Welcome },
   setup() {
-    const all = computed(() => [...things.value].sort((a, b) => byRoom(a.room, b.room)))
-    const rooms = computed(() => [...new Set(all.value.map(device => device.room))])
+    const all = computed(() =>
+      [...things.value].sort((a, b) => b.isFavourite - a.isFavourite || byRoom(a.room, b.room)))
+    const rooms = computed(() => [...new Set(all.value.map(device => device.room))].sort(byRoom))
     if (!rooms.value.includes(room.value) || rooms.value.length < 2) room.value = null
     const found = computed(() => {
       const matches = matcher(search.value)
@@ -90,10 +66,15 @@ export const Devices = {
     const paging = usePaging(found, CARDS_PER_PAGE, [search, room])
     const groups = computed(() => {
       const groups = new Map()
-      for (const device of paging.shown.value) groups.set(device.room, [...groups.get(device.room) ?? [], device])
+      for (const device of paging.shown.value) {
+        const group = device.isFavourite ? FAVOURITES : device.room
+        groups.set(group, [...groups.get(group) ?? [], device])
+      }
       return groups
     })
-    return { things, session, search, room, rooms, found, groups, count, ...paging }
+    const headingOf = group =>
+      group === FAVOURITES ? 'Favourites' : group || (rooms.value.length > 1 ? 'No room' : 'Devices')
+    return { things, session, search, room, rooms, found, groups, headingOf, count, ...paging }
   },
   template: `
     <h1 class="unseen">Devices</h1>
@@ -110,7 +91,7 @@ export const Devices = {
         </select>
       </div>
       <section v-for="[name, members] in groups" :key="name" class="room">
-        <h2 :class="{ unseen: !name && rooms.length === 1 }"><bdi class="clamp">{{ name || 'No room' }}</bdi></h2>
+        <h2 :class="{ unseen: !name && groups.size === 1 }"><bdi class="clamp">{{ headingOf(name) }}</bdi></h2>
         <div class="cards"><card v-for="thing in members" :key="thing.id" :thing="thing" :search="search" /></div>
       </section>
       <p v-if="!found.length" class="quiet" role="status">No device matches.</p>

@@ -1,17 +1,32 @@
 // A rule as its form holds it, and the way from and to the API's JSON. A clause has the fields of all its kinds.
-import { canConfirm, isColour } from './traits.js'
+import { canConfirm, isColour, isVirtual, optionsOf } from './traits.js'
 
 /**
  * @typedef {import('./traits.js').Point} Point
  * @typedef {(device: string, point: string) => Point | undefined} FindPoint
- * @typedef {ReturnType<typeof conditionDraft>} Condition
+ * @typedef {{ key: number, kind: string, prefers?: (point: Point) => boolean, device: string, point: string,
+ *   test: string, value: any, isLost: boolean, duration: number, members: Condition[], at: string, direction: number,
+ *   offset: number, after: string, before: string, days: string[] }} Condition
  * @typedef {ReturnType<typeof actionDraft>} Action
- * @typedef {{ when: Condition, conditions: Condition[], actions: Action[], keep: ?boolean, paused: boolean,
- *   back: ?Condition }} Draft `keep` is null until it is chosen. `back` tells when it switches back.
+ * @typedef {object} Draft
+ * @property {string} [title]
+ * @property {Condition} when
+ * @property {Condition[]} orWhen Further triggers.
+ * @property {Condition[]} conditions
+ * @property {Action[]} actions
+ * @property {?boolean} keep Null until it is chosen.
+ * @property {boolean} restore
+ * @property {number} linger
+ * @property {Condition} until The time at which a rule that begins at a time of day restores.
+ * @property {number} [interval] The shortest time between runs. Undefined stands for the API's default.
+ * @property {boolean} paused
+ * @property {?Condition} back Tells when a second rule does the opposite.
+ * @property {boolean} failsSafely True if that second rule also acts when the sensor is lost.
  */
 
+export const INTERVAL_DEFAULT = 1000
 export const DAYS = ['mon', 'tue', 'wed', 'thu', 'fri', 'sat', 'sun']
-const KEPT_COMPONENTS = ['switch', 'light', 'climate', 'water_heater']
+const KEPT_COMPONENTS = ['switch', 'light', 'climate', 'water_heater', 'fan', 'humidifier']
 // Some devices describe these as switches.
 const MOVING = /(^|[^a-z])(valve|lock|gate|door)([^a-z]|$)/i
 
@@ -19,41 +34,70 @@ let keys = 0
 
 export const testOf = condition => ['above', 'below', 'is'].find(test => test in condition)
 export const actionsOf = rule => [rule.then].flat()
+/** Returns the conditions of a rule of the API, with each `any` replaced by its members. @returns {any[]} */
+export const conditionsOf = rule => [rule.when, rule.if ?? []].flat().flatMap(it => it.any ?? [it])
 /** @param {string} [time] */
 export const isSolar = time => time === 'sunrise' || time === 'sunset'
 
-/** @param {Record<string, any>} json A condition of the API, or a part of one. */
+/** @param {Record<string, any>} json */
+function conditionKind(json) {
+  if (json.any) return 'any'
+  if ('lost' in json) return 'lost'
+  if (json.at) return 'moment'
+  return json.after || json.before || json.days ? 'window' : 'point'
+}
+
+/** @param {Record<string, any>} json A condition of the API, or a part of one. @returns {Condition} */
 export function conditionDraft(json = {}) {
   const { device = '', point = '', at = '07:00', offset = 0, days = DAYS, prefers } = json
-  const kind = json.at ? 'moment' : json.after || json.before || json.days ? 'window' : 'point'
+  const kind = conditionKind(json)
   const { after = '', before = '' } = kind === 'window' ? json : { after: '18:00', before: '23:00' }
   const test = testOf(json) ?? 'is'
   return {
     key: keys++, kind, prefers, device, point, test, value: json[test], duration: json.for ?? 0,
+    isLost: json.lost ?? true, members: (json.any ?? []).map(conditionDraft),
     at, direction: Math.sign(offset), offset: Math.abs(offset), after, before, days: [...days],
   }
 }
 
 /** @param {Record<string, any>} json An action of the API, or a part of one. */
 export function actionDraft(json = {}) {
-  const { device = '', point = '', scene = '', notify = '', channel = '', prefers } = json
-  const kind = ['scene', 'notify'].find(it => it in json) ?? 'set'
-  return { key: keys++, kind, prefers, device, point, value: json.toggle ? null : json.value, scene, notify, channel }
+  const { device = '', point = '', scene = '', notify = '', channel = '', step = 10, prefers, suggest } = json
+  const kind = ['scene', 'notify', 'step'].find(it => it in json) ?? 'set'
+  return {
+    key: keys++, kind, prefers, suggest, device, point, value: json.toggle ? null : json.value, scene, notify, channel,
+    direction: step < 0 ? -1 : 1, amount: Math.abs(step),
+  }
 }
 
 /** @returns {Draft} */
-export const ruleDraft = rule => ({
-  when: conditionDraft(rule.when),
-  conditions: (rule.if ?? []).map(conditionDraft),
-  actions: actionsOf(rule).map(actionDraft),
-  keep: Boolean(rule.keep),
-  paused: Boolean(rule.paused),
-  back: null,
-})
+export function ruleDraft(rule) {
+  const [when, ...orWhen] = [rule.when].flat().map(conditionDraft)
+  return {
+    title: rule.title,
+    when,
+    orWhen,
+    conditions: (rule.if ?? []).map(conditionDraft),
+    actions: actionsOf(rule).map(actionDraft),
+    keep: Boolean(rule.keep),
+    restore: Boolean(rule.restore),
+    linger: rule.linger ?? 0,
+    until: conditionDraft({ at: '23:00' }),
+    interval: rule.min_interval,
+    paused: Boolean(rule.paused),
+    back: null,
+    failsSafely: false,
+  }
+}
 
-/** @param {Condition} condition */
-function conditionJson({ kind, device, point, test, value, duration, at, direction, offset, after, before, days }) {
-  if (kind === 'point') return { device, point, [test]: value, ...(duration && { for: duration }) }
+/** @param {Condition} condition @returns {Record<string, any>} */
+function conditionJson(condition) {
+  const { kind, device, point, test, value, duration, at, direction, offset, after, before, days } = condition
+  const held = duration ? { for: duration } : {}
+  if (kind === 'point') return { device, point, [test]: value, ...held }
+  if (kind === 'lost') return { device, point, lost: condition.isLost, ...held }
+  if (kind === 'any') return { any: condition.members.map(conditionJson), ...held }
+
   const times = kind === 'moment'
     ? { at, ...(direction * offset && { offset: direction * offset }) }
     : { ...(after && { after }), ...(before && { before }) }
@@ -62,40 +106,55 @@ function conditionJson({ kind, device, point, test, value, duration, at, directi
 }
 
 /** @param {Action} action */
-export function actionJson({ kind, device, point, value, scene, notify, channel }) {
+export function actionJson({ kind, device, point, value, scene, notify, channel, direction, amount }) {
+  if (kind === 'step') return { device, point, step: direction * amount }
   if (kind === 'scene') return { scene }
   if (kind === 'notify') return { notify, ...(channel && { channel }) }
   return value === null ? { device, point, toggle: true } : { device, point, value }
+}
+
+/** Tells whether a condition is a state, not an instant. @param {Condition} condition @param {FindPoint} find */
+export function lasts({ kind, device, point, members }, find) {
+  if (kind === 'any') return members.every(member => lasts(member, find))
+  return kind !== 'moment' && (kind !== 'point' || find(device, point)?.type !== 'event')
 }
 
 /**
  * Tells whether the API allows `keep`, and whether it is the default: a lock or a cover must not move unexpectedly.
  * @param {Draft} draft @param {{ name: string, set: any[] }[]} scenes @param {FindPoint} find
  */
-export function keeping({ when, actions }, scenes, find) {
+export function keeping({ when, orWhen, actions }, scenes, find) {
   const targets = actions.filter(action => action.kind !== 'notify')
-    .flatMap(action => action.kind === 'set' ? [action] : scenes.find(it => it.name === action.scene)?.set ?? [])
+    .flatMap(action => action.kind === 'scene' ? scenes.find(it => it.name === action.scene)?.set ?? [] : [action])
   const points = targets.map(it => find(it.device, it.point)).filter(Boolean)
-  const lasts = when.kind === 'window' || (when.kind === 'point' && find(when.device, when.point)?.type !== 'event')
-  const isAllowed = lasts && targets.every(it => it.value !== null) && points.every(canConfirm)
-  const isHarmless = points.every(({ component, id, name }) =>
-    KEPT_COMPONENTS.includes(component) && !(component === 'switch' && MOVING.test(`${id} ${name}`)))
+  const hasGoals = targets.every(it => it.value !== null && it.kind !== 'step')
+  const isAllowed = !orWhen.length && lasts(when, find) && hasGoals && points.every(canConfirm)
+  const isHarmless = points.every(({ component, device, id, name }) => isVirtual(device) ||
+    (KEPT_COMPONENTS.includes(component) && !(component === 'switch' && MOVING.test(`${id} ${name}`))))
   return { isAllowed, isHarmless, isDefault: isHarmless && points.length > 0 }
 }
 
 /** @param {Draft} draft @param {boolean} keep */
-export const ruleJson = ({ when, conditions, actions, paused }, keep) => ({
-  when: conditionJson(when),
-  ...(conditions.length && { if: conditions.map(conditionJson) }),
-  // biome-ignore lint/suspicious/noThenProperty: the API's name, and never a function
-  then: actions.length === 1 ? actionJson(actions[0]) : actions.map(actionJson),
-  ...(keep && { keep }),
-  ...(paused && { paused }),
-})
+export function ruleJson({ title, when, orWhen, conditions, actions, restore, linger, interval, paused }, keep) {
+  return {
+    ...(title && { title }),
+    when: orWhen.length ? [when, ...orWhen].map(conditionJson) : conditionJson(when),
+    ...(conditions.length && { if: conditions.map(conditionJson) }),
+    // biome-ignore lint/suspicious/noThenProperty: the API's name, and never a function
+    then: actions.length === 1 ? actionJson(actions[0]) : actions.map(actionJson),
+    ...(keep && { keep }),
+    ...(keep && restore && { restore, ...(linger && { linger }) }),
+    ...(!keep && interval !== undefined && { min_interval: interval }),
+    ...(paused && { paused }),
+  }
+}
+
+/** Returns a text that is equal for rules of the API that differ only in their names. */
+export const ruleText = rule => JSON.stringify(ruleJson(ruleDraft(rule), Boolean(rule.keep)))
 
 /** @param {Point} point */
 export const firstValue = point =>
-  ['bool', 'event'].includes(point.type) || (isColour(point) ? '#ff8000' : point.options?.[0] ?? '')
+  ['bool', 'event'].includes(point.type) || (isColour(point) ? '#ff8000' : optionsOf(point)[0] ?? '')
 
 /** Gives a condition another point, and keeps what still fits. @param {Condition} condition @param {Point} point */
 export function watchPoint(condition, point) {
@@ -108,5 +167,6 @@ export function watchPoint(condition, point) {
 /** Gives an action another point, and keeps what still fits. @param {Action} action @param {Point} point */
 export function setPoint(action, point) {
   const fits = point.type === 'bool' && (action.value === null ? canConfirm(point) : typeof action.value === 'boolean')
-  Object.assign(action, { device: point.device, point: point.id }, !fits && { value: firstValue(point) })
+  if (!fits) action.value = action.suggest?.(point) ?? firstValue(point)
+  Object.assign(action, { device: point.device, point: point.id })
 }

@@ -1,7 +1,7 @@
 // Forms that show an error at its field. A field's path is the one that the API uses in errors, such as `if[0].above`.
 import { computed, inject, nextTick, onUnmounted, provide, ref, shallowRef, useId, watch } from './vendor/vue.js'
 import { request, sentence } from './api.js'
-import { TIME_UNITS, nameOf, titleOf, unitOf } from './texts.js'
+import { TIME_UNITS, entryTitle, nameOf, titleOf, unitOf } from './texts.js'
 import { Problem } from './widgets.js'
 
 const LATIN_ONLY = 'Only the letters A to Z and digits can be saved in this name. Spell it with those.'
@@ -13,14 +13,15 @@ export const fieldError = (field, detail) => Object.assign(new Error(sentence(de
 export async function ensureFree(noun, ...names) {
   if (names.includes('')) throw fieldError('name', LATIN_ONLY)
   const taken = (await request('GET', `${noun}s`)).find(other => names.includes(other.name))
-  if (taken) throw fieldError('name', `there is a ${noun} “${titleOf(taken.name)}” already: choose another name`)
+  if (taken) throw fieldError('name', `there is a ${noun} “${entryTitle(taken)}” already: choose another name`)
 }
 
-/** Returns a title that no entry has. @param {string} title @param {{ name: string }[]} entries */
+/** Returns a title that no entry has. @param {string} title @param {{ name: string, title?: string }[]} entries */
 export function freeTitle(title, entries) {
   for (let number = 1; ; number++) {
     const numbered = number === 1 ? title : `${title} ${number}`
-    if (!entries.some(entry => entry.name === nameOf(numbered))) return numbered
+    const isTaken = entries.some(entry => entry.title ? entry.title === numbered : entry.name === nameOf(numbered))
+    if (!isTaken) return numbered
   }
 }
 
@@ -41,7 +42,7 @@ export const SaveForm = {
       const [owner] = matching.sort((a, b) => b.path.length - a.path.length)
       fault.value = { owner, text: owner ? sentence(detail) : message }
       await nextTick()
-      form.value?.querySelector('.invalid :is(input, select)')?.focus({ preventScroll: true })
+      form.value?.querySelector('.invalid :is(input, select, textarea)')?.focus({ preventScroll: true })
       form.value?.querySelector('.problem')?.scrollIntoView({ block: 'center' })
     }
     async function submit() {
@@ -83,21 +84,21 @@ export const Field = {
     </div>`,
 }
 
-// Takes any text, of which `nameOf` makes the name for the API.
+// Takes any text. With `isFree` that is saved as a title. Otherwise `nameOf` makes of it the name for the API.
 export const TitleField = {
   components: { Field },
-  props: { modelValue: String },
+  props: { modelValue: String, isFree: Boolean },
   emits: ['update:modelValue'],
   setup: props => ({
     hint: computed(() => {
       const shown = titleOf(nameOf(props.modelValue))
-      if (shown.toLowerCase() === props.modelValue.trim().toLowerCase()) return ''
+      if (props.isFree || shown.toLowerCase() === props.modelValue.trim().toLowerCase()) return ''
       return shown ? `Saved as “${shown}”` : LATIN_ONLY
     }),
   }),
   template: `
-    <field path="name" label="Name" :hint="hint">
-      <input :value="modelValue" name="name" required maxlength="56" autocomplete="off"
+    <field :path="isFree ? 'title' : 'name'" label="Name" :hint="hint">
+      <input :value="modelValue" name="name" required :maxlength="isFree ? 255 : 56" autocomplete="off"
         @input="$emit('update:modelValue', $event.target.value)">
     </field>`,
 }

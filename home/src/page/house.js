@@ -3,7 +3,7 @@ import { computed, reactive, shallowReactive, watch } from './vendor/vue.js'
 import { split } from './parts.js'
 import { open, refreshSession, request, session, sleep } from './api.js'
 import { clearCommands, pointKey, resolveUnknown, takeCommand } from './commands.js'
-import { cardPoints, compare, inferTraits } from './traits.js'
+import { cardPoints, compare, inferTraits, isVirtual } from './traits.js'
 
 // The server sends a comment every 15 s.
 const SILENCE_MAX = 35_000
@@ -13,11 +13,14 @@ const RETRY_MAX = 5000
 // `state` is connecting, live or lost.
 export const link = reactive({ state: 'connecting', problem: '', isLoaded: false })
 
+// A provider gives a suspended home no session, and says why.
+export const isLockedOut = computed(() => /suspended/.test(link.problem))
+
 // By id. A report changes only `points`, so lists are not sorted again.
 const devices = shallowReactive(new Map())
 
-const settingsOf = ({ id, name, room, confirm_within }) =>
-  ({ name: name || id, room: room ?? '', confirmWithin: confirm_within ?? 0 })
+const settingsOf = ({ id, name, room, confirm_within, favourite }) =>
+  ({ name: name || id, room: room ?? '', confirmWithin: confirm_within ?? 0, isFavourite: Boolean(favourite) })
 
 function takeDevice(device) {
   const { id, group } = device
@@ -46,7 +49,7 @@ export const findPoint = (device, point) => devices.get(device)?.points.get(poin
 
 /**
  * A physical device: the devices of one group, or a single one. It has the id of its first member.
- * @typedef {{ id: string, name: string, room: string, words: string, members: any[] }} Thing
+ * @typedef {{ id: string, name: string, room: string, words: string, isFavourite: boolean, members: any[] }} Thing
  */
 
 /** @returns {Thing} */
@@ -57,7 +60,8 @@ function thingFrom(members) {
   const middle = names[names.length >> 1]
   const name = names.filter(it => it === middle).length > names.length / 2 ? middle : groupName || middle
   const room = members.find(member => member.room)?.room ?? ''
-  return { id, name, room, members, words: [name, room, ...members.map(it => it.words)].join('\n').toLowerCase() }
+  const words = [name, room, ...members.map(it => it.words)].join('\n').toLowerCase()
+  return { id, name, room, members, words, isFavourite: members.some(member => member.isFavourite) }
 }
 
 // Sorted by name.
@@ -82,7 +86,7 @@ export const isDead = thing => session.connected && thing.members.some(member =>
 // The names of a device and its point, or their ids if they no longer exist.
 export function pointTitle(device, point) {
   const [whole, part] = [thingOf(device)?.name ?? device, findPoint(device, point)?.name ?? point]
-  return whole === part || part === 'Light' || part === 'Switch' ? whole : `${whole} (${part})`
+  return whole === part || isVirtual(device) || part === 'Light' || part === 'Switch' ? whole : `${whole} (${part})`
 }
 
 // The stream does not name the devices that were removed before it began. The list does, but may be older.

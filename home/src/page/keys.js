@@ -2,7 +2,7 @@
 import { computed, onMounted, reactive, ref, shallowRef, watch } from './vendor/vue.js'
 import { isManaged, now, request, serverTime, session, useTask } from './api.js'
 import { Field, SaveForm, TitleField } from './forms.js'
-import { link, thingOf, things } from './house.js'
+import { isLockedOut, link, thingOf, things } from './house.js'
 import { DAY, HOUR, count, matcher, moment, nameOf } from './texts.js'
 import { Confirm, Managed, More, Problem, Secret, usePaging } from './widgets.js'
 
@@ -103,15 +103,17 @@ export const Keys = {
     return {
       keys, isAdding, created, heading, failure, show, revoke, names, question, isManaged, now, count, moment,
       NAMES_SHOWN,
+      isSuspended: computed(() => session.suspended || isLockedOut.value),
     }
   },
   template: `
     <div class="narrow stack">
       <div class="heading">
         <h1 ref="heading" tabindex="-1">Keys</h1>
-        <button v-if="!isAdding && !created && !isManaged" @click="isAdding = true">Add key</button>
+        <button v-if="!isAdding && !created && !isManaged && !isSuspended" @click="isAdding = true">Add key</button>
       </div>
-      <managed v-if="isManaged" subject="keys" />
+      <p v-if="isSuspended" class="quiet">The provider has suspended this home. Meanwhile, you can revoke keys here.</p>
+      <managed v-else-if="isManaged" subject="keys" />
       <problem :text="failure" />
       <key-form v-if="isAdding" @created="show" @cancel="show(null)" />
       <key-link v-if="created" v-bind="created" @done="show(null)">It is shown only this once.</key-link>
@@ -132,8 +134,8 @@ export const Keys = {
           <p v-else-if="key.expires_at > now" class="quiet">Expires {{ moment(key.expires_at) }}</p>
           <p v-else class="problem">Expired {{ moment(key.expires_at) }}</p>
         </div>
-        <confirm v-if="key.name !== 'owner' && !isManaged" label="Revoke" :subject="key.name" :question="question(key)"
-          :action="() => revoke(key.name)" />
+        <confirm v-if="key.name !== 'owner' && (!isManaged || isSuspended)" label="Revoke" :subject="key.name"
+          :question="question(key)" :action="() => revoke(key.name)" />
       </article>
     </div>`,
 }

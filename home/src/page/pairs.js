@@ -1,5 +1,6 @@
 // A rule that switches back is several rules of the API: NAME, NAME-end, and NAME-end-2 and so on for its periods.
-import { DAYS, conditionDraft, isSolar, ruleDraft, ruleJson } from './drafts.js'
+import { DAYS, conditionDraft, isSolar, ruleDraft, ruleJson, ruleText } from './drafts.js'
+import { recognise } from './recipes.js'
 
 /**
  * @typedef {import('./drafts.js').Draft} Draft
@@ -36,16 +37,38 @@ function following({ after, before, days }) {
 const isSwitching = action => action.kind === 'set' && typeof action.value === 'boolean'
 
 /** @param {Draft} draft @param {import('./drafts.js').FindPoint} find */
-export function canSwitchBack({ when, actions }, find) {
+export function canSwitchBack({ when, orWhen, actions }, find) {
+  if (orWhen.length || when.kind === 'any' || when.kind === 'lost') return false
   const isState = typeof when.value === 'boolean' && find(when.device, when.point)?.type !== 'event'
   return actions.some(isSwitching) && (when.kind !== 'point' || when.test !== 'is' || isState)
 }
 
-/** Makes a period of two moments, since only that can be kept. A period has no offsets. @param {Draft} draft */
+/** Tells whether a rule begins above or below a limit, as a thermostat does. @param {Draft} draft */
+export const hasLimit = ({ when }) => when.kind === 'point' && when.test !== 'is'
+
+/** A lost sensor may only ever turn things off. @param {Draft} draft */
+export const canFailSafely = draft =>
+  Boolean(draft.back) && hasLimit(draft) && draft.actions.filter(isSwitching).every(action => action.value)
+
+/**
+ * Returns the draft with a trigger that can be kept, if there is one of the same meaning: two moments become a period,
+ * and several tests become one `any`. A period has no offsets, and the members of an `any` have no durations.
+ * @param {Draft} draft @returns {Draft}
+ */
 export function lasting(draft) {
-  const { when, back } = draft
-  if (when.kind !== 'moment' || !back || when.direction || back.direction) return draft
-  return { ...draft, when: { ...when, kind: 'window', after: when.at, before: back.at } }
+  const { when, orWhen } = draft
+  if (orWhen.length) {
+    const triggers = [when, ...orWhen]
+    const durationOf = it => it.kind === 'window' ? 0 : it.duration
+    if (triggers.some(it => it.kind === 'moment' || durationOf(it) !== durationOf(when))) return draft
+
+    const members = triggers.flatMap(it => it.kind === 'any' ? it.members : [{ ...it, duration: 0 }])
+    return { ...draft, when: { ...when, kind: 'any', members, duration: durationOf(when) }, orWhen: [] }
+  }
+
+  const end = draft.restore ? draft.until : draft.back
+  if (when.kind !== 'moment' || !end || when.direction || end.direction) return draft
+  return { ...draft, when: { ...when, kind: 'window', after: when.at, before: end.at } }
 }
 
 /** Returns the conditions at which a rule switches back. @param {Draft} draft @returns {Condition[]} */
@@ -68,27 +91,62 @@ export function endsOf({ when, conditions, back }) {
 export function partsOf(draft, keep) {
   const first = keep ? lasting(draft) : draft
   const actions = draft.actions.filter(isSwitching).map(action => ({ ...action, value: !action.value }))
-  return [first, ...endsOf(first).map(when => ({ ...first, when, conditions: [], actions }))]
+  const [end, ...periods] = endsOf(first).map(when => ({ ...first, when, conditions: [], actions }))
+  if (!end) return [first]
+  if (!draft.failsSafely || !canFailSafely(draft)) return [first, end, ...periods]
+
+  // The first rule's further condition makes it begin again when the sensor returns, and the room is still cold.
+  const { device, point } = first.when
+  const lost = isLost => conditionDraft({ device, point, lost: isLost })
+  const members = [{ ...end.when, duration: 0 }, lost(true)]
+  return [
+    { ...first, conditions: [...first.conditions, lost(false)] },
+    { ...end, when: { ...end.when, kind: 'any', members } },
+    ...periods,
+  ]
 }
 
 /** @param {any[]} parts Rules of the API that belong together. @returns {Draft} */
-export const joinedDraft = ([rule, end]) => ({ ...ruleDraft(rule), back: end ? conditionDraft(end.when) : null })
+export function joinedDraft([rule, end]) {
+  const draft = ruleDraft(rule)
+  if (!end) return draft
+
+  const back = ruleDraft(end).when
+  if (back.kind !== 'any') return { ...draft, back }
+
+  const limit = { ...back.members[0], duration: back.duration }
+  return { ...draft, conditions: draft.conditions.slice(0, -1), back: limit, failsSafely: true }
+}
 
 /**
- * Groups rules that are exactly what the form would write. Any other rule stands alone, so that editing loses nothing.
- * @param {any[]} rules @param {import('./drafts.js').FindPoint} find @returns {any[][]}
+ * Returns the rules that begin with this one and switch it back, or else only the rule itself.
+ * @param {any} rule @param {(name: string) => any} findRule @param {import('./drafts.js').FindPoint} find
+ */
+function pairOf(rule, findRule, find) {
+  const draft = joinedDraft([rule, findRule(partName(rule.name, 1))])
+  if (draft.restore || !canSwitchBack(draft, find)) return [rule]
+
+  const wanted = partsOf(draft, draft.keep).map(part => JSON.stringify(ruleJson(part, draft.keep)))
+  const parts = wanted.map((_, index) => findRule(partName(rule.name, index)))
+  return parts.every((part, index) => part && ruleText(part) === wanted[index]) ? parts : [rule]
+}
+
+/** @typedef {{ parts: any[], recipe?: import('./recipes.js').Recipe }} Group */
+
+/**
+ * Groups rules that are exactly what a form would write. Any other rule stands alone, so that editing loses nothing.
+ * @param {any[]} rules @param {import('./drafts.js').FindPoint} find @returns {Group[]}
  */
 export function grouped(rules, find) {
   const rest = new Map(rules.map(rule => [rule.name, rule]))
-  const text = draft => JSON.stringify(ruleJson(draft, draft.keep))
+  const findRule = name => rest.get(name)
+
   return [...rest.keys()].sort().flatMap(name => {
-    if (!rest.has(name)) return []
-    const draft = joinedDraft([rest.get(name), rest.get(partName(name, 1))])
-    const wanted = partsOf(draft, draft.keep)
-    const parts = wanted.map((_, index) => rest.get(partName(name, index)))
-    const isSame = parts.every((part, index) => part && text(ruleDraft(part)) === text(wanted[index]))
-    const group = isSame && canSwitchBack(draft, find) ? parts : [parts[0]]
-    for (const part of group) rest.delete(part.name)
+    const rule = findRule(name)
+    if (!rule) return []
+
+    const group = recognise(rule, findRule) ?? { parts: pairOf(rule, findRule, find) }
+    for (const part of group.parts) rest.delete(part.name)
     return [group]
   })
 }

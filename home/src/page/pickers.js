@@ -4,7 +4,7 @@ import { ColourPicker } from './colour.js'
 import { Field } from './forms.js'
 import { findPoint, pointsOf, thingOf, things } from './house.js'
 import { boolWords, valueText } from './texts.js'
-import { isColour, sections } from './traits.js'
+import { isColour, isVirtual, optionsOf, sections } from './traits.js'
 
 // Offers the points that pass `accepts`. Those that also pass `prefers` come first.
 export const PointPicker = {
@@ -19,9 +19,13 @@ export const PointPicker = {
     const suggested = new Set(usable.filter(it => pointsOf(it).some(isPreferred)))
     const choices = filled({ Suggested: [...suggested], Devices: usable.filter(it => !suggested.has(it)) })
 
+    // A second control for the same function would only confuse, unless a rule uses it already.
+    const isOffered = point => props.accepts(point) &&
+      (!point.same_as || (point.device === props.clause.device && point.id === props.clause.point))
+
     function groupsOf(thing) {
       const [Functions, Settings, Diagnostics] =
-        Object.values(sections(thing ? pointsOf(thing) : [])).map(list => list.filter(props.accepts))
+        Object.values(sections(thing ? pointsOf(thing) : [])).map(list => list.filter(isOffered))
       return filled({ Functions, Settings, Diagnostics })
     }
     const thing = computed(() => thingOf(props.clause.device))
@@ -34,7 +38,7 @@ export const PointPicker = {
       const all = groupsOf(thingOf(id)).flatMap(([, list]) => list)
       pick(all.find(isPreferred) ?? all[0])
     }
-    return { choices, thing, groups, points, chosen, pick, pickThing }
+    return { choices, thing, groups, points, chosen, pick, pickThing, isVirtual }
   },
   template: `
     <field :path="path + '.device'" label="Device">
@@ -45,7 +49,7 @@ export const PointPicker = {
         </optgroup>
       </select>
     </field>
-    <field v-if="thing" :path="path + '.point'" label="Function">
+    <field v-if="thing && !(chosen && isVirtual(thing.id))" :path="path + '.point'" label="Function">
       <select :name="path + '.point'" :value="chosen?.key ?? ''" required
         @change="pick(points.find(it => it.key === $event.target.value))">
         <option v-if="!chosen" value="" disabled>Choose…</option>
@@ -62,7 +66,7 @@ export const ValueField = {
   props: { clause: Object, path: String, label: String, isBounded: Boolean, canToggle: Boolean },
   setup(props) {
     const point = computed(() => findPoint(props.clause.device, props.clause.point))
-    return { point, boolWords, isColour, valueText }
+    return { point, boolWords, isColour, optionsOf, valueText }
   },
   template: `
     <field v-if="isColour(point)" :path="path" class="whole">
@@ -77,7 +81,7 @@ export const ValueField = {
         <option v-if="canToggle" :value="null">The opposite (toggle)</option>
       </select>
       <select v-else-if="point.options?.length" v-model="clause.value" :name="path" required>
-        <option v-for="option in point.options" :value="option">{{ valueText(point, option) }}</option>
+        <option v-for="option in optionsOf(point, clause.value)" :value="option">{{ valueText(point, option) }}</option>
       </select>
       <input v-else-if="point.type === 'number'" v-model.number="clause.value" :name="path" type="number" step="any"
         :min="isBounded ? point.min : null" :max="isBounded ? point.max : null" required>

@@ -4,8 +4,9 @@ import { now, session } from './api.js'
 import { ColourPicker } from './colour.js'
 import { attempts, deliver, dismiss, isFailure, isPending, send } from './commands.js'
 import { findPoint, link, pointTitle } from './house.js'
+import { Icon } from './icons.js'
 import { DAY, HOUR, MINUTE, ago, boolWords, valueText } from './texts.js'
-import { canConfirm, isColour } from './traits.js'
+import { canConfirm, isColour, isSetPoint, isVirtual, optionsOf } from './traits.js'
 
 const AGE_SHOWN = 15 * MINUTE
 const SLIDER_STEPS_MAX = 1000
@@ -16,6 +17,8 @@ const FAILURES = {
   unknown: 'got no response',
 }
 
+const ACTION_ICONS = new Map([['open', 'up'], ['stop', 'stop'], ['close', 'down']])
+
 // The keys of the points that the current view shows.
 export const shownPoints = reactive(new Map())
 
@@ -25,7 +28,8 @@ const hasState = point => point.type !== 'event' && canConfirm(point)
 
 // Whether the point had a recent value at a time, as far as the module knows.
 export const isFresh = (point, time) => point.available &&
-  (!hasState(point) || (point.value !== null && point.at !== null && time - point.at <= ageMax(point)))
+  (!hasState(point) || isVirtual(point.device) ||
+    (point.value !== null && point.at !== null && time - point.at <= ageMax(point)))
 
 const isStale = point => link.state !== 'live' || !session.connected || !isFresh(point, now.value)
 
@@ -33,18 +37,21 @@ function ageNote(point) {
   const isKnown = hasState(point) && point.value !== null
   if (!point.available) return isKnown && point.at ? `Unavailable, last report ${ago(point.at)}` : 'Unavailable'
   if (!isKnown) return ''
-  if (point.at === null) return 'Saved value, no report yet'
-  if (now.value - point.at > AGE_SHOWN) return `Last report ${ago(point.at)}`
+  // A virtual point has nothing to report while it does not change.
+  const reports = !isVirtual(point.device)
+  if (reports && point.at === null) return 'Saved value, no report yet'
+  if (reports && now.value - point.at > AGE_SHOWN) return `Last report ${ago(point.at)}`
   return link.state === 'lost' || !session.connected ? 'Last known value' : ''
 }
 
-function controlOf(point) {
+function controlOf(point, isCompact) {
   const { type, writable, value, options, min, max, step } = point
   if (type === 'action') return 'actions'
   if (!writable || type === 'event') return 'none'
   if (type === 'bool') return value === null ? 'both' : 'switch'
   if (isColour(point)) return 'colour'
   if (type === 'text') return options?.length ? 'select' : 'text'
+  if (isCompact && value !== null && (isSetPoint(point) || isVirtual(point.device))) return 'stepper'
   // It may be the threshold of a breaker, which a stray tap must not move.
   if (point.component === 'number') return 'number'
   const steps = ((max ?? NaN) - (min ?? NaN)) / (step || 1)
@@ -95,9 +102,49 @@ function useDraft(set) {
   return { draft, edit, commit, release }
 }
 
+function stateText(point) {
+  const { type, at, value } = point
+  // A lamp that shines white reports no colour.
+  if (isColour(point) && value === null && at) return 'None'
+  return type === 'event' ? (at ? `Triggered ${ago(at)}` : 'No event yet') : valueText(point, value)
+}
+
+/**
+ * Returns the value one step above or below another, within the point's range.
+ * @param {import('./traits.js').Point} point @param {number} value @param {1 | -1} direction
+ */
+function stepped(point, value, direction) {
+  // Tenths of a degree would take too many taps.
+  const step = isSetPoint(point) ? Math.max(point.step || 1, 0.5) : point.step || 1
+  const next = Number((value + direction * step).toPrecision(12))
+  return Math.min(Math.max(next, point.min ?? -Infinity), point.max ?? Infinity)
+}
+
+/** Returns what stands before a value that has no line of its own. @param {import('./traits.js').Point} point */
+function briefLabel(point) {
+  if (point.component === 'climate' && point.class === 'temperature') return 'Now'
+  if (point.class === 'brightness') return 'Brightness'
+  if (point.class === 'position') return [0, 100].includes(point.value) ? '' : 'Position'
+
+  // A unit such as W says what a number is, but a percentage does not.
+  const explainsItself = ['mode', 'state'].includes(point.class) || (point.unit && point.unit !== '%')
+  return explainsItself && point.value !== null ? '' : point.name
+}
+
+// A value in a few words, without a control.
+export const Brief = {
+  props: { point: Object },
+  setup: props => ({
+    text: computed(() => `${briefLabel(props.point)} ${stateText(props.point)}`.trim()),
+    stale: computed(() => isStale(props.point)),
+  }),
+  template: `<bdi :class="['point', 'brief', point.alert, { stale }]" :data-point="point.id">{{ text }}</bdi>`,
+}
+
+// With `isCompact`, the usual controls fit into the point's line. The slot `title` replaces the point's name.
 export const Point = {
-  components: { ColourPicker, Outcome },
-  props: { point: Object, isReadOnly: Boolean },
+  components: { ColourPicker, Icon, Outcome },
+  props: { point: Object, isReadOnly: Boolean, isCompact: Boolean },
   setup(props) {
     const { key } = props.point
     const id = useId()
@@ -108,15 +155,18 @@ export const Point = {
     const set = value => send(props.point, value)
     const typed = ref('')
     watch(() => attempt.value?.state, state => { if (state === 'confirmed') typed.value = '' })
-    const text = computed(() => {
-      const { type, at, value } = props.point
-      // A lamp that shines white reports no colour.
-      if (isColour(props.point) && value === null && at) return 'None'
-      return type === 'event' ? (at ? `Triggered ${ago(at)}` : 'No event yet') : valueText(props.point, value)
-    })
+    const control = computed(() => props.isReadOnly ? 'none' : controlOf(props.point, props.isCompact))
+    const drafting = useDraft(set)
+    // Quick taps add up, even before the device has confirmed the first.
+    function step(direction) {
+      const requested = isPending(attempt.value) ? attempt.value.value : null
+      drafting.commit(stepped(props.point, drafting.draft.value ?? requested ?? props.point.value, direction))
+    }
     return {
-      attempt, set, typed, text, ...useDraft(set), boolWords, canConfirm, valueText,
-      control: computed(() => props.isReadOnly ? 'none' : controlOf(props.point)),
+      attempt, set, step, typed, control, ...drafting, boolWords, canConfirm, optionsOf, valueText, ACTION_ICONS,
+      text: computed(() => stateText(props.point)),
+      hasInlineActions: computed(() => props.isCompact && control.value === 'actions' &&
+        (props.point.options.length === 1 || props.point.options.every(option => ACTION_ICONS.has(option)))),
       label: computed(() => pointTitle(props.point.device, props.point.id)),
       stale: computed(() => isStale(props.point)),
       note: computed(() => ageNote(props.point)),
@@ -128,8 +178,8 @@ export const Point = {
     <li :class="['point', point.alert, { stale, pending }]" :data-point="point.id">
       <div class="line">
         <div class="title">
-          <bdi class="clamp">{{ point.name || point.id }}</bdi>
-          <small v-if="draft !== null && control === 'slider'" class="outcome pending">
+          <slot name="title"><bdi class="clamp">{{ point.name || point.id }}</bdi></slot>
+          <small v-if="draft !== null && ['slider', 'stepper'].includes(control)" class="outcome pending">
             Set to <bdi>{{ valueText(point, draft) }}</bdi>
           </small>
           <small role="status"><outcome v-if="attempt && !failed && draft === null" :attempt="attempt" /></small>
@@ -138,13 +188,24 @@ export const Point = {
         <select v-if="control === 'select'" class="value" :aria-label="label" :value="draft ?? point.value ?? ''"
           @change="commit($event.target.value)">
           <option v-if="!point.options.includes(point.value)" :value="point.value ?? ''" disabled>{{ text }}</option>
-          <option v-for="option in point.options" :value="option">{{ valueText(point, option) }}</option>
+          <option v-for="option in optionsOf(point, point.value)" :value="option">
+            {{ valueText(point, option) }}
+          </option>
         </select>
+        <div v-else-if="control === 'stepper'" class="inline" role="group" :aria-label="label">
+          <button class="second" aria-label="Less" @click="step(-1)"><icon name="minus" /></button>
+          <bdi class="value">{{ text }}</bdi>
+          <button class="second" aria-label="More" @click="step(1)"><icon name="plus" /></button>
+        </div>
+        <div v-else-if="hasInlineActions" class="inline" role="group" :aria-label="label">
+          <button v-for="option in point.options" class="second" :aria-label="valueText(point, option)"
+            @click="set(option)"><icon :name="ACTION_ICONS.get(option) ?? 'play'" /></button>
+        </div>
         <bdi v-else-if="canConfirm(point)" class="value">{{ text }}</bdi>
         <button v-if="control === 'switch'" class="switch" role="switch" :aria-checked="point.value" :aria-label="label"
           :aria-busy="pending" @click="set(!point.value)"></button>
       </div>
-      <div v-if="control === 'actions'" class="buttons" role="group" :aria-label="label">
+      <div v-if="control === 'actions' && !hasInlineActions" class="buttons" role="group" :aria-label="label">
         <button v-for="option in point.options" class="second" @click="set(option)">
           {{ valueText(point, option) }}
         </button>

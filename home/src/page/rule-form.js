@@ -1,174 +1,237 @@
 // The form that writes a rule. It also asks for the place or a channel, if the rule needs one and the home has none.
-import { computed, reactive, ref, toRef, watch } from './vendor/vue.js'
-import { request, session } from './api.js'
+import { computed, reactive, toRef, watch } from './vendor/vue.js'
+import { hasLevel3, session } from './api.js'
 import { ChannelFields, channelDraft, saveChannel } from './channels.js'
-import { ActionFields, ConditionFields, DURATION_MAX, TimeFields } from './clauses.js'
-import { actionDraft, conditionDraft, isSolar, keeping, ruleJson } from './drafts.js'
+import { ActionFields, ConditionFields, DURATION_MAX } from './clauses.js'
+import {
+  INTERVAL_DEFAULT, actionDraft, conditionDraft, conditionsOf, isSolar, keeping, ruleJson,
+} from './drafts.js'
+import { EndingFields } from './endings.js'
 import { DurationField, Field, SaveForm, TitleField, ensureFree, fieldError, freeTitle } from './forms.js'
 import { findPoint } from './house.js'
-import { canSwitchBack, endsOf, joinedDraft, lasting, partName, partsOf } from './pairs.js'
+import { useNaming } from './naming.js'
+import { canSwitchBack, hasLimit, joinedDraft, lasting, partName, partsOf } from './pairs.js'
 import { PlaceFields, placeDraft, savePlace } from './place.js'
+import { replacing, useSteps } from './saving.js'
 import { RuleSentence } from './sentence.js'
+import { SilenceFields, useSilences } from './silences.js'
 import { channels, place, rules, scenes } from './stored.js'
-import { nameOf, valueText } from './texts.js'
 import { wishDraft } from './wishes.js'
 
 /** @typedef {import('./drafts.js').Draft} Draft */
 
-const [CONDITIONS_MAX, ACTIONS_MAX] = [10, 20]
+const [TRIGGERS_MAX, CONDITIONS_MAX, ACTIONS_MAX] = [10, 10, 20]
+
+/** @param {{ kind: string }} channel The draft of a home's first channel. */
+export const firstChannelName = channel => channel.kind === 'ntfy' ? 'phone' : 'webhook'
 
 /** @param {Draft} draft */
 function keepOf(draft) {
   const { isAllowed, isHarmless, isDefault } = keeping(lasting(draft), scenes.data, findPoint)
-  const isOn = isAllowed && (draft.keep ?? (isDefault && !session.outdated))
-  return { isOn, isHarmless, isOffered: isOn || (isAllowed && !session.outdated) }
+  // Keeping would merge several triggers into one, so it is not their default.
+  const isWanted = draft.restore || (draft.keep ?? (isDefault && !session.outdated && !draft.orWhen.length))
+  const isOn = isAllowed && isWanted
+  return { isOn, isHarmless, isOffered: !draft.restore && (isOn || (isAllowed && !session.outdated)) }
 }
 
 /** @param {Draft} draft */
-const isComplete = ({ when, conditions, actions }) => [when, ...conditions, ...actions].every(clause => {
-  if (clause.kind !== 'point' && clause.kind !== 'set') return clause[clause.kind] !== ''
+function canRestore(draft) {
+  const setsSomething = draft.actions.some(action => action.kind !== 'notify')
+  const { isAllowed } = keeping(lasting({ ...draft, restore: true }), scenes.data, findPoint)
+  return isAllowed && (draft.restore || (hasLevel3.value && setsSomething))
+}
+
+/** Returns the conditions of a draft, with each `any` replaced by its members. @param {Draft} draft */
+const testsOf = ({ when, orWhen, conditions }) =>
+  [when, ...orWhen, ...conditions].flatMap(it => it.kind === 'any' ? it.members : [it])
+
+/** @param {Draft} draft */
+const isComplete = draft => [...testsOf(draft), ...draft.actions].every((/** @type {any} */ clause) => {
   const point = findPoint(clause.device, clause.point)
+  if (clause.kind === 'lost') return point
+  if (clause.kind === 'step') return point && clause.amount
+  if (clause.kind !== 'point' && clause.kind !== 'set') return clause[clause.kind] !== ''
   return point && (point.type !== 'number' || typeof clause.value === 'number')
 })
 
 /** Tells what the home lacks for these rules. @param {Draft[]} drafts */
 function needsOf(drafts) {
-  const times = drafts.flatMap(draft => [draft.when, ...draft.conditions])
+  const times = drafts.flatMap(testsOf)
     .flatMap(({ kind, at, after, before }) => kind === 'moment' ? [at] : kind === 'window' ? [after, before] : [])
   const sun = times.some(isSolar) && place.data.latitude === undefined
   const channel = !channels.data.length && drafts[0].actions.some(action => action.kind === 'notify')
   return { sun, place: sun || (times.length > 0 && !place.data.zone), channel }
 }
 
-/** Two rules whose ranges overlap would work against each other. @param {Draft} draft */
-function checkGap({ when: { kind, test, value, at, direction }, back }) {
-  const isSameTime = kind === 'moment' && at === back.at && !direction && !back.direction
-  if (isSameTime) throw fieldError('back.at', 'use another time than the first')
-  if (kind !== 'point') return
+/** An end that overlaps the beginning would work against it. @param {Draft} draft */
+function checkGap({ when: { kind, test, value, at, direction }, back, restore, until }) {
+  const end = restore ? until : back
+  const isSameTime = kind === 'moment' && at === end?.at && !direction && !end.direction
+  if (isSameTime) throw fieldError(restore ? 'until.at' : 'back.at', 'use another time than the first')
+  if (kind !== 'point' || !back) return
   if (test === 'below' && back.value < value) throw fieldError('back.above', `use ${value} or more`)
   if (test === 'above' && back.value > value) throw fieldError('back.below', `use ${value} or less`)
 }
 
 /**
- * Replaces the parts of a rule. The ends are saved first, so that a failure cannot leave a heater that only goes on.
- * If the server refuses a part, those before it are undone.
+ * Returns the steps that replace the parts of a rule. The ends are saved first, so that a failure cannot leave a heater
+ * that only goes on.
  * @param {{ name: string }[]} parts @param {{ name: string }[]} previous
+ * @param {boolean} isMerged True if the form shows several triggers that are saved as one `any`.
+ * @returns {import('./saving.js').Step[]}
  */
-async function saveParts(parts, previous) {
-  const write = (name, rule) => request(rule ? 'PUT' : 'DELETE', `rules/${name}`, rule)
-  for (const [index, part] of [...parts.entries()].reverse()) {
-    await write(part.name, part).catch(async error => {
-      const saved = error.status < 500 ? parts.slice(index + 1) : []
-      for (const { name } of saved) await write(name, previous.find(it => it.name === name))
-      throw Object.assign(error, index && { field: error.field?.replace(/^when/, 'back') })
-    })
-  }
-  for (const { name } of previous.slice(parts.length)) await write(name)
+function partSteps(parts, previous, isMerged) {
+  const renameInFirst = field => isMerged ? field.replace(/^when\.any/, 'when') : field
+  const renameInEnd = field => field.replace(/^when(\.any\[0\])?/, 'back')
+
+  const written = parts.map((part, index) => ({
+    ...replacing(`rules/${part.name}`, part, previous[index]),
+    rename: index ? renameInEnd : renameInFirst,
+  }))
+  const removed = previous.slice(parts.length).map(part => replacing(`rules/${part.name}`, null, part))
+  return [...written.toReversed(), ...removed]
 }
 
-const BackFields = {
-  components: { DurationField, Field, TimeFields },
+/**
+ * Works out which options the choices in a draft allow, and the rules that result.
+ * @param {Draft} draft @param {any[]} parts The saved rules, if any.
+ */
+function useOptions(draft, parts) {
+  // From level 3 on, `restore` is the way back. A second rule remains for a second limit, and for pairs that exist.
+  const isBackUsual = () => hasLevel3.value ? hasLimit(draft) : !session.outdated
+  const offersBack = computed(() => (parts.length > 1 || isBackUsual()) && canSwitchBack(draft, findPoint))
+  const offersRestore = computed(() => canRestore(draft))
+
+  const isPress = trigger => trigger.kind === 'point' && findPoint(trigger.device, trigger.point)?.type === 'event'
+  const isNewButton = computed(() => !parts.length && hasLevel3.value && [draft.when, ...draft.orWhen].some(isPress))
+
+  /** @type {{ value: Draft }} */
+  const whole = computed(() => ({
+    ...draft,
+    back: offersBack.value ? draft.back : null,
+    restore: offersRestore.value && draft.restore,
+    interval: draft.interval ?? (isNewButton.value ? 0 : undefined),
+  }))
+  const keep = computed(() => keepOf(whole.value))
+
+  // A rule that could not be kept so far gets the default once it can.
+  if (!keep.value.isOffered && !keep.value.isOn) draft.keep = null
+  // What was chosen for a lamp does not carry over to a lock.
+  watch(() => keep.value.isHarmless, isHarmless => { if (!isHarmless) draft.keep = null })
+
+  const drafts = computed(() => partsOf(whole.value, keep.value.isOn))
+  const losesEnd = computed(() => (draft.back && !offersBack.value) || (draft.restore && !offersRestore.value))
+  return { offersBack, offersRestore, isNewButton, whole, keep, drafts, losesEnd }
+}
+
+const Clauses = {
+  components: { ActionFields, ConditionFields },
   props: { draft: Object },
-  setup(props) {
-    function toggle() {
-      props.draft.back = props.draft.back ? null : conditionDraft({ at: '23:00' })
+  /** @param {{ draft: Draft }} props */
+  setup({ draft }) {
+    const triggers = computed(() => [draft.when, ...draft.orWhen])
+    function removeTrigger(index) {
+      const [when, ...orWhen] = triggers.value.toSpliced(index, 1)
+      Object.assign(draft, { when, orWhen })
     }
-    const point = computed(() => findPoint(props.draft.when.device, props.draft.when.point))
-    return { toggle, point, when: computed(() => endsOf(props.draft)[0]), valueText, DURATION_MAX }
+
+    const offersTrigger = computed(() => hasLevel3.value && triggers.value.length < TRIGGERS_MAX)
+    return {
+      triggers, removeTrigger, offersTrigger, actionDraft, conditionDraft, ACTIONS_MAX, CONDITIONS_MAX,
+      outdated: toRef(session, 'outdated'),
+    }
   },
   template: `
-    <fieldset>
-      <legend>Afterwards</legend>
-      <field path="back" class="whole">
-        <label class="check">
-          <input type="checkbox" name="back" :checked="!!draft.back" @change="toggle">Switch back
-        </label>
-      </field>
-      <time-fields v-if="when?.kind === 'moment'" :clause="draft.back" path="back" />
-      <small v-else-if="when?.kind === 'window'">At the end of the period.</small>
-      <duration-field v-else-if="when?.test === 'is'" v-model="draft.back.duration" path="back.for" :max="DURATION_MAX"
-        :label="'After “' + valueText(point, when.value) + '” for'" />
-      <template v-else-if="when">
-        <field :path="'back.' + when.test"
-          :label="'When it is ' + when.test + (point?.unit ? ' (' + point.unit + ')' : '')">
-          <input v-model.number="draft.back.value" :name="'back.' + when.test" type="number" step="any" required>
-        </field>
-        <duration-field v-model="draft.back.duration" path="back.for" :max="DURATION_MAX"
-          label="For at least (optional)" />
-      </template>
-    </fieldset>`,
+    <fieldset v-for="(clause, index) in triggers" :key="clause.key">
+      <legend>{{ index ? 'Or when' : 'When' }}</legend>
+      <button v-if="draft.orWhen.length" type="button" class="plain remove"
+        :aria-label="'Remove trigger ' + (index + 1)" @click="removeTrigger(index)">Remove</button>
+      <condition-fields :clause="clause" :path="draft.orWhen.length ? 'when[' + index + ']' : 'when'" place="when" />
+    </fieldset>
+    <button v-if="offersTrigger" type="button" class="plain add"
+      @click="draft.orWhen.push(conditionDraft())">Add trigger</button>
+    <fieldset v-for="(clause, index) in draft.conditions" :key="clause.key">
+      <legend>{{ index ? 'And if' : 'Only if' }}</legend>
+      <button type="button" class="plain remove" :aria-label="'Remove condition ' + (index + 1)"
+        @click="draft.conditions.splice(index, 1)">Remove</button>
+      <condition-fields :clause="clause" :path="'if[' + index + ']'" place="if" />
+    </fieldset>
+    <button v-if="!outdated && draft.conditions.length < CONDITIONS_MAX" type="button" class="plain add"
+      @click="draft.conditions.push(conditionDraft())">Add condition</button>
+    <fieldset v-for="(clause, index) in draft.actions" :key="clause.key">
+      <legend>{{ index ? 'And' : 'Then' }}</legend>
+      <button v-if="draft.actions.length > 1" type="button" class="plain remove"
+        :aria-label="'Remove action ' + (index + 1)" @click="draft.actions.splice(index, 1)">Remove</button>
+      <action-fields :clause="clause" :path="draft.actions.length > 1 ? 'then[' + index + ']' : 'then'" />
+    </fieldset>
+    <button v-if="!outdated && draft.actions.length < ACTIONS_MAX" type="button" class="plain add"
+      @click="draft.actions.push(actionDraft())">Add action</button>`,
 }
 
-// Edits the `parts` of a rule, or makes a new one from `wish`. The settings of stored.js must be loaded.
+// Edits the `parts` of a rule, or makes a new one from `wish` and the virtual point that is its `subject`. The settings
+// of stored.js must be loaded.
 export const RuleForm = {
   components: {
-    ActionFields, BackFields, ChannelFields, ConditionFields, Field, PlaceFields, RuleSentence, SaveForm, TitleField,
+    ChannelFields, Clauses, DurationField, EndingFields, Field, PlaceFields, RuleSentence, SaveForm, SilenceFields,
+    TitleField,
   },
-  props: { parts: { type: Array, default: () => [] }, wish: Object },
-  setup({ parts, wish }) {
+  props: { parts: { type: Array, default: () => [] }, wish: Object, subject: Object },
+  setup({ parts, wish, subject }) {
     const [rule] = parts
-    const draft = reactive(rule ? joinedDraft(parts) : wishDraft(wish))
-    const title = ref(rule ? '' : freeTitle(wish.title, rules.data))
+    const draft = reactive(rule ? joinedDraft(parts) : wishDraft(wish, subject))
+    const options = useOptions(draft, parts)
+    const { whole, keep, drafts } = options
+
+    const naming = useNaming({ noun: 'rule', entry: rule, suggestion: wish && freeTitle(wish.title, rules.data) })
+    const applySteps = useSteps(naming)
     const [newPlace, newChannel] = [reactive(placeDraft()), reactive(channelDraft())]
-    const offersBack = computed(() => (parts.length > 1 || !session.outdated) && canSwitchBack(draft, findPoint))
-    const whole = computed(() => offersBack.value ? draft : { ...draft, back: null })
-    const keep = computed(() => keepOf(whole.value))
-    const drafts = computed(() => partsOf(whole.value, keep.value.isOn))
     const needs = computed(() => needsOf(drafts.value))
-    const jsonOf = part => ruleJson(part, keep.value.isOn)
-    // A rule that could not be kept so far gets the default once it can.
-    if (!keep.value.isOffered) draft.keep = null
-    // What was chosen for a lamp does not carry over to a lock.
-    watch(() => keep.value.isHarmless, isHarmless => { if (!isHarmless) draft.keep = null })
+    const silences = useSilences(
+      () => drafts.value.flatMap(testsOf).filter(test => test.kind === 'lost'),
+      parts.flatMap(conditionsOf).filter(test => 'lost' in test))
 
     // After a lost response these names may exist, and are still this form's.
     const claimed = new Set(parts.map(part => part.name))
     const close = () => location.replace('#/rules')
     async function save() {
-      const names = drafts.value.map((_, index) => partName(rule?.name ?? nameOf(title.value), index))
-      if (whole.value.back) checkGap(draft)
-      await ensureFree('rule', ...names.filter(it => !claimed.has(it)))
-      for (const it of names) claimed.add(it)
+      checkGap(whole.value)
+      const { name, title } = await naming.claim()
+      const wanted = drafts.value
+        .map((part, index) => ({ name: partName(name, index), ...ruleJson({ ...part, title }, keep.value.isOn) }))
+      await ensureFree('rule', ...wanted.map(part => part.name).filter(it => !claimed.has(it)))
+      for (const part of wanted) claimed.add(part.name)
+
       if (needs.value.place) await savePlace(newPlace)
-      if (needs.value.channel) await saveChannel(newChannel.kind === 'ntfy' ? 'phone' : 'webhook', newChannel, true)
-      await saveParts(drafts.value.map((part, index) => ({ name: names[index], ...jsonOf(part) })), parts)
+      if (needs.value.channel) await saveChannel(firstChannelName(newChannel), newChannel, true)
+      const isMerged = keep.value.isOn && draft.orWhen.length > 0
+      await applySteps([...silences.steps(), ...partSteps(wanted, parts, isMerged)])
       await rules.load()
       close()
     }
+
     return {
-      rule, draft, title, newPlace, newChannel, offersBack, keep, needs, save, close, actionDraft, conditionDraft,
-      previews: computed(() => drafts.value.filter(isComplete).map(jsonOf)),
-      outdated: toRef(session, 'outdated'), ACTIONS_MAX, CONDITIONS_MAX,
+      ...options, rule, draft, newPlace, newChannel, needs, silences, save, close, hasLevel3, DURATION_MAX,
+      INTERVAL_DEFAULT,
+      title: naming.title,
+      previews: computed(() => drafts.value.filter(isComplete).map(part => ruleJson(part, keep.value.isOn))),
+      // A rule that runs at one time of day has no quick repeats.
+      offersInterval: computed(() => !keep.value.isOn && (draft.interval !== undefined ||
+        (hasLevel3.value && (draft.orWhen.length > 0 || !['moment', 'window'].includes(draft.when.kind))))),
     }
   },
   template: `
     <save-form class="editor" :save="save" :cancel="close" label="Save rule">
-      <fieldset><legend>When</legend><condition-fields :clause="draft.when" path="when" is-trigger /></fieldset>
-      <fieldset v-for="(clause, index) in draft.conditions" :key="clause.key">
-        <legend>{{ index ? 'And if' : 'Only if' }}</legend>
-        <button type="button" class="plain remove" :aria-label="'Remove condition ' + (index + 1)"
-          @click="draft.conditions.splice(index, 1)">Remove</button>
-        <condition-fields :clause="clause" :path="'if[' + index + ']'" />
-      </fieldset>
-      <button v-if="!outdated && draft.conditions.length < CONDITIONS_MAX" type="button" class="plain add"
-        @click="draft.conditions.push(conditionDraft())">Add condition</button>
-      <fieldset v-for="(clause, index) in draft.actions" :key="clause.key">
-        <legend>{{ index ? 'And' : 'Then' }}</legend>
-        <button v-if="draft.actions.length > 1" type="button" class="plain remove"
-          :aria-label="'Remove action ' + (index + 1)" @click="draft.actions.splice(index, 1)">Remove</button>
-        <action-fields :clause="clause" :path="draft.actions.length > 1 ? 'then[' + index + ']' : 'then'" />
-      </fieldset>
-      <button v-if="!outdated && draft.actions.length < ACTIONS_MAX" type="button" class="plain add"
-        @click="draft.actions.push(actionDraft())">Add action</button>
-      <back-fields v-if="offersBack" :draft="draft" />
-      <p v-else-if="parts.length > 1" class="warning">With these choices the rule no longer switches back.</p>
+      <clauses :draft="draft" />
+      <ending-fields :draft="draft" :offers-back="offersBack" :offers-restore="offersRestore" />
+      <p v-if="losesEnd" class="warning">With these choices the rule no longer switches back.</p>
+      <silence-fields :silences="silences" />
       <fieldset v-if="needs.place">
         <legend>Where is your home?</legend><place-fields :draft="newPlace" :has-sun="needs.sun" needs-sun />
       </fieldset>
       <fieldset v-if="needs.channel">
         <legend>Where should messages go?</legend><channel-fields :draft="newChannel" />
       </fieldset>
-      <div v-if="!rule || keep.isOffered || previews.length" class="card fields">
+      <div v-if="!rule || hasLevel3 || keep.isOffered || previews.length" class="card fields">
         <rule-sentence v-for="preview in previews" :rule="preview" />
         <field v-if="keep.isOffered" path="keep">
           <label class="check">
@@ -176,9 +239,12 @@ export const RuleForm = {
             Keep trying until it is done
           </label>
           <small>Also acts if this is the case already, or when a device is back. A later change by hand stays.</small>
-          <p v-if="keep.isOn && !keep.isHarmless" class="warning">The device may act much later, without warning.</p>
         </field>
-        <title-field v-if="!rule" v-model="title" />
+        <p v-if="keep.isOn && !keep.isHarmless" class="warning">The device may act much later, without warning.</p>
+        <duration-field v-if="offersInterval" :key="isNewButton" path="min_interval" label="Shortest time between runs"
+          hint="Triggers that come sooner are ignored. If this is empty, every one counts." :max="DURATION_MAX"
+          :model-value="whole.interval ?? INTERVAL_DEFAULT" @update:model-value="draft.interval = $event" />
+        <title-field v-if="!rule || hasLevel3" v-model="title" :is-free="hasLevel3" />
       </div>
     </save-form>`,
 }

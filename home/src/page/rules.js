@@ -1,15 +1,23 @@
 // The rules with their status. #/rules/new offers starting points; #/rules/new/WISH and #/rules/edit/NAME are forms.
+// A starting point that needs a virtual point first asks for it, and continues at #/rules/new/WISH/POINT.
 import { computed, ref, shallowRef, watch, watchEffect } from './vendor/vue.js'
-import { isManaged, request, sentence, session, useTask } from './api.js'
-import { actionsOf } from './drafts.js'
+import { hasLevel3, isManaged, request, sentence, session, useTask } from './api.js'
+import { actionsOf, conditionsOf } from './drafts.js'
 import { findPoint, pointTitle } from './house.js'
 import { grouped } from './pairs.js'
+import { formOf } from './recipe-forms.js'
+import { APPLIANCE, RUNNING_SUFFIX } from './recipes.js'
 import { RuleForm } from './rule-form.js'
+import { removeEntry } from './saving.js'
 import { RuleSentence } from './sentence.js'
-import { channels, place, resource, ruleStatus, rules, scenes, statusOf, useCurrent } from './stored.js'
-import { ago, exactMoment, matcher, moment, titleOf } from './texts.js'
+import {
+  channels, place, resource, ruleStatus, ruleTitle, rules, scenes, statusOf, useCurrent, virtuals,
+} from './stored.js'
+import { SubjectChoice } from './subjects.js'
+import { ago, entryTitle, exactMoment, matcher, moment, titleOf } from './texts.js'
+import { compare, virtualId } from './traits.js'
 import { Confirm, Managed, More, Outdated, Problem, usePaging } from './widgets.js'
-import { WISHES } from './wishes.js'
+import { WISHES, isOffered } from './wishes.js'
 
 const RULES_PER_PAGE = 50
 const STATUS_INTERVAL = 3000
@@ -23,7 +31,7 @@ export const isTroubled = status => status?.state === 'failing' || status?.state
 const resultText = run => RESULTS[run.result] ?? titleOf(run.result)
 
 function warningOf(rule) {
-  const [clauses, pointOf] = [[rule.when, ...rule.if ?? [], ...actionsOf(rule)], it => findPoint(it.device, it.point)]
+  const [clauses, pointOf] = [[...conditionsOf(rule), ...actionsOf(rule)], it => findPoint(it.device, it.point)]
   const missing = clauses.find(it => 'device' in it && !pointOf(it))
   if (missing) return `${pointTitle(missing.device, missing.point)} no longer exists.`
   const fixed = actionsOf(rule).find(it => pointOf(it)?.writable === false)
@@ -77,10 +85,21 @@ const Part = {
     </div>`,
 }
 
+/** An appliance's virtual switch goes with its rules, unless something else uses it. @param {string} rule */
+const removeSwitch = rule => removeEntry(`virtual/${rule}${RUNNING_SUFFIX}`).catch(error => {
+  if (error.status !== 409) throw error
+})
+
+/** @param {{ restore?: boolean }} rule @param {object} [recipe] */
+function deletionEffect(rule, recipe) {
+  if (recipe === APPLIANCE) return 'Its virtual switch goes too, unless something else uses it.'
+  return rule.restore ? 'What it holds now returns to its earlier value.' : 'What is on stays on.'
+}
+
 // A rule and those that switch it back are changed together. None is ever left to switch on without its ends.
 const Rule = {
   components: { Confirm, Part, Problem },
-  props: { parts: Array },
+  props: { parts: Array, recipe: Object },
   setup(props) {
     const [rule, task] = [computed(() => props.parts[0]), useTask()]
     const stateOf = part => part.paused ? 'paused' : statusOf(ruleStatus, part.name)?.state
@@ -95,21 +114,29 @@ const Rule = {
       const parts = await current()
       await forEach(paused ? parts : parts.reverse(), it => request('PUT', `rules/${it.name}`, { ...it, paused }))
     })
+    async function remove() {
+      for (const { name } of await current()) await removeEntry(`rules/${name}`)
+      if (props.recipe === APPLIANCE) await removeSwitch(rule.value.name)
+      await reload()
+    }
     return {
-      rule, pause, ...task, title: titleOf(rule.value.name), isManaged, session, titleOf,
+      rule, pause, remove, ...task, isManaged, session, titleOf,
+      title: computed(() => entryTitle(rule.value)),
+      question: computed(() => `Delete this rule? ${deletionEffect(rule.value, props.recipe)}`),
       state: computed(() => STATES.find(state => props.parts.some(part => stateOf(part) === state))),
       restart: () => task.act(() => forEach(props.parts, it => request('POST', `status/rules/${it.name}/resume`))),
-      remove: async () => forEach(await current(), it => request('DELETE', `rules/${it.name}`)),
     }
   },
   template: `
     <article class="card entry-card" :data-rule="rule.name">
       <div class="heading">
-        <h2>{{ title }}</h2>
+        <h2><bdi>{{ title }}</bdi></h2>
         <span v-if="state" :class="['tag', state]">{{ state === 'idle' ? 'Ready' : titleOf(state) }}</span>
       </div>
-      <p v-if="rule.paused && parts.length > 1" class="warning">What is on stays on while this rule is paused.</p>
-      <p v-else-if="rule.keep" class="quiet">Keeps trying until it is done.</p>
+      <p v-if="rule.paused && parts.length > 1 && !recipe" class="warning">
+        What is on stays on while this rule is paused.
+      </p>
+      <p v-else-if="rule.keep && !rule.restore && !recipe" class="quiet">Keeps trying until it is done.</p>
       <part v-for="it in parts" :key="it.name" :rule="it" />
       <div class="buttons">
         <button v-if="state === 'stopped'" :disabled="isBusy" @click="restart">Resume</button>
@@ -118,7 +145,7 @@ const Rule = {
           <button v-if="!session.outdated" class="second" :disabled="isBusy" @click="pause(!rule.paused)">
             {{ rule.paused ? 'Resume' : 'Pause' }}
           </button>
-          <confirm label="Delete" :subject="title" question="Delete this rule? What is on stays on." :action="remove" />
+          <confirm label="Delete" :subject="title" :question="question" :action="remove" />
         </template>
       </div>
       <problem :text="failure" />
@@ -129,16 +156,19 @@ const List = {
   components: { Managed, More, Outdated, Problem, Rule },
   setup() {
     useCurrent(rules)
+    useCurrent(scenes)
     if (session.outdated !== 'module') useCurrent(ruleStatus, STATUS_INTERVAL)
     const search = ref('')
     // Taken once, so that no rule moves under a finger.
     const troubled = Object.keys(ruleStatus.data ?? {}).filter(name => isTroubled(statusOf(ruleStatus, name)))
-    const rank = parts => parts.some(part => troubled.includes(part.name)) ? 0 : 1
+    const rank = ({ parts }) => parts.some(part => troubled.includes(part.name)) ? 0 : 1
     // Reports do not group the rules again.
     const groups = shallowRef([])
     watch(() => rules.data, all => { groups.value = grouped(all ?? [], findPoint) }, { immediate: true })
-    const found = computed(() =>
-      groups.value.filter(([rule]) => matcher(search.value)(rule.name)).sort((a, b) => rank(a) - rank(b)))
+    const titleOfGroup = ({ parts }) => entryTitle(parts[0])
+    const found = computed(() => groups.value
+      .filter(group => matcher(search.value)(titleOfGroup(group).toLowerCase()))
+      .sort((a, b) => rank(a) - rank(b) || compare(titleOfGroup(a), titleOfGroup(b))))
     return { rules, ruleStatus, search, isManaged, session, ...usePaging(found, RULES_PER_PAGE, search) }
   },
   template: `
@@ -155,16 +185,16 @@ const List = {
     </p>
     <input v-if="rules.data?.length > 10 || search" v-model="search" type="search" placeholder="Search rules"
       aria-label="Search rules">
-    <rule v-for="parts in shown" :key="parts[0].name" :parts="parts" />
+    <rule v-for="group in shown" :key="group.parts[0].name" v-bind="group" />
     <more :hidden="hidden" @click="showMore" />`,
 }
 
 const Wishes = {
-  setup: () => ({ WISHES }),
+  setup: () => ({ wishes: computed(() => WISHES.filter(isOffered)) }),
   template: `
     <h1>What should happen?</h1>
     <div class="cards wishes">
-      <a v-for="{ id, title, text } in WISHES" class="card" :href="'#/rules/new/' + id">
+      <a v-for="{ id, title, text } in wishes" class="card" :href="'#/rules/new/' + id">
         <b>{{ title }}</b><small>{{ text }}</small>
       </a>
     </div>`,
@@ -172,35 +202,48 @@ const Wishes = {
 
 // Opens the form once with fresh settings. Later loads leave its draft alone.
 const Editor = {
-  components: { Problem, RuleForm },
-  props: { name: String, wish: Object },
+  components: { Problem, RuleForm, SubjectChoice },
+  props: { name: String, wish: Object, subjectName: String },
   setup(props) {
-    const [needed, opened] = [[rules, scenes, channels, place], shallowRef(null)]
+    const needed = [rules, scenes, channels, place, ...hasLevel3.value ? [virtuals] : []]
     for (const it of needed) useCurrent(it)
+
+    const opened = shallowRef(null)
     watchEffect(() => {
       if (opened.value || needed.some(it => it.isLoading || it.failure || !it.data)) return
-      opened.value = { parts: grouped(rules.data, findPoint).find(parts => parts.some(it => it.name === props.name)) }
+      const group = grouped(rules.data, findPoint).find(({ parts }) => parts.some(it => it.name === props.name))
+      opened.value = { parts: group?.parts, recipe: group?.recipe ?? props.wish?.recipe }
     })
-    return { opened, failure: computed(() => needed.find(it => it.failure)?.failure), titleOf }
+
+    const subjectId = virtualId(props.subjectName)
+    return {
+      opened, formOf, ruleTitle,
+      subject: computed(() => props.subjectName && findPoint(subjectId.device, subjectId.point)),
+      failure: computed(() => needed.find(it => it.failure)?.failure),
+    }
   },
   template: `
-    <h1>{{ wish?.title ?? titleOf(name) }}</h1>
+    <h1><bdi>{{ wish?.title ?? ruleTitle(name) }}</bdi></h1>
     <problem v-if="!opened" :text="failure" />
-    <rule-form v-else-if="wish || opened.parts" :parts="opened.parts" :wish="wish" />
+    <component v-else-if="opened.recipe" :is="formOf(opened.recipe)" :parts="opened.parts" :wish="wish" />
+    <subject-choice v-else-if="wish?.subject && !subjectName" :wish="wish" />
+    <p v-else-if="subjectName && !subject" role="status">Waiting for the virtual point to appear…</p>
+    <rule-form v-else-if="wish || opened.parts" :parts="opened.parts" :wish="wish" :subject="subject" />
     <p v-else>This rule no longer exists.</p>`,
 }
 
 export const Rules = {
   components: { Editor, List, Wishes },
   props: { words: Array },
-  setup: ({ words: [verb, name] }) => ({ verb, name, wish: WISHES.find(it => it.id === name), isManaged }),
+  setup: ({ words: [verb, name, subjectName] }) =>
+    ({ verb, name, subjectName, wish: WISHES.filter(isOffered).find(it => it.id === name), isManaged }),
   template: `
     <div class="narrow stack">
       <list v-if="!verb || isManaged" />
       <template v-else>
         <a class="back" href="#/rules">All rules</a>
         <editor v-if="verb === 'edit' && name" :name="name" />
-        <editor v-else-if="wish" :wish="wish" />
+        <editor v-else-if="wish" :wish="wish" :subject-name="subjectName" />
         <wishes v-else />
       </template>
     </div>`,

@@ -1,15 +1,17 @@
 // Scenes: the buttons that run them, and their form.
-import { computed, reactive, ref, shallowRef, watch } from './vendor/vue.js'
-import { request, sentence, serverTime, useTask } from './api.js'
+import { computed, reactive, shallowRef, watch } from './vendor/vue.js'
+import { hasLevel3, request, sentence, serverTime, useTask } from './api.js'
 import { Collection } from './collection.js'
 import { CONFIRMATION_SHOWN, LIFETIME, adopt, isFailure, isFollowed, isPending, randomId } from './commands.js'
 import { actionDraft, actionJson, firstValue } from './drafts.js'
-import { SaveForm, TitleField, ensureFree } from './forms.js'
+import { SaveForm, TitleField } from './forms.js'
 import { findPoint, pointTitle } from './house.js'
+import { useNaming } from './naming.js'
 import { PointPicker, ValueField } from './pickers.js'
+import { replacing, useSteps } from './saving.js'
 import { SceneSentence } from './sentence.js'
 import { scenes, useCurrent } from './stored.js'
-import { MINUTE, nameOf, titleOf } from './texts.js'
+import { MINUTE, entryTitle } from './texts.js'
 import { Problem } from './widgets.js'
 
 const TARGETS_MAX = 80
@@ -57,11 +59,11 @@ export const SceneButtons = {
   components: { RunButton },
   setup() {
     useCurrent(scenes)
-    return { scenes, titleOf }
+    return { scenes, entryTitle }
   },
   template: `
     <section v-if="scenes.data?.length" class="buttons scenes" aria-label="Scenes">
-      <run-button v-for="{ name } in scenes.data" :key="name" :name="name" :label="titleOf(name)" />
+      <run-button v-for="scene in scenes.data" :key="scene.name" :name="scene.name" :label="entryTitle(scene)" />
     </section>`,
 }
 
@@ -69,22 +71,27 @@ const SceneForm = {
   components: { PointPicker, SaveForm, TitleField, ValueField },
   props: { scene: Object, close: Function },
   setup({ scene, close }) {
-    const [title, targets] = [ref(''), reactive((scene?.set ?? [{}]).map(actionDraft))]
+    const targets = reactive((scene?.set ?? [{}]).map(actionDraft))
+    const naming = useNaming({ noun: 'scene', entry: scene })
+    const applySteps = useSteps(naming)
     const pick = (target, point) =>
       Object.assign(target, { device: point.device, point: point.id, value: point.value ?? firstValue(point) })
     async function save() {
-      const name = scene?.name ?? nameOf(title.value)
-      if (!scene) await ensureFree('scene', name)
-      await request('PUT', `scenes/${name}`, { set: targets.map(actionJson) })
+      const { name, title } = await naming.claim()
+      await applySteps([replacing(`scenes/${name}`, { title, set: targets.map(actionJson) }, scene)])
       await scenes.load()
       close()
     }
-    return { title, targets, pick, save, accepts: point => point.writable, actionDraft, titleOf, TARGETS_MAX }
+    return {
+      targets, pick, save, actionDraft, entryTitle, hasLevel3, TARGETS_MAX,
+      title: naming.title,
+      accepts: point => point.writable,
+    }
   },
   template: `
     <save-form class="editor" :save="save" :cancel="close" label="Save scene">
-      <h2 v-if="scene">{{ titleOf(scene.name) }}</h2>
-      <div v-else class="card"><title-field v-model="title" /></div>
+      <h2 v-if="scene && !hasLevel3">{{ entryTitle(scene) }}</h2>
+      <div v-else class="card"><title-field v-model="title" :is-free="hasLevel3" /></div>
       <fieldset v-for="(target, index) in targets" :key="target.key">
         <legend>{{ index ? 'And' : 'Set' }}</legend>
         <button v-if="targets.length > 1" type="button" class="plain remove"

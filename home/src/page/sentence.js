@@ -1,17 +1,24 @@
-// Rules and scenes in words.
+// Rules, scenes and virtual points in words.
 import { h } from './vendor/vue.js'
-import { DAYS, actionsOf, testOf } from './drafts.js'
+import { DAYS, INTERVAL_DEFAULT, actionsOf, testOf } from './drafts.js'
 import { findPoint, pointTitle } from './house.js'
-import { boolWords, durationText, titleOf, valueText } from './texts.js'
+import { sceneTitle } from './stored.js'
+import { boolWords, durationText, numberText, titleOf, valueText } from './texts.js'
+import { formulaOf, kindOf, letterOf } from './virtual-drafts.js'
 
 const CHANGES = { above: 'rises above', below: 'falls below', is: 'changes to' }
 const STATES = { above: 'is above', below: 'is below', is: 'shows' }
+const COMPUTATIONS = {
+  sum: 'the sum of ', mean: 'the mean of ', min: 'the lowest of ', max: 'the highest of ',
+  any: 'any of ', all: 'all of ', energy: 'the energy counted from ',
+}
 
 /** @param {string} text */
 const strong = text => h('b', null, [h('bdi', null, text)])
 const named = ({ device, point }) => strong(pointTitle(device, point))
 /** @param {any[]} parts */
-const listed = parts => parts.map((part, index) => [!index ? '' : index < parts.length - 1 ? ', ' : ' and ', part])
+const listed = (parts, word = 'and') =>
+  parts.map((part, index) => [!index ? '' : index < parts.length - 1 ? ', ' : ` ${word} `, part])
 
 function onDays(days = DAYS) {
   if (days.length === DAYS.length) return []
@@ -25,25 +32,46 @@ function period({ after, before, days }) {
 }
 
 function condition(it, verbs) {
+  const duration = it.for ? [' for ', strong(durationText(it.for))] : []
+  if (it.any) {
+    const members = listed(it.any.map(member => condition(member, STATES)), 'or')
+    return it.any.length > 1 ? ['either ', members, it.for ? ',' : '', duration] : [members, duration]
+  }
   if (!('device' in it)) return ['it is ', period(it)]
+  if ('lost' in it) return [named(it), ' is ', strong(it.lost ? 'lost' : 'not lost'), duration]
+
   const [point, test] = [findPoint(it.device, it.point), testOf(it)]
   if (point?.type === 'event') return [named(it), ' is triggered']
-  const duration = it.for ? [' for ', strong(durationText(it.for))] : []
   return [named(it), ` ${verbs[test]} `, strong(valueText(point, it[test])), duration]
 }
 
-function trigger({ when, keep }) {
+/** The first of a rule's triggers begins the sentence. */
+function trigger(when, isFirst, { keep, restore }) {
   const { at, offset, days } = when
-  if (!at) return ['When ', condition(when, keep || when.for ? STATES : CHANGES)]
-  const lead = offset ? [strong(durationText(Math.abs(offset))), offset < 0 ? ' before ' : ' after '] : 'At '
+  const opening = word => `${isFirst ? titleOf(word) : word} `
+  if (!at) return [opening(restore ? 'while' : 'when'), condition(when, keep || when.for ? STATES : CHANGES)]
+
+  const lead = offset ? [strong(durationText(Math.abs(offset))), offset < 0 ? ' before ' : ' after '] : opening('at')
   return [lead, strong(at), days ? onDays(days) : ' every day']
 }
 
+/** Returns the further sentence for a rule's options, if they need one. */
+function options({ restore, linger, min_interval: interval = INTERVAL_DEFAULT }) {
+  if (linger) return ['. Undo that ', strong(durationText(linger)), ' after it ends']
+  if (restore) return '. Undo that when it ends'
+  if (interval === INTERVAL_DEFAULT) return []
+  return interval ? ['. At most once in ', strong(durationText(interval))] : '. Quick repeats count too'
+}
+
 function action(it) {
-  if ('scene' in it) return ['run the scene ', strong(titleOf(it.scene))]
+  if ('scene' in it) return ['run the scene ', strong(sceneTitle(it.scene))]
   if ('notify' in it) return ['send “', strong(it.notify), '”', it.channel ? ` to ${titleOf(it.channel)}` : '']
   if (it.toggle) return ['toggle ', named(it)]
   const point = findPoint(it.device, it.point)
+  if ('step' in it) {
+    const amount = numberText(Math.abs(it.step)) + (point?.unit ? `\u00a0${point.unit}` : '')
+    return [it.step < 0 ? 'lower ' : 'raise ', named(it), ' by ', strong(amount)]
+  }
   if (point?.type === 'bool' && boolWords(point)[1] === 'On') return [it.value ? 'turn on ' : 'turn off ', named(it)]
   return ['set ', named(it), ' to ', strong(valueText(point, it.value))]
 }
@@ -55,11 +83,30 @@ export const RuleSentence = {
   props: { rule: Object },
   render({ rule }) {
     const conditions = rule.if?.length ? [', if ', listed(rule.if.map(it => condition(it, STATES)))] : []
-    return paragraph(trigger(rule), conditions, ', ', listed(actionsOf(rule).map(action)))
+    const triggers = [rule.when].flat().map((when, index) => [index ? ', or ' : '', trigger(when, !index, rule)])
+    return paragraph(triggers, conditions, ', ', listed(actionsOf(rule).map(action)), options(rule))
   },
 }
 
 export const SceneSentence = {
   props: { scene: Object },
   render: ({ scene }) => paragraph(listed(scene.set.map(action))),
+}
+
+function definition(entry) {
+  const kind = kindOf(entry)
+  const inputs = entry.inputs?.map(named)
+
+  if (kind === 'mode') return ['a mode: ', listed(entry.options.map(strong), 'or')]
+  if (!inputs) return `a ${kind} that people and rules set`
+  if (kind === 'difference') return [inputs[0], ' minus ', inputs[1]]
+  if (kind !== 'formula') return [COMPUTATIONS[kind], listed(inputs)]
+
+  const letters = listed(inputs.map((input, index) => [`${letterOf(index)} is `, input]))
+  return ['the formula ', h('code', null, formulaOf(entry.template)), ', where ', letters]
+}
+
+export const VirtualSentence = {
+  props: { entry: Object },
+  render: ({ entry }) => paragraph(definition(entry)),
 }

@@ -2,6 +2,8 @@
 import { onUnmounted, shallowReactive, watch } from './vendor/vue.js'
 import { request, session } from './api.js'
 import { link } from './house.js'
+import { entryTitle } from './texts.js'
+import { virtualId } from './traits.js'
 
 /**
  * The latest response of a route. `data` is null until one has come.
@@ -32,6 +34,16 @@ export function resource(path) {
 
 export const [rules, scenes, channels, place, skipped, ruleStatus, channelStatus] =
   ['rules', 'scenes', 'channels', 'place', 'skipped', 'status/rules', 'status/channels'].map(it => resource(() => it))
+export const virtuals = resource(() => 'virtual')
+
+/** Until the list is loaded, an entry's name stands in for its title. @param {Resource} list @param {string} name */
+const titleIn = (list, name) => entryTitle(list.data?.find(entry => entry.name === name) ?? { name })
+/** @param {string} name */
+export const ruleTitle = name => titleIn(rules, name)
+/** @param {string} name */
+export const sceneTitle = name => titleIn(scenes, name)
+/** Returns the definition of a virtual device, if the list is loaded. @param {string} device */
+export const virtualOf = device => virtuals.data?.find(entry => virtualId(entry.name).device === device)
 
 /**
  * Keeps a resource current for as long as the calling component is shown. Returns the promise of the first load.

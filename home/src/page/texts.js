@@ -1,6 +1,6 @@
 // Texts for people. Times are in the browser's time zone.
 import { now } from './api.js'
-import { isColour } from './traits.js'
+import { isColour, meaningOf } from './traits.js'
 
 export const [MINUTE, HOUR, DAY] = [60_000, 3_600_000, 86_400_000]
 
@@ -14,6 +14,8 @@ export const durationText = duration => count(duration / unitOf(duration).length
 
 // The API's name `hall-light` is “Hall light” for people.
 export const titleOf = name => (name.replace(/[-_]+/g, ' ').trim() || name).replace(/^./, first => first.toUpperCase())
+/** @param {{ name: string, title?: string }} entry A rule, a scene, a channel or a virtual point. */
+export const entryTitle = entry => entry.title || titleOf(entry.name)
 export const nameOf = title => title.normalize('NFKD').toLowerCase().replaceAll('ß', 'ss').replace(/[\p{M}'’]/gu, '')
   .replace(/[^a-z0-9]+/g, '-').replace(/^-|-$/g, '')
 
@@ -63,7 +65,7 @@ const CLASS_WORDS = new Map(Object.entries({
 // The words for false and true. The class of a valve names what flows through it.
 export function boolWords(point) {
   const isSensor = point && !point.writable && point.component !== 'valve'
-  return (isSensor && CLASS_WORDS.get(point.class)) || COMPONENT_WORDS.get(point?.component) || ['Off', 'On']
+  return (isSensor && CLASS_WORDS.get(meaningOf(point))) || COMPONENT_WORDS.get(point?.component) || ['Off', 'On']
 }
 
 const shorten = unit => unit.replace(/^(.{16}).+/su, '$1…')
@@ -83,7 +85,7 @@ export function valueText(point, value) {
 export function alertText(point) {
   const text = valueText(point, point.value)
   if (point.alert === 'battery') return `Battery ${point.type === 'number' ? text : 'low'}`
-  return ['problem', 'safety'].includes(point.class) && point.name !== text ? `${text}: ${point.name}` : text
+  return ['problem', 'safety'].includes(meaningOf(point)) && point.name !== text ? `${text}: ${point.name}` : text
 }
 
 // Returns a test of whether a text in lower case has all words of a search.

@@ -5,12 +5,14 @@
  * @typedef {{ device: string, id: string, key: string, name: string, type: string, writable: boolean, value: any,
  *   at: ?number, available: boolean, unit?: string, min?: number, max?: number, step?: number, options?: string[],
  *   component?: string, class?: string, category?: string, counter?: string, alert?: string, reports?: boolean,
- *   custom?: { name?: string, type?: string, unit?: string } }} Point
+ *   alarm?: string, same_as?: string, unlisted_option?: string,
+ *   custom?: { name?: string, type?: string, unit?: string, silence_max?: number, alarm?: string } }} Point
  */
 
 const ROWS_USUAL = 4
 const ROWS_MAX = 8
 const BATTERY_LOW = 15
+const VIRTUAL_PREFIX = 'virtual:'
 
 export const DANGERS = ['moisture', 'smoke', 'gas', 'carbon_monoxide']
 export const PRESENCE = ['motion', 'occupancy', 'presence']
@@ -86,6 +88,9 @@ const ROLES = ['actuator', 'relay', 'switch', 'detector', 'event', 'measure', 'p
 /** The role of a point by itself. @param {Point} point */
 function roleOf(point) {
   const { category, component, class: kind, type, writable } = point
+  // A virtual point is its device's only one, and a title such as “Guest mode” must not make it a setting.
+  if (isVirtual(point.device)) return type === 'bool' && writable ? 'switch' : writable ? 'control' : 'reading'
+  if (point.custom?.alarm && !writable) return 'detector'
   const words = wordsOf(point)
   // A device's own light may well be named “TV backlight”.
   const isAccessory = ACCESSORY.test(words) && !/^light\.(light|\d+)\b/.test(point.id)
@@ -139,7 +144,7 @@ export function sections(points) {
 
 /** Returns the points for the card of a physical device. None is a setting. @param {Point[]} points */
 export function cardPoints(points) {
-  const rows = ranked(points)
+  const rows = ranked(points.filter(point => !point.same_as))
   const all = withRoles(rows, 'actuator', 'relay', 'switch', 'detector')
   // With many channels, their switches matter more than their sliders.
   const functions = all.length > ROWS_MAX ? all.filter(it => !['brightness', 'position'].includes(it.class)) : all
@@ -153,9 +158,41 @@ export function cardPoints(points) {
   ]
   const length = Math.min(ROWS_MAX, Math.max(ROWS_USUAL, functions.length))
   const chosen = choices.find(list => list.length)?.slice(0, length) ?? []
-  return [...chosen, ...points.filter(point => point.alert && !point.writable && !chosen.includes(point))]
+  const alerting = points.filter(point => point.alert && (!point.writable || point.alarm) && !chosen.includes(point))
+  return [...chosen, ...alerting]
 }
 
+/**
+ * Returns the one control for each function among the points of a card: a lamp's switch without its brightness, a
+ * blind's buttons without its position, a thermostat's temperature without its mode.
+ * @param {Point[]} points
+ */
+export function mainControls(points) {
+  const rank = point => [point.type === 'bool', point.type === 'action', isSetPoint(point), true].indexOf(true)
+  const functionOf = point => JSON.stringify([point.device, ...point.id.split('.').slice(0, 2)])
+
+  const best = new Map()
+  for (const point of points.filter(it => it.writable)) {
+    const other = best.get(functionOf(point))
+    if (!other || rank(point) < rank(other)) best.set(functionOf(point), point)
+  }
+  return [...best.values()]
+}
+
+/** @param {string} device The id of a device. */
+export const isVirtual = device => device.startsWith(VIRTUAL_PREFIX)
+/** Returns the ids under which a virtual point is among the devices. @param {string} name */
+export const virtualId = name => ({ device: VIRTUAL_PREFIX + name, point: 'value' })
+/**
+ * Returns the options to offer. The one that the module adds by itself is left out, unless it is the `present` value.
+ * @param {Point} point @param {any} [present]
+ */
+export const optionsOf = (point, present) =>
+  (point.options ?? []).filter(option => option !== point.unlisted_option || option === present)
+/** Returns what a sensor detects. The owner's choice of an alarm goes before its class. @param {Point} point */
+export const meaningOf = point => point.alarm ?? point.class
+/** @param {Point} point */
+export const isSetPoint = point => point.writable && point.class === 'target_temperature'
 /** @param {Point} point */
 export const canConfirm = point => point.type !== 'action' && point.reports !== false
 /** @param {Point} [point] */

@@ -1,12 +1,29 @@
 // Starting points for rules. `prefers` tells which points a form suggests.
-import { DAYS, actionDraft, conditionDraft } from './drafts.js'
+import { hasLevel3 } from './api.js'
+import { DAYS, conditionDraft, ruleDraft } from './drafts.js'
+import { APPLIANCE, DIMMER } from './recipes.js'
 import { MINUTE } from './texts.js'
-import { PRESENCE, isColour } from './traits.js'
+import { PRESENCE, isColour, isSetPoint, meaningOf } from './traits.js'
 
-/** @typedef {import('./traits.js').Point} Point */
+/**
+ * @typedef {import('./traits.js').Point} Point
+ * @typedef {object} Wish Its clauses are parts of the API's JSON.
+ * @property {string} id
+ * @property {string} title
+ * @property {string} text
+ * @property {boolean} [needsLevel3]
+ * @property {import('./recipes.js').Recipe} [recipe] Has a form of its own, and needs none of the following.
+ * @property {import('./virtual-form.js').Preset & { text: string }} [subject] The virtual point that `when` tests.
+ * @property {Record<string, any>} [when]
+ * @property {Record<string, any>} [condition]
+ * @property {Record<string, any>} [action]
+ * @property {boolean} [restore] Replaces `back` from settings level 3 on.
+ * @property {Record<string, any>} [back]
+ */
 
 /** @param {string} type @param {string[]} classes @returns {(point: Point) => boolean} */
-const sensor = (type, ...classes) => point => point.type === type && !point.category && classes.includes(point.class)
+const sensor = (type, ...classes) => point => point.type === type && !point.category &&
+  classes.includes(meaningOf(point))
 /** @param {string} component @returns {(point: Point) => boolean} */
 const onOff = component => point => point.type === 'bool' && !point.category && point.component === component
 
@@ -14,20 +31,64 @@ const RARE_PRESS = /double|triple|quad|many|hold|long|release/
 const press = { prefers: point => point.type === 'event' && !RARE_PRESS.test(point.id) }
 const lightOn = { value: true, prefers: onOff('light') }
 
+const isWindow = sensor('bool', 'window', 'opening', 'door')
+
+/** Returns the value that stops a heater: off, or a set-point that only keeps frost away. @param {Point} point */
+function heatingOff(point) {
+  if (isSetPoint(point)) return point.min ?? (point.unit === '°F' ? 45 : 7)
+  return point.type === 'bool' ? false : point.options?.find(option => option === 'off')
+}
+
+/** @type {Wish[]} */
 export const WISHES = [
   {
     id: 'button', title: 'Button', text: 'Each press turns a lamp on or off.',
     when: press, action: { toggle: true, prefers: onOff('light') },
   },
   {
+    id: 'dimmer', title: 'Dimmer', text: 'Two buttons of a remote make a lamp brighter and darker.',
+    needsLevel3: true, recipe: DIMMER,
+  },
+  {
     id: 'motion', title: 'Motion light', text: 'On when someone comes in the dark, and off a while later.',
-    when: { is: true, prefers: sensor('bool', ...PRESENCE) }, action: lightOn, back: { for: 5 * MINUTE },
+    when: { is: true, prefers: sensor('bool', ...PRESENCE) }, action: lightOn,
+    restore: true, back: { for: 5 * MINUTE },
     condition: { after: 'sunset', before: 'sunrise', below: 20, prefers: sensor('number', 'illuminance') },
   },
   {
     id: 'thermostat', title: 'Thermostat', text: 'A heater goes on when it is cold, and off when it is warm.',
     when: { below: '', prefers: sensor('number', 'temperature') }, action: { value: true, prefers: onOff('switch') },
     back: { above: '' },
+  },
+  {
+    id: 'window', title: 'Open window', text: 'The heating is off while any window of a room is open.',
+    needsLevel3: true, restore: true,
+    when: { any: [{ is: true, prefers: isWindow }], prefers: isWindow },
+    action: { value: false, prefers: point => isSetPoint(point) || onOff('switch')(point), suggest: heatingOff },
+  },
+  {
+    id: 'fan', title: 'Humidity fan', text: 'A fan runs while one room is more humid than another.',
+    needsLevel3: true,
+    subject: {
+      text: 'First choose the two sensors. Their difference becomes a value of its own, with a chart.',
+      title: 'Humidity difference', kinds: ['difference'], prefers: sensor('number', 'humidity'),
+      legends: ['The humid room', 'Compared with'],
+    },
+    when: { above: 10 }, back: { below: 5 },
+    action: { value: true, prefers: point => onOff('fan')(point) || onOff('switch')(point) },
+  },
+  {
+    id: 'mode', title: 'Follow a mode', text: 'Devices change while you are away, and return afterwards.',
+    needsLevel3: true, restore: true,
+    subject: {
+      text: 'First choose the switch or mode to follow. It stands among your devices, where everyone can set it.',
+      title: 'Away', kinds: ['switch', 'mode'],
+    },
+    when: { is: true }, action: { value: false, prefers: onOff('light') },
+  },
+  {
+    id: 'appliance', title: 'Appliance finished', text: 'One message when the washer has run and gone idle.',
+    needsLevel3: true, recipe: APPLIANCE,
   },
   {
     id: 'schedule', title: 'Schedule', text: 'At a time of day, on the days that you choose.',
@@ -53,12 +114,29 @@ export const WISHES = [
   { id: 'own', title: 'My own rule', text: 'Start with an empty form.', when: {}, action: {} },
 ]
 
-/** @param {typeof WISHES[number]} wish @returns {import('./drafts.js').Draft} */
-export const wishDraft = ({ when, condition, action, back }) => ({
-  when: conditionDraft(when),
-  conditions: condition ? [conditionDraft(condition)] : [],
-  actions: [actionDraft(action)],
-  keep: null,
-  paused: false,
-  back: back ? conditionDraft(back) : null,
-})
+/** @param {Wish} wish */
+export const isOffered = wish => hasLevel3.value || !wish.needsLevel3
+
+/** Returns the trigger of a wish, on its virtual point if it has one. @param {Wish} wish @param {Point} [subject] */
+function triggerOf({ when }, subject) {
+  if (!subject) return when
+  // The first choice of a mode is its ordinary state, in which nothing needs to change.
+  const choice = subject.options?.length ? { is: subject.options[1] ?? subject.options[0] } : {}
+  return { ...when, ...choice, device: subject.device, point: subject.id }
+}
+
+/** @param {Wish} wish @param {Point} [subject] @returns {import('./drafts.js').Draft} */
+export function wishDraft(wish, subject) {
+  const { condition, action, back } = wish
+  const restore = Boolean(wish.restore) && hasLevel3.value
+
+  return {
+    // biome-ignore lint/suspicious/noThenProperty: the API's name, and never a function
+    ...ruleDraft({ when: triggerOf(wish, subject), if: condition && [condition], then: action }),
+    keep: null,
+    restore,
+    linger: restore ? back?.for ?? 0 : 0,
+    back: back && !restore ? conditionDraft(back) : null,
+    failsSafely: hasLevel3.value,
+  }
+}

@@ -1,0 +1,33 @@
+// The owner's button that puts a device at the top of the overview, for the whole household.
+import { computed } from './vendor/vue.js'
+import { hasLevel3, isManaged, request, session, useTask } from './api.js'
+import { takeSettings } from './house.js'
+import { Icon } from './icons.js'
+import { hasAddress } from './tuning.js'
+import { Problem } from './widgets.js'
+
+export const FavouriteButton = {
+  components: { Icon, Problem },
+  props: { thing: Object },
+  /** @param {{ thing: import('./house.js').Thing }} props */
+  setup(props) {
+    const task = useTask()
+    const isOffered = computed(() => session.role === 'owner' && hasLevel3.value && !isManaged.value &&
+      props.thing.members.every(member => hasAddress(member.id)))
+
+    const toggle = () => task.act(async () => {
+      const favourite = !props.thing.isFavourite
+      for (const { id } of props.thing.members) {
+        takeSettings(await request('PATCH', `devices/${encodeURIComponent(id)}`, { favourite }))
+      }
+    })
+    return { isOffered, toggle, ...task }
+  },
+  template: `
+    <div v-if="isOffered" class="favourite">
+      <button class="plain" :aria-pressed="thing.isFavourite" :aria-busy="isBusy" @click="toggle">
+        <icon name="star" />Favourite
+      </button>
+      <problem :text="failure" />
+    </div>`,
+}
