@@ -41,6 +41,13 @@ ZONE, LOCAL = "Asia/Tokyo", timezone(timedelta(hours=9))
 LAMP, HEATER = "lamp/light", "heater/switch"
 LAMP_POINT, HEATER_POINT = {"device": "lamp", "point": "light.light"}, {"device": "heater", "point": "switch.switch"}
 
+# The page gets the session of a home whose module or provider knows only settings level 2, until
+# `isUpgraded` is set.
+LEVEL_2 = """const parse = JSON.parse
+    Response.prototype.json = async function () {
+        return parse(await this.text(), (key, value) => key === 'level' && !window.isUpgraded ? 2 : value)
+    }"""
+
 
 class Receiver:
     """A webhook on loopback. It keeps the notifications that it has accepted."""
@@ -104,8 +111,10 @@ def furnish(module: Module) -> Household:
     return home
 
 
-def begin(scene: Scene) -> tuple[Phone, Household]:
+def begin(scene: Scene, is_level_2: bool = False) -> tuple[Phone, Household]:
     page, home = Phone(scene), furnish(Module(scene))
+    if is_level_2:
+        page.devtools("Page.addScriptToEvaluateOnNewDocument", source=LEVEL_2)
     page.enter(home.module)
     return page, home
 
@@ -121,9 +130,9 @@ def toggle_lamp(page: Phone, home: Household) -> None:
     page.see("It has not run yet.")
     press(home)
     home.awaits(LAMP, "ON")
-    page.see("Last run: done")
     press(home)
     home.awaits(LAMP, "ON", "OFF")
+    page.see("Last run: done")
 
 
 def button(scene: Scene) -> None:
@@ -149,7 +158,7 @@ def thermostat(scene: Scene) -> None:
     page.wish("Thermostat", {"when.device": "Hall", "when.below": 19, "then.device": "Heater", "back.above": 18})
     page.refused("Save rule", "back.above", "Use 19 or more.")
     page.fill({"back.above": 21})
-    page.save_rule("thermostat", "When Hall (Temperature) is below 19 °C, turn on Heater.")
+    page.save_rule("thermostat", "When Hall (Temperature) is below 19 °C, if Hall (Temperature) is not lost, turn on")
     home.awaits(HEATER, "ON")
     page.see("Last run: done", rule("thermostat"))
     home.report("heater/link", "offline")
@@ -181,7 +190,7 @@ def evening_scene(scene: Scene) -> None:
     page.click("Edit", "[data-name] button")
     page.fill({"set[0].value": "Off"})
     page.go("Save scene", "Delete", "Yes, delete")
-    page.see("scene-button", ".problem")
+    page.see("Scene button", ".problem")
     page.look_twice("scenes")
     press(home)
     home.awaits(LAMP, "ON", "OFF")
@@ -190,14 +199,22 @@ def evening_scene(scene: Scene) -> None:
     page.see("Heater", ".scenes .problem")
     page.look_twice("scene-failed")
 
+    page.go("Rules", "Scenes", "Edit")
+    page.fill({"name": "Уютный вечер"})
+    page.click("Save scene")
+    page.see("Уютный вечер", "[data-name=cosy-evening] h2")
+    page.click("Rules")
+    page.see("run the scene Уютный вечер.")
+
 
 def motion_light(scene: Scene) -> None:
     """motion turns a lamp on only in the dark, and it goes off after a delay"""
     page, home = begin(scene)
     page.wish("Motion light", {"when.device": "Hall", "if[0]": "A device has a value", "if[0].device": "Hall"})
-    page.fill({"then.device": "Lamp", "back.for": 3, "back.for.unit": "seconds"})
+    page.fill({"then.device": "Lamp", "linger": 3, "linger.unit": "seconds"})
     home.report("hall/motion", "ON")
     page.save_rule("motion-light", "if Hall (Illuminance) is below 20 lx, turn on Lamp.")
+    page.see("Undo that 3 seconds after it ends.", rule("motion-light"))
     page.see("Illuminance", f"{rule('motion-light')} .quiet")
     equal(home.got(LAMP), [], "the commands in daylight")
     for entity, state in [("motion", "OFF"), ("illuminance", "5"), ("motion", "ON")]:
@@ -349,8 +366,26 @@ def triggers(home: Household) -> dict[str, Any]:
 
 
 def night_schedule(scene: Scene) -> None:
-    """a night ends on the next day, and a heater that is away at the end goes off when it returns"""
+    """a heater is on until a later time, and if it is away at the end, it goes off when it returns"""
     page, home = begin(scene)
+    end = (datetime.now(LOCAL) + timedelta(seconds=75)).replace(second=0, microsecond=0)
+    page.wish("Schedule", {"when.at": f"{end - timedelta(hours=1):%I%M%p}", "then.device": "Heater"})
+    for box in ("[value=sat]", "[value=sun]", "[name=restore]"):
+        page.click(None, box)
+    page.fill({"until.at": f"{end:%I%M%p}"})
+    page.save_rule("schedule", f"and {end:%H:%M}, turn on Heater. Undo that when it ends.")
+    page.see("Last run: done", rule("schedule"))
+
+    home.report("heater/link", "offline")
+    time.sleep(max(0, (end - datetime.now(LOCAL)).total_seconds()))
+    page.see("unavailable", rule("schedule"))
+    home.report("heater/link", "online")
+    home.awaits(HEATER, "ON", "OFF", seconds=60)
+
+
+def switching_back(scene: Scene) -> None:
+    """at settings level 2 a second rule switches back, and such pairs stay editable at level 3"""
+    page, home = begin(scene, is_level_2=True)
     home.module.call("PUT", "/api/place", {"zone": ZONE, "latitude": 35.7, "longitude": 139.7})
     for name, device in [("lamp", "Lamp"), ("valve", "Mains")]:
         page.wish("Schedule", {"when.at": "1000PM", "then.device": device, "name": name})
@@ -362,18 +397,23 @@ def night_schedule(scene: Scene) -> None:
     page.wish("Sunset", {"then.device": "Lamp"})
     page.click(None, "[name=back]")
     page.save_rule("sunset", "between 23:00 and 12:00, turn off Lamp.")
+    page.wish("Motion light", {"when.device": "Hall", "then.device": "Lamp", "name": "Спальня"})
+    page.refused("Save rule", "name", "Only the letters A to Z")
+    page.fill({"name": "Hall"})
+    page.save_rule("hall", "shows No motion for 5 minutes, turn off Lamp.")
+    page.wish("Thermostat", {"when.device": "Hall", "when.below": 19, "then.device": "Heater", "back.above": 21})
+    page.save_rule("thermostat", "is above 21 °C, turn off Heater.")
+    before = home.module.get("/api/rules")
+    equal({field for it in before for field in it}, {"name", "when", "if", "then", "keep"}, "the fields at level 2")
 
-    end = (datetime.now(LOCAL) + timedelta(seconds=85)).replace(second=0, microsecond=0)
-    page.wish("Schedule", {"when.at": f"{end - timedelta(hours=1):%I%M%p}", "then.device": "Heater"})
-    for box in ("[value=sat]", "[value=sun]", "[name=back]"):
-        page.click(None, box)
-    page.fill({"back.at": f"{end:%I%M%p}"})
-    page.click("Save rule")
-    page.see("Last run: done", "[data-part=schedule]")
-    home.report("heater/link", "offline")
-    page.see("unavailable", "[data-part=schedule-end]", seconds=120)
-    home.report("heater/link", "online")
-    home.awaits(HEATER, "ON", "OFF", seconds=60)
+    page.run("window.isUpgraded = true")
+    page.find("a", "Virtual points")
+    for name in ("lamp", "valve", "sunset", "hall", "thermostat"):
+        page.on_rule(name, "Edit")
+        page.find("[name=back]:checked")
+        page.click("Save rule")
+    page.find(rule("lamp"))
+    equal(home.module.get("/api/rules"), before, "the pairs that were saved without a change")
 
 
 def pairs(scene: Scene) -> None:
@@ -388,7 +428,7 @@ def pairs(scene: Scene) -> None:
     page.refused("Save rule", "when.for", "a second")
     equal(home.module.get("/api/rules"), before, "the rules after a refusal")
     page.fill({"when.for": 0})
-    page.save_rule("thermostat", "is above 23 °C, turn off Heater.")
+    page.save_rule("thermostat", "is above 23 °C or Hall (Temperature) is lost, turn off Heater.")
     home.awaits(HEATER, "ON")
 
     start, end = (f"{datetime.now(LOCAL) - timedelta(hours=hours):%I%M%p}" for hours in (2, 1))
@@ -441,8 +481,6 @@ def editing(scene: Scene) -> None:
     page.look_twice("rule-kinds")
     page.wish("Sunset", {"then.device": "Lamp", "name": "Basic"})
     page.refused("Save rule", "name", "choose another name")
-    page.fill({"name": "Спальня"})
-    page.refused("Save rule", "name", "Only the letters A to Z")
     page.go("Settings", "Edit", "Save channel")
     page.find("[data-name]")
     for path, entries in before.items():
@@ -479,4 +517,4 @@ def through_provider(scene: Scene) -> None:
 
 if __name__ == "__main__":
     wishes = [button, thermostat, evening_scene, motion_light, schedule, sunset, leak_message, low_battery, colour]
-    main(*wishes, energy_per_day, night_schedule, pairs, editing, loop, through_provider)
+    main(*wishes, energy_per_day, night_schedule, switching_back, pairs, editing, loop, through_provider)

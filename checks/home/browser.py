@@ -168,7 +168,8 @@ def add_rule(page: Page, module: Module) -> None:
     page.look("rule-form")
     page.click("Save rule")
     page.see("rises above 35.5\u00a0°C, turn off Desk lamp", "[data-rule]")
-    wanted = {"name": "too-hot", "when": when, "then": {"device": LAMP, "point": LIGHT, "value": False}}
+    then = {"device": LAMP, "point": LIGHT, "value": False}
+    wanted = {"name": "too-hot", "title": "Too hot", "when": when, "then": then}
     expect(wanted in module.get("/api/rules"), f"the module has the rule {wanted}")
     page.look("rules")
     page.click("Edit")

@@ -25,7 +25,7 @@ from home.scene import (
     functions,
     measure,
 )
-from lib.browser import NARROW
+from lib.browser import HEIGHT, NARROW
 from lib.harness import Scene, equal, expect, main, until
 
 CONFIG, DIAGNOSTIC = {"entity_category": "config"}, {"entity_category": "diagnostic"}
@@ -158,6 +158,36 @@ def first_screen(scene: Scene) -> None:
     until(lambda: page.texts(".alarms b"), ["Jammed"], "the remaining alarms")
 
 
+def favourites(scene: Scene) -> None:
+    """40 devices take less than four screens of a phone, and favourites come first, with all their controls"""
+    home, page = furnish(scene), Page(scene, NARROW)
+    page.enter(home.module)
+    read_cards(page)
+    height = page.run("return document.documentElement.scrollHeight")
+    print(f"   40 devices take {height} pixels")
+    expect(height < 4 * HEIGHT, f"the overview is {height} pixels high")
+
+    for device in ("utility-lamp", "office-radiator", "box-a"):
+        page.visit(device)
+        page.click("Favourite")
+        page.find(".favourite [aria-pressed=true]")
+    page.look_twice("favourite")
+    page.click("Devices")
+    page.order("/refresh", {})
+    wanted = ["Office radiator", "Utility lamp", "Weather box"]
+    until(lambda: page.texts(".room:first-of-type h3"), wanted, "the first cards")
+    page.click(None, f"{card('utility-lamp')} [type=range]")
+    until(lambda: len(home.got("utility-lamp/light/brightness")), 1, "the commands of a favourite's slider")
+    page.look_twice("favourites")
+    page.use_colours("dark")
+    page.look_twice("favourites-dark")
+
+    page.visit("box-a")
+    page.click("Favourite")
+    page.click("Devices")
+    until(lambda: page.texts(".room:first-of-type h3"), wanted[:2], "the remaining favourites")
+
+
 def without_traits(scene: Scene) -> None:
     """the same holds for points without traits"""
     home, page = furnish(scene), Page(scene, NARROW)
@@ -275,4 +305,4 @@ def installing(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(first_screen, without_traits, taps, device_pages, tuning, installing)
+    main(first_screen, favourites, without_traits, taps, device_pages, tuning, installing)
