@@ -2,12 +2,14 @@
 import { computed, ref } from './vendor/vue.js'
 import { isManaged, session } from './api.js'
 import { Consumption } from './consumption.js'
+import { FavouriteButton } from './favourite.js'
 import { History } from './history.js'
 import { isDead, pointsOf, thingOf } from './house.js'
 import { Point } from './point.js'
 import { matcher } from './texts.js'
-import { canConfirm, sections } from './traits.js'
+import { canConfirm, isVirtual, sections } from './traits.js'
 import { DeviceForm, PointForm, hasAddress } from './tuning.js'
+import { VirtualNote } from './virtual.js'
 import { More, usePaging } from './widgets.js'
 
 const POINTS_PER_PAGE = 30
@@ -57,7 +59,7 @@ const Rows = {
 }
 
 export const Device = {
-  components: { DeviceForm, Rows },
+  components: { DeviceForm, FavouriteButton, Rows, VirtualNote },
   props: { id: String },
   setup(props) {
     const [thing, search] = [computed(() => thingOf(props.id)), ref('')]
@@ -71,14 +73,16 @@ export const Device = {
       }))
     })
     const hasUpdate = computed(() => points.value.some(it => it.component === 'update' && it.value === true))
-    return { thing, search, points, lists, hasUpdate, isDead, session }
+    return { thing, search, points, lists, hasUpdate, isDead, isVirtual, session }
   },
   template: `
+    <favourite-button v-if="thing" :thing="thing" />
     <a class="back" href="#/devices">All devices</a>
     <template v-if="thing">
       <h1><bdi class="clamp">{{ thing.name }}</bdi></h1>
       <p v-if="thing.room" class="quiet"><bdi class="clamp">{{ thing.room }}</bdi></p>
-      <p v-if="isDead(thing)" class="warning">This device does not respond. Check its power or its battery.</p>
+      <virtual-note v-if="isVirtual(thing.id)" :device="thing.id" />
+      <p v-else-if="isDead(thing)" class="warning">This device does not respond. Check its power or its battery.</p>
       <p v-if="hasUpdate" class="quiet">An update is available. Install it with the device's own software.</p>
       <div class="columns">
         <div class="stack">
