@@ -70,7 +70,8 @@ const BackFields = {
         <input v-model.number="draft.back.value" :name="'back.' + when.test" type="number" step="any" required>
       </field>
       <duration-field v-model="draft.back.duration" path="back.for" :max="DURATION_MAX"
-        label="For at least (optional)" />
+        label="For at least (optional)"
+        :hint="offersSafety && draft.failsSafely && draft.back.duration ? 'This also applies to a lost sensor.' : ''" />
       <label v-if="offersSafety" class="check whole">
         <input v-model="draft.failsSafely" type="checkbox" name="safe">Also turn off when the sensor is lost
       </label>

@@ -45,6 +45,13 @@ function condition(it, verbs) {
   return [named(it), ` ${verbs[test]} `, strong(valueText(point, it[test])), duration]
 }
 
+function conditions(list) {
+  const parts = list.map(it => condition(it, STATES))
+  // “If either A or B and C” could be read in two ways.
+  if (list.some(it => it.any)) return parts.map((part, index) => [index ? ', and if ' : ', if ', part])
+  return parts.length ? [', if ', listed(parts)] : []
+}
+
 /** The first of a rule's triggers begins the sentence. */
 function trigger(when, isFirst, { keep, restore }) {
   const { at, offset, days } = when
@@ -82,9 +89,8 @@ const paragraph = (...parts) => h('p', { class: 'sentence' }, [...parts.flat(Inf
 export const RuleSentence = {
   props: { rule: Object },
   render({ rule }) {
-    const conditions = rule.if?.length ? [', if ', listed(rule.if.map(it => condition(it, STATES)))] : []
     const triggers = [rule.when].flat().map((when, index) => [index ? ', or ' : '', trigger(when, !index, rule)])
-    return paragraph(triggers, conditions, ', ', listed(actionsOf(rule).map(action)), options(rule))
+    return paragraph(triggers, conditions(rule.if ?? []), ', ', listed(actionsOf(rule).map(action)), options(rule))
   },
 }
 
