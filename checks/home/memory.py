@@ -251,6 +251,10 @@ def lost_probe(scene: Scene) -> None:
     home.report("hall/temperature", 17)
     home.awaits(HEATER, "ON", "OFF", "ON")
 
+    page.wish("Open window", {"when.any[0].device": "Cellar", "then.device": "Heater"})
+    page.see("Other rules set this too: Thermostat.")
+    page.look_twice("rivals")
+
 
 def dimmer(scene: Scene) -> None:
     """two buttons dim a lamp by steps, and quick presses all count"""

@@ -50,9 +50,13 @@ function layoutOf(points, hasAllControls) {
   return { lead, briefs, lines: others.filter(hasLine) }
 }
 
-/** “Hall window” need not repeat “Window”. @param {Thing} thing @param {PointData} point */
+/**
+ * “Hall window” need not repeat “Window”, and 21 °C needs no “Temperature”.
+ * @param {Thing} thing @param {PointData} point
+ */
 function addsMeaning(thing, point) {
   if (point.type === 'event' && !point.at) return false
+  if (point.name.toLowerCase() === point.class && point.unit && point.unit !== '%') return false
 
   const name = point.name.toLowerCase()
   const isOnlyFunction = point.writable && point.component !== 'switch' && point.component !== 'scene'
@@ -62,13 +66,19 @@ function addsMeaning(thing, point) {
 const Heading = {
   components: { Brief, Icon },
   props: { thing: Object, icon: String, isActive: Boolean, subject: String, briefs: Array },
-  setup: () => ({ deviceLink }),
+  /** @param {{ briefs: PointData[] }} props */
+  setup: props => ({
+    // Such as the import and the export of a meter, which their unit does not tell apart.
+    sharesUnit: point =>
+      Boolean(point.unit) && props.briefs.some(other => other !== point && other.unit === point.unit),
+    deviceLink,
+  }),
   template: `
     <icon :name="icon" :class="{ active: isActive }" />
     <h3><a :href="deviceLink(thing.id)"><bdi class="clamp">{{ thing.name }}</bdi></a></h3>
     <small v-if="subject || briefs.length" class="briefs">
       <bdi v-if="subject">{{ subject }}</bdi>
-      <brief v-for="point in briefs" :key="point.key" :point="point" />
+      <brief v-for="point in briefs" :key="point.key" :point="point" :is-named="sharesUnit(point)" />
     </small>`,
 }
 

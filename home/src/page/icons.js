@@ -47,7 +47,7 @@ const PATHS = new Map(Object.entries({
 
 const ICON_OF_COMPONENT = new Map(Object.entries({
   light: 'bulb', climate: 'radiator', water_heater: 'flame', humidifier: 'drop', lock: 'lock', cover: 'blind',
-  valve: 'valve', fan: 'fan', siren: 'bell', scene: 'play', event: 'button', button: 'button',
+  valve: 'valve', fan: 'fan', siren: 'bell', scene: 'play', button: 'button',
 }))
 
 const ICON_OF_CLASS = new Map(Object.entries({
@@ -65,6 +65,7 @@ const ICON_OF_CLASS = new Map(Object.entries({
  */
 export function iconOf([point, ...others]) {
   if (!point) return 'chip'
+  if (point.type === 'event') return 'button'
 
   const known = ICON_OF_COMPONENT.get(point.component) ?? ICON_OF_CLASS.get(meaningOf(point))
   if (known) return known

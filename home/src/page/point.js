@@ -131,11 +131,12 @@ function briefLabel(point) {
   return explainsItself && point.value !== null ? '' : point.name
 }
 
-// A value in a few words, without a control.
+// A value in a few words, without a control. `isNamed` asks for the point's name in any case.
 export const Brief = {
-  props: { point: Object },
+  props: { point: Object, isNamed: Boolean },
   setup: props => ({
-    text: computed(() => `${briefLabel(props.point)} ${stateText(props.point)}`.trim()),
+    text: computed(() =>
+      `${props.isNamed ? props.point.name : briefLabel(props.point)} ${stateText(props.point)}`.trim()),
     stale: computed(() => isStale(props.point)),
   }),
   template: `<bdi :class="['point', 'brief', point.alert, { stale }]" :data-point="point.id">{{ text }}</bdi>`,

@@ -4,7 +4,7 @@ import { hasLevel3, session } from './api.js'
 import { ChannelFields, channelDraft, saveChannel } from './channels.js'
 import { ActionFields, ConditionFields, DURATION_MAX } from './clauses.js'
 import {
-  INTERVAL_DEFAULT, actionDraft, conditionDraft, conditionsOf, isSolar, keeping, ruleJson,
+  INTERVAL_DEFAULT, actionDraft, actionsOf, conditionDraft, conditionsOf, isSolar, keeping, ruleJson,
 } from './drafts.js'
 import { EndingFields } from './endings.js'
 import { DurationField, Field, SaveForm, TitleField, ensureFree, fieldError, freeTitle } from './forms.js'
@@ -16,6 +16,7 @@ import { replacing, useSteps } from './saving.js'
 import { RuleSentence } from './sentence.js'
 import { SilenceFields, useSilences } from './silences.js'
 import { channels, place, rules, scenes } from './stored.js'
+import { entryTitle } from './texts.js'
 import { wishDraft } from './wishes.js'
 
 /** @typedef {import('./drafts.js').Draft} Draft */
@@ -61,6 +62,18 @@ function needsOf(drafts) {
   const sun = times.some(isSolar) && place.data.latitude === undefined
   const channel = !channels.data.length && drafts[0].actions.some(action => action.kind === 'notify')
   return { sun, place: sun || (times.length > 0 && !place.data.zone), channel }
+}
+
+/**
+ * Returns the titles of the other rules with `keep` that set a point of this draft. Such rules can work against each
+ * other, as a thermostat and a rule for an open window do.
+ * @param {Draft} draft @param {(name: string) => boolean} isOwn
+ */
+function rivalsOf({ actions }, isOwn) {
+  const isShared = ({ device, point }) =>
+    actions.some(action => action.kind === 'set' && action.device === device && action.point === point)
+  const rivals = rules.data.filter(rule => rule.keep && !rule.paused && !isOwn(rule.name))
+  return [...new Set(rivals.filter(rule => actionsOf(rule).some(isShared)).map(entryTitle))]
 }
 
 /** An end that overlaps the beginning would work against it. @param {Draft} draft */
@@ -213,6 +226,7 @@ export const RuleForm = {
       ...options, rule, draft, newPlace, newChannel, needs, silences, save, close, hasLevel3, DURATION_MAX,
       INTERVAL_DEFAULT,
       title: naming.title,
+      rivals: computed(() => keep.value.isOn ? rivalsOf(draft, name => claimed.has(name)) : []),
       previews: computed(() => drafts.value.filter(isComplete).map(part => ruleJson(part, keep.value.isOn))),
       // A rule that runs at one time of day has no quick repeats.
       offersInterval: computed(() => !keep.value.isOn && (draft.interval !== undefined ||
@@ -233,6 +247,10 @@ export const RuleForm = {
       </fieldset>
       <div v-if="!rule || hasLevel3 || keep.isOffered || previews.length" class="card fields">
         <rule-sentence v-for="preview in previews" :rule="preview" />
+        <p v-if="rivals.length" class="warning">
+          Other rules set this too: <bdi>{{ rivals.join(', ') }}</bdi>. If they must not act at the same time, give one
+          of them a further condition.
+        </p>
         <field v-if="keep.isOffered" path="keep">
           <label class="check">
             <input type="checkbox" name="keep" :checked="keep.isOn" @change="draft.keep = $event.target.checked">
