@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from home.scene import DAY, HOUR, POWER, query
+from home.scene import DAY, ENERGY, HOUR, POWER, Household, query
 from lib.harness import Scene, equal, expect, main, run, until
 from provider.deletion import ROWS, database, rows
 from provider.engines import Influx, Postgres
@@ -83,6 +83,7 @@ def compare(home: Home, start: int, has_readings: bool) -> None:
     for zone in ("UTC", "Asia/Kathmandu"):
         periods = home.equal_page(consumption_path(start, zone))["periods"]
         expect(any(period["amount"] for period in periods), f"{home.name} has no consumption")
+        home.equal_page(consumption_path(start, zone) + "&counting=checked")
     unaligned = [(7, HOUR), (HOUR // 3, DAY), (0, HOUR // 6)]
     for offset, step in [(0, HOUR), (HOUR, 7 * HOUR), *(unaligned if has_readings else [])]:
         home.equal_page(home.history_path(POWER, **{"from": start + offset}, to=start + DAYS * DAY, step=step))
@@ -146,6 +147,41 @@ def backlog(scene: Scene) -> None:
     equal([rows(copy), influx.series().count("home=")], [0, 0], "the remains in each store")
 
 
+def await_energy(home: Home, kilowatt_hours: float) -> None:
+    for server in (home.module, home.gateway):
+        get = partial(server.call, "GET", "/api/energy?by=hour", key=home.module.key)
+        until(lambda get=get: get()["total"]["consumers"], kilowatt_hours, f"the energy of {home.name}", PATIENCE)
+
+
+def corrections(scene: Scene) -> None:
+    """each store leaves out a false reading, converts a new unit, and keeps a discard beyond the readings"""
+    stores = Stores(scene)
+    meter = {"device": "oven", "point": "sensor.energy"}
+    readings_path = "/api/history?device=oven&point=sensor.energy"
+    for home in stores.homes:
+        household = Household(home.module)
+        household.add("oven", ENERGY)
+        for reading in (1.2, 101, 150, 103, 104):
+            household.report("oven/energy", reading)
+        household.add("oven", ENERGY._replace(state=104_500, options={**ENERGY.options, "unit_of_measurement": "Wh"}))
+        for reading in (200_000, 500):
+            household.report("oven/energy", reading)
+        await_energy(home, 100.5)
+
+        _, shown = home.remote(readings_path)
+        discard = {**meter, "discard": shown["readings"][-2][0]}
+        home.gateway.call("PUT", "/api/energy/corrections/spike", discard, 201, home.module.key)
+        await_energy(home, 5)
+
+    stores.restart(*ONLY_SUMMARIES)
+    for home in stores.homes:
+        readings = partial(home.gateway.call, "GET", readings_path, key=home.module.key)
+        until(readings, {"readings": [], "next": None}, f"the readings of {home.name}", PATIENCE)
+        await_energy(home, 5)
+        home.gateway.call("DELETE", "/api/energy/corrections/spike", status=204, key=home.module.key)
+        await_energy(home, 100.5)
+
+
 def sample(scene: Scene) -> None:
     """the stored sample of summaries in InfluxDB opens"""
     influx = Influx(scene)
@@ -159,4 +195,4 @@ def sample(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(lifetime, backlog, sample)
+    main(lifetime, backlog, corrections, sample)

@@ -13,29 +13,35 @@ const PERIODS_PER_PAGE = 12
  * @typedef {{ by: 'hour' | 'day' | 'month', from?: number, to?: number }} Span
  */
 
+/** @param {Span} span @param {Record<string, string>} others further parameters */
+export function spanQuery(span, others) {
+  const parameters = Object.entries({ ...span, ...others })
+  return new URLSearchParams(parameters.map(([name, value]) => [name, String(value)]))
+}
+
 /** Returns the home's time zone once it is known, or else the browser's. */
 export function useZone() {
   if (!place.isLoading) useCurrent(place, MINUTE)
   return computed(() => place.data && (place.data.zone ?? browserZone))
 }
 
-/** Rounds an amount to the digits that matter beside the largest one. @param {number} amount @param {number} most */
-export function shortAmount(amount, most) {
+/** Rounds an amount to the digits that matter. @param {number} amount */
+export function shortAmount(amount) {
   if (Math.abs(amount) < 1) return Number(amount.toPrecision(3))
-  return Number(amount.toFixed(most >= 100 && Math.abs(amount) >= 100 ? 0 : 2))
+  return Number(amount.toFixed(Math.abs(amount) >= 100 ? 0 : 2))
 }
 
 /**
  * Returns the periods since the first with readings, newest first.
- * @param {import('./corrections.js').Period[]} periods
+ * @param {import('./corrections.js').Period[]} periods @param {number} scale multiplies the amounts
  */
-function barsOf(periods) {
+function barsOf(periods, scale) {
   const first = periods.findIndex(period => period.amount !== null)
   const most = Math.max(...periods.map(period => Math.abs(period.amount))) || 1
   return (first < 0 ? [] : periods.slice(first)).reverse().map(period => ({
     period,
     label: periodLabel(period),
-    amount: period.amount && shortAmount(period.amount, most),
+    amount: period.amount && shortAmount(period.amount * scale),
     width: `${100 * Math.abs(period.amount) / most}%`,
     note: period.corrected ? 'Corrected' : period.irregular ? 'False readings left out' : '',
   }))
@@ -52,19 +58,19 @@ export const PeriodChoice = {
     </div>`,
 }
 
-// The owner can open a period to correct it.
+// The owner can open a period to correct it. With `scale`, the kWh in one of the point's units, amounts are in kWh.
 export const Bars = {
   components: { More, PeriodCorrection, Problem },
-  props: { point: Object, span: Object, zone: String },
+  props: { point: Object, span: Object, zone: String, scale: Number },
   setup(props) {
     const table = resource(() => {
       const { point, span, zone } = props
-      const query = { device: point.device, point: point.id, ...span, zone, counting: 'checked' }
-      return `consumption?${new URLSearchParams(query)}`
+      return `consumption?${spanQuery(span, { device: point.device, point: point.id, zone, counting: 'checked' })}`
     })
     useCorrected(table)
-    const bars = computed(() => barsOf(table.data?.periods ?? []))
-    return { table, canCorrect, valueText, opened: ref(null), ...usePaging(bars, PERIODS_PER_PAGE) }
+    const bars = computed(() => barsOf(table.data?.periods ?? [], props.scale ?? 1))
+    const shownPoint = props.scale ? { unit: 'kWh' } : props.point
+    return { table, shownPoint, canCorrect, valueText, opened: ref(null), ...usePaging(bars, PERIODS_PER_PAGE) }
   },
   template: `
     <problem :text="table.failure" />
@@ -76,12 +82,12 @@ export const Bars = {
           @click="opened = opened === period.from ? null : period.from">
           <span><time :datetime="period.date">{{ label }}</time> <small v-if="note">{{ note }}</small></span>
           <bdi :class="['amount', { quiet: amount === null }]">
-            {{ amount === null ? 'No readings' : valueText(point, amount) }}
+            {{ amount === null ? 'No readings' : valueText(shownPoint, amount) }}
           </bdi>
           <span :class="['bar', { negative: amount < 0 }]" :style="{ width }"></span>
         </component>
         <period-correction v-if="canCorrect && opened === period.from" :point="point" :period="period" :zone="zone"
-          @done="opened = null" />
+          :scale="scale" @done="opened = null" />
       </li>
     </ol>
     <more :hidden="hidden" @click="showMore" />

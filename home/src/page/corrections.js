@@ -12,7 +12,8 @@ const CORRECTIONS_PER_PAGE = 5
 const NEIGHBOURS = 3
 
 /**
- * @typedef {{ date: string, from: number, to: number, amount?: ?number, corrected?: boolean, irregular?: boolean }} Period
+ * @typedef {{ date: string, from: number, to: number, amount?: ?number, corrected?: boolean, irregular?: boolean }}
+ *   Period
  * @typedef {{ device: string, id: string, unit?: string }} Meter
  */
 
@@ -61,7 +62,10 @@ async function findJump(point, { from, to }, zone) {
     request('GET', `${route}?${new URLSearchParams({ device: point.device, point: point.id, ...parameters })}`)
 
   const { periods: hours } = await query('consumption', { by: 'hour', from, to, zone, counting: 'checked' })
-  const hour = hours.reduce((largest, it) => Math.abs(it.amount) > Math.abs(largest.amount) ? it : largest)
+  const [largestHour, nextHour] = hours.toSorted((a, b) => Math.abs(b.amount) - Math.abs(a.amount))
+  // Unless one hour stands out, the readings that were left out are the most interesting.
+  const standsOut = Math.abs(largestHour.amount) > 2 * Math.abs(nextHour?.amount ?? 0)
+  const hour = (!standsOut && hours.find(it => it.irregular)) || largestHour
 
   // The reading before the jump can be much older. A meter that reports often needs no wide margin, and has no room.
   let page
@@ -87,11 +91,12 @@ async function findJump(point, { from, to }, zone) {
   return shown.map(step => ({ at: step.at, value: step.value, isJump: step === jump }))
 }
 
+// With `scale`, the kWh in one of the point's units, the amount is entered in kWh.
 export const PeriodCorrection = {
   components: { Field, Problem, SaveForm },
-  props: { point: Object, period: Object, zone: String },
+  props: { point: Object, period: Object, zone: String, scale: Number },
   emits: ['done'],
-  setup({ point, period, zone }, { emit }) {
+  setup({ point, period, zone, scale }, { emit }) {
     const readings = shallowRef(null)
     const amount = ref('')
     const task = useTask()
@@ -102,10 +107,11 @@ export const PeriodCorrection = {
       emit('done')
     }
     const discard = reading => task.act(() => correct({ discard: reading.at }))
-    const setAmount = () => correct({ from: period.from, to: period.to, amount: amount.value })
+    const setAmount = () => correct({ from: period.from, to: period.to, amount: Number(amount.value) / (scale ?? 1) })
 
     const time = formatIn(zone, { month: 'short', day: 'numeric', hour: 'numeric', minute: '2-digit' }).format
-    const label = `True amount for ${periodLabel(period)}${point.unit ? ` (${point.unit})` : ''}`
+    const unit = scale ? 'kWh' : point.unit
+    const label = `True amount for ${periodLabel(period)}${unit ? ` (${unit})` : ''}`
     const hint = period.to > serverTime() ? 'Up to now. What is used from now on is added.' : ''
     return { readings, amount, discard, setAmount, time, label, hint, valueText, ...task }
   },

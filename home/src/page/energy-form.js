@@ -82,7 +82,7 @@ export const EnergyForm = {
         </template>
         <button v-else type="button" class="plain add whole" @click="picked = {}">Another meter</button>
         <small class="whole">
-          For a plug that reports only watts, first make a computed point of the kind “energy”.
+          For a plug that reports only watts, first make a virtual point that adds its power up to energy.
         </small>
       </fieldset>
     </save-form>`,

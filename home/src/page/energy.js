@@ -1,7 +1,7 @@
 // The energy of the whole house: grid, solar and the largest consumers in kWh, and the counters of gas and water.
 import { computed, ref, shallowRef, watch } from './vendor/vue.js'
 import { isManaged, serverTime, session } from './api.js'
-import { Bars, Consumption, PeriodChoice, shortAmount, useZone } from './consumption.js'
+import { Bars, Consumption, PeriodChoice, shortAmount, spanQuery, useZone } from './consumption.js'
 import { Corrections, PeriodCorrection, canCorrect, localStart, periodLabel, useCorrected } from './corrections.js'
 import { EnergyForm, ROLE_NAMES } from './energy-form.js'
 import { findPoint, pointTitle, pointsOf, things } from './house.js'
@@ -47,7 +47,7 @@ const LENGTHS = {
 }
 
 /** @param {?number} amount */
-const energyText = amount => amount === null ? '–' : `${numberText(shortAmount(amount, amount))}\u00a0kWh`
+const energyText = amount => amount === null ? '–' : `${numberText(shortAmount(amount))}\u00a0kWh`
 
 /** @param {?number} amount @param {string} [currency] */
 function moneyText(amount, currency) {
@@ -59,6 +59,9 @@ function moneyText(amount, currency) {
 
 /** Returns a meter's point, or a stand-in if it has been removed. @param {{ device: string, point: string }} meter */
 const pointOf = ({ device, point }) => findPoint(device, point) ?? { device, id: point }
+
+/** On this page, the name “Energy” says nothing. @param {{ device: string, point: string }} meter */
+const meterTitle = ({ device, point }) => pointTitle(device, point).replace(/ \(Energy\)$/, '')
 
 /** @param {any} house @param {string} role */
 const hasRole = (house, role) => house.meters.some(meter => meter.role === role)
@@ -166,10 +169,10 @@ const MeterList = {
           @click="opened = opened === key ? null : key">
           <span><bdi class="clamp">{{ title }}</bdi> <small v-if="note">{{ note }}</small></span>
           <bdi class="amount">{{ energyText(amount) }}</bdi>
-          <span :class="['bar', meter?.role ?? 'rest']" :style="{ width: 100 * Math.abs(amount) / most + '%' }"></span>
+          <span :class="['bar', meter?.role ?? 'unmetered']" :style="{ width: 100 * Math.abs(amount) / most + '%' }"></span>
         </component>
         <div v-if="meter && opened === key" class="opened">
-          <bars :key="JSON.stringify(span)" :point="pointOf(meter)" :span="span" :zone="zone" />
+          <bars :key="JSON.stringify(span)" :point="pointOf(meter)" :span="span" :zone="zone" :scale="meter.scale" />
         </div>
       </li>
     </ol>
@@ -196,10 +199,10 @@ const OtherCounters = {
   },
   template: `
     <div class="cards">
-      <article v-for="point in shown" :key="point.key" class="card device" :data-counter="point.device">
-        <h3>
+      <article v-for="point in shown" :key="point.key" class="card counter" :data-counter="point.device">
+        <h2>
           <a :href="deviceLink(point.device)"><bdi class="clamp">{{ pointTitle(point.device, point.id) }}</bdi></a>
-        </h3>
+        </h2>
         <consumption :point="point" />
       </article>
       <section class="card fields other-meter">
@@ -218,22 +221,24 @@ function meterRows(house, chosen, roles) {
   return house.meters.filter(meter => roles.includes(meter.role)).map(meter => ({
     key: JSON.stringify([meter.device, meter.point]),
     meter,
-    title: pointTitle(meter.device, meter.point),
+    title: meterTitle(meter),
     amount: chosen === null ? meter.total : meter.amounts[chosen],
   }))
 }
 
 /** Returns the consumers, the largest first, and what the house has used besides. */
 function consumerRows(house, chosen) {
-  const rows = meterRows(house, chosen, ['consumer'])
-  const { use, consumers } = house.periods[chosen] ?? house.total
-  if (use > consumers && rows.length) rows.push({ key: 'rest', title: 'Without a meter', amount: use - consumers })
+  const rows = meterRows(house, chosen, ['consumer']).sort((a, b) => b.amount - a.amount)
+  const { use, consumers, import: bought } = house.periods[chosen] ?? house.total
+  if (use > consumers && rows.length) rows.push({ key: 'rest', title: 'Everything else', amount: use - consumers })
 
+  // Solar energy is free, so each consumer pays for the house's share of energy from the grid.
+  const price = house.price * (use > 0 ? Math.min(1, bought / use) : 1)
   const noteOf = ({ amount }) => [
     use > 0 && amount !== null && amount <= use && `${Math.round(100 * amount / use)}\u00a0%`,
-    house.price !== undefined && amount !== null && moneyText(amount * house.price, house.currency),
+    house.price !== undefined && amount !== null && moneyText(amount * price, house.currency),
   ].filter(Boolean).join(' · ')
-  return rows.map(row => ({ ...row, note: noteOf(row) })).sort((a, b) => b.amount - a.amount)
+  return rows.map(row => ({ ...row, note: noteOf(row) }))
 }
 
 /** Loads the house for a span of periods, and moves between spans. @param {string} zone */
@@ -241,7 +246,7 @@ function useHouse(zone) {
   /** @type {{ value: import('./consumption.js').Span }} */
   const span = shallowRef({ by: 'day' })
   const chosen = ref(null)
-  const loaded = resource(() => `energy?${new URLSearchParams({ ...span.value, zone })}`)
+  const loaded = resource(() => `energy?${spanQuery(span.value, { zone })}`)
   useCorrected(loaded)
 
   // The former periods stay until the new ones have come, so that the page does not jump.
@@ -305,7 +310,7 @@ const House = {
       isEditing.value = false
       scrollTo(0, 0)
     }
-    const helpers = { energyText, periodLabel, pointOf, pointTitle, browserZone, canCorrect, isManaged, session }
+    const helpers = { energyText, periodLabel, pointOf, meterTitle, browserZone, canCorrect, isManaged, session }
     return { ...state, ...helpers, view, isEditing, closeForm, isChecking: ref(false) }
   },
   template: `
@@ -325,14 +330,14 @@ const House = {
         <div v-if="view.suspect" class="card suspect">
           <div class="item">
             <p>
-              <bdi>{{ pointTitle(view.suspect.meter.device, view.suspect.meter.point) }}</bdi> shows
+              <bdi>{{ meterTitle(view.suspect.meter) }}</bdi> shows
               {{ energyText(view.suspect.amount) }} for {{ periodLabel(view.suspect.period) }}. A reading may be false.
             </p>
             <button v-if="canCorrect && !isChecking" class="second" @click="isChecking = true">Check it</button>
           </div>
           <period-correction v-if="isChecking" :key="view.suspect.period.date + view.suspect.meter.device"
             :point="pointOf(view.suspect.meter)" :period="view.suspect.period" :zone="zone"
-            @done="isChecking = false" />
+            :scale="view.suspect.meter.scale" @done="isChecking = false" />
         </div>
         <div class="columns">
           <section class="card" :aria-busy="loaded.isLoading">

@@ -57,6 +57,10 @@ fn false_readings_and_new_units_count_the_same_on_both_sides_and_outlive_the_rea
     report(&mut devices, "oven", "1501200 1501700");
     report(&mut devices, "solar", "549.8");
 
+    for api in [&home.module.api, &provider.api(&home.module)] {
+        api.await_point("oven", LEVEL_POINT, &json!({ "unit": "Wh" }));
+    }
+
     let assert_amounts = |api: &ApiClient| {
         let amounts = |parameters| json!(["grid", "solar", "plug", "oven"].map(|it| consumption(api, it, parameters)));
         await_match(&json!([0.07, 0.07, 0.4, 1700]), || amounts("&counting=checked"));
@@ -96,8 +100,8 @@ fn corrections_and_the_setup_reach_the_module_and_can_be_undone() {
     let remote = &provider.api(&home.module);
     describe_meter(&mut home.devices, "cellar", "kWh");
     report(&mut home.devices, "cellar", "9 10 900 0.5");
-    await_match(&json!([9, 10, 900, 0.5]), || remote.history("cellar", LEVEL_POINT));
     remote.await_point("cellar", LEVEL_POINT, &json!({ "unit": "kWh" }));
+    await_match(&json!([9, 10, 900, 0.5]), || remote.history("cellar", LEVEL_POINT));
 
     let await_cost = |cost: f64| {
         for api in [local, remote] {

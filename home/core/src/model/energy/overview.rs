@@ -11,7 +11,6 @@ use crate::model::point::CounterKind;
 use crate::model::settings::Settings;
 use crate::model::summary::Summaries;
 use crate::model::summary::periods::{Period, PeriodQuery, Periods};
-use crate::model::summary::units::conversion_factor;
 use crate::model::view::DeviceView;
 use crate::model::{Error, invalid};
 
@@ -73,6 +72,9 @@ struct PeriodBalance {
 struct MeterTotal {
     #[serde(flatten)]
     meter: AssignedMeter,
+    /// The kWh in one of the meter's own units.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scale: Option<f64>,
     total: Option<f64>,
     /// The amount of each period. It is empty for a meter that is not counted.
     amounts: Vec<Option<f64>>,
@@ -123,13 +125,14 @@ impl OverviewCount {
 
     /// Takes the summaries of the next meter.
     pub fn add_summaries(&mut self, summaries: &Summaries) {
-        let meter = &self.meters[self.sums.len()];
+        let meter = &mut self.meters[self.sums.len()];
         let count = &self.counts[self.sums.len()];
 
         // The unit of a removed meter may have changed after the owner chose it.
-        let marked_unit = summaries.progress.units.latest_unit().filter(|_| meter.removed);
-        let unit = marked_unit.or(meter.unit.as_deref());
-        let factor = unit.and_then(|unit| conversion_factor(unit, HOUSE_UNIT));
+        if let Some(unit) = summaries.progress.units.latest_unit().filter(|_| meter.removed) {
+            meter.unit = Some(unit.to_owned());
+        }
+        let factor = meter.scale();
 
         let in_house_unit = |sum: Option<PeriodSum>| {
             let (sum, factor) = sum.zip(factor)?;
@@ -160,6 +163,7 @@ impl OverviewCount {
             let totals = sums.next().unwrap_or_default().into_iter();
             let amounts = Vec::from_iter(totals.map(|sum| sum.map(|sum| rounded(sum.total))));
             meters.push(MeterTotal {
+                scale: meter.scale(),
                 meter,
                 total: sum_known(amounts.iter().copied()),
                 amounts,
@@ -199,7 +203,7 @@ impl OverviewCount {
             CounterKind::Net => Some(sum.total + sum.backwards),
             CounterKind::Increasing => Some(sum.total),
         });
-        let export = if self.meters.iter().any(|meter| meter.role == MeterRole::Export) {
+        let export = if self.has_role(MeterRole::Export) {
             sum_of(MeterRole::Export, whole)
         } else {
             sum_of(MeterRole::Import, |sum, counter| {
@@ -208,18 +212,23 @@ impl OverviewCount {
         };
         let solar = sum_of(MeterRole::Solar, whole);
 
-        let exported = export.unwrap_or(0.0);
+        // Many meters are silent while they count nothing, as that of the import is on a sunny day.
+        let is_known = self.has_role(MeterRole::Import) && import.or(export).or(solar).is_some();
+        let [imported, exported, produced] = [import, export, solar].map(Option::unwrap_or_default);
         let payment = exported * self.setup.export_price.unwrap_or(0.0);
+        let price = self.setup.price.filter(|_| is_known);
         Balance {
             import,
             export,
             solar,
-            used: import.map(|import| rounded(import + solar.unwrap_or(0.0) - exported)),
+            used: is_known.then(|| rounded(imported + produced - exported)),
             consumers: sum_of(MeterRole::Consumer, whole),
-            cost: import
-                .zip(self.setup.price)
-                .map(|(import, price)| rounded(import * price - payment)),
+            cost: price.map(|price| rounded(imported * price - payment)),
         }
+    }
+
+    fn has_role(&self, role: MeterRole) -> bool {
+        self.meters.iter().any(|meter| meter.role == role)
     }
 }
 

@@ -128,6 +128,13 @@ pub(super) struct AssignedMeter {
     pub(super) counter: Option<CounterKind>,
 }
 
+impl AssignedMeter {
+    /// Returns the kWh in one of the meter's units, or `None` if that is no unit of energy.
+    pub(super) fn scale(&self) -> Option<f64> {
+        conversion_factor(self.unit.as_ref()?, HOUSE_UNIT)
+    }
+}
+
 impl Settings {
     /// Validates and stores the choice of meters and prices. A meter that no longer exists may stay, but not be added.
     pub fn set_energy_setup(

@@ -208,7 +208,7 @@ fn overview(setup: Value, meters: &[[&str; 5]]) -> Value {
         devices.push(DeviceView::new(points[0][0], None, &settings).with_points(&states, &settings, 0));
     }
 
-    let query = serde_json::from_value(json!({ "from": 0 })).unwrap();
+    let query = serde_json::from_value(json!({ "from": 0, "by": "hour" })).unwrap();
     let mut count = OverviewCount::new(&query, &settings, &devices, DAY - 1).unwrap();
     for index in 0..count.meters().len() {
         let wanted = &count.meters()[index];
@@ -235,7 +235,7 @@ fn a_house_adds_its_guessed_meters_up_in_one_unit() {
         ["grid", "ExportActive", "kWh", "increasing", "50 53"],
         ["grid", "Total", "MWh", "increasing", "2 2.004 65535 2.01"],
         ["oven", "energy", "kWh", "increasing", "7 9"],
-        ["pv_roof", "energy", "kWh", "increasing", "100 105"],
+        ["pv_roof", "energy", "kWh", "increasing", "100 101 102 103 104 105"],
         ["water", "total", "L", "increasing", "1 2"],
     ];
     let house = overview(json!({ "price": 0.3, "export_price": 0.1 }), &meters);

@@ -120,7 +120,8 @@ impl SummaryProgress {
     }
 
     pub fn to_json(&self) -> String {
-        serde_json::json!(self).to_string()
+        // Writing this type to memory cannot fail.
+        serde_json::to_string(self).unwrap_or_default()
     }
 }
 
@@ -176,9 +177,14 @@ impl Summaries {
             // Each quarter of an hour has its consumption twice: as the `increase` of a counter that only rises, and as
             // the `net` change of one that counts in both directions.
             let quarters = Vec::from_iter(hour.quarters().map(|(at, amounts)| (at, amounts.plain, amounts.net)));
-            serde_json::json!({
+            let mut json = serde_json::json!({
                 "at": hour.start(), "count": count, "min": min, "max": max, "sum": sum, "quarters": quarters,
-            })
+            });
+
+            if hour.quarters().any(|(_, amounts)| amounts.checked != amounts.plain) {
+                json["checked"] = hour.quarters().map(|(_, amounts)| amounts.checked).collect();
+            }
+            json
         };
         self.hours().map(hour_json).collect()
     }
