@@ -5,7 +5,7 @@ The variable HOME_PICTURES names a folder that keeps a picture of each step.
 """
 # programs: hearsay-home
 # needs: apt:chromedriver=chromium-driver isolated
-# minutes: 3
+# minutes: 4
 
 import time
 from collections.abc import Mapping
