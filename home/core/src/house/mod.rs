@@ -277,7 +277,7 @@ impl House {
 
         self.translator.start_liveness_check();
         self.rules.wake_all();
-        self.holds.wake();
+        self.holds.on_return();
         self.virtual_points.outdate_all();
         for point in self.points.iter_mut().flatten() {
             point.causes.reported_since_reachable = false;

@@ -321,6 +321,7 @@ impl House {
                 // The device may have lost the commands of rules while it was away, so they no longer get the extra
                 // time that a slow device has for confirming.
                 self.withdraw_extra_time(handle);
+                self.holds.on_return();
             }
             self.on_quiet_change(handle);
         }

@@ -113,7 +113,7 @@ impl RuleEntry {
             };
 
             if self.rule.restore {
-                house.claim_points(&self.name, serial, &target);
+                house.claim_points(self, serial, &target);
             }
             goals.push(Goal::new(target));
         }

@@ -62,12 +62,25 @@ pub(super) struct Goal {
     /// The reason why the last try failed, or why the point cannot be reached.
     #[serde(skip)]
     pub(super) problem: Option<String>,
+    /// The rule with `priority` for whose end the goal waits.
+    #[serde(skip)]
+    pub(super) held_back_by: Option<String>,
     /// True if the point has reported since the first try.
     #[serde(skip)]
     is_heard: bool,
     /// The ids of the device's points that have just reported, each with a flag that is true for a manual change.
     #[serde(skip)]
     reports: Vec<(String, bool)>,
+}
+
+/// What the goals of an episode need to know about it while they are tried.
+#[derive(Clone, Copy)]
+struct EpisodeFacts {
+    serial: u64,
+    /// True if the rule's conditions hold because a point is lost.
+    is_by_loss: bool,
+    /// The time in ticks before which the rule may send no command.
+    earliest: Option<i64>,
 }
 
 impl Goal {
@@ -79,6 +92,7 @@ impl Goal {
             is_open: false,
             retry: None,
             problem: None,
+            held_back_by: None,
             is_heard: false,
             reports: Vec::new(),
         }
@@ -117,6 +131,11 @@ impl RuleEntry {
         self.progress.episode.as_ref().map_or(&[], |episode| &episode.goals)
     }
 
+    /// Returns the rule with `priority` for which one of the goals waits, if there is one.
+    pub(super) fn held_back_by(&self) -> Option<&str> {
+        self.goals().iter().find_map(|goal| goal.held_back_by.as_deref())
+    }
+
     /// Records a fresh report of a point that the rule sets. Returns whether the rule must be evaluated.
     pub(super) fn on_goal_report(
         &mut self,
@@ -152,7 +171,11 @@ impl RuleEntry {
         self.review_reached(house);
 
         if let Some(mut episode) = self.progress.episode.take() {
-            let earliest = self.last_run_at.map(|last| last + RUN_INTERVAL_MIN);
+            let facts = EpisodeFacts {
+                serial: episode.serial,
+                is_by_loss: episode.is_by_loss,
+                earliest: self.last_run_at.map(|last| last + RUN_INTERVAL_MIN),
+            };
             episode.goals.retain_mut(|goal| {
                 if let Some((outcome, reason)) = goal.review_reports(house, now) {
                     self.conclude_goal(house, episode.serial, goal, outcome, reason);
@@ -162,8 +185,9 @@ impl RuleEntry {
                     return false;
                 }
 
+                goal.held_back_by = None;
                 if self.conditions_hold && !goal.is_open {
-                    self.try_goal(house, goal, episode.serial, earliest, now);
+                    self.try_goal(house, goal, facts, now);
                 }
                 true
             });
@@ -177,13 +201,27 @@ impl RuleEntry {
         self.watch_trouble(house, now);
     }
 
-    /// Sends a command for a goal, unless its point is unreachable, or its pause or the time `earliest` has not passed.
-    fn try_goal(&mut self, house: &mut House, goal: &mut Goal, serial: u64, earliest: Option<i64>, now: Now) {
+    /// Sends a command for a goal of `episode`, unless its point is unreachable, a rule with `priority` has the point, or
+    /// it is too early.
+    fn try_goal(&mut self, house: &mut House, goal: &mut Goal, episode: EpisodeFacts, now: Now) {
+        let EpisodeFacts { serial, is_by_loss, earliest } = episode;
+        // What a rule does because a sensor is lost protects something, and must not wait.
+        let may_be_held_back = !self.rule.priority && !is_by_loss;
+
         if let Some(reason) = house.unreachable_reason(&goal.target.device, &goal.target.point, now) {
             goal.retry = None;
             goal.problem = Some(reason.to_owned());
+        } else if let Some(rule) = house.rule_with_priority_over(&goal.target).filter(|_| may_be_held_back) {
+            goal.problem = None;
+            goal.held_back_by = Some(rule.to_owned());
+            self.wake_at(now.ticks + RETRY_DELAY_MAX);
         } else if let Some(later) = goal.retry.max(earliest).filter(|&time| time > now.ticks) {
             self.wake_at(later);
+        } else if let Some(deadline) = house
+            .first_report_deadline(&goal.target.device, &goal.target.point, now)
+            .filter(|_| self.rule.restore)
+        {
+            self.wake_at(deadline);
         } else if self.rule.restore && house.is_earlier_value_unsettled(&goal.target) {
             self.wake_at(now.ticks + OPEN_COMMAND_POLL_INTERVAL);
         } else {
@@ -194,6 +232,11 @@ impl RuleEntry {
             self.is_dirty = true;
 
             if self.rule.restore {
+                // A change at the device may have ended the claim although the goal goes on. Without a claim, nothing
+                // would undo this command.
+                if !house.has_claim(&self.name, &goal.target) {
+                    house.claim_points(self, serial, &goal.target);
+                }
                 house.remember_earlier_values(&goal.target);
             }
             self.run_action(

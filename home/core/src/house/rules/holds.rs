@@ -11,10 +11,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::entry::RuleEntry;
 use super::restoring::Restoration;
+use super::triggers::RECONNECT_WAIT;
 use crate::devices::PointHandle;
 use crate::house::causes::ChangeSource;
 use crate::house::{House, UnsavedChanges};
+use crate::model::Now;
 use crate::model::command::Command;
 use crate::model::point::Value;
 use crate::model::rule::PointTarget;
@@ -27,6 +30,9 @@ pub(in crate::house) struct HoldLedger {
     pub(super) holds: Vec<Hold>,
     /// The time on the monotonic clock at which the holds must next be reviewed.
     pub(super) due_at: i64,
+    /// The time on the monotonic clock at which a device or the broker last returned. It is `None` if that has only just
+    /// happened.
+    pub(super) returned_at: Option<i64>,
 }
 
 /// A point that rules with `restore` have set, or are about to set.
@@ -53,13 +59,20 @@ pub(super) struct Claim {
     /// The serial number of the rule's run, which orders the runs of all rules.
     pub(super) serial: u64,
     pub(super) value: Value,
+    /// True if the rule has `priority`, so that the other rules with `keep` wait for the end of the claim.
+    #[serde(default)]
+    pub(super) has_priority: bool,
     /// The Unix time until which the claim lingers, once the rule's conditions have ended.
     pub(super) ends_at: Option<i64>,
 }
 
 impl Default for HoldLedger {
     fn default() -> Self {
-        Self { holds: Vec::new(), due_at: i64::MAX }
+        Self {
+            holds: Vec::new(),
+            due_at: i64::MAX,
+            returned_at: None,
+        }
     }
 }
 
@@ -80,6 +93,12 @@ impl HoldLedger {
         if !self.holds.is_empty() {
             self.due_at = i64::MIN;
         }
+    }
+
+    /// Notes that a device or the broker has returned.
+    pub(in crate::house) fn on_return(&mut self) {
+        self.returned_at = None;
+        self.wake();
     }
 
     pub(super) fn position(&self, device: &str, point: &str) -> Option<usize> {
@@ -156,7 +175,9 @@ impl House {
     }
 
     /// Gives a rule, for its run `serial`, the last claim on the points that a command for the target sets.
-    pub(super) fn claim_points(&mut self, rule: &str, serial: u64, target: &PointTarget) {
+    pub(super) fn claim_points(&mut self, entry: &RuleEntry, serial: u64, target: &PointTarget) {
+        let rule = entry.name.as_str();
+
         for PointTarget { device, point, value } in self.affected_targets(target) {
             let index = self.holds.position(&device, &point).unwrap_or_else(|| {
                 self.holds.holds.push(Hold {
@@ -179,10 +200,40 @@ impl House {
                 rule: rule.to_owned(),
                 serial,
                 value,
+                has_priority: entry.rule.priority,
                 ends_at: None,
             });
             self.holds.save(index, &mut self.unsaved);
         }
+    }
+
+    /// Returns whether a rule has a claim on the point of a target.
+    pub(super) fn has_claim(&self, rule: &str, target: &PointTarget) -> bool {
+        let index = self.holds.position(&target.device, &target.point);
+        index.is_some_and(|index| self.holds.holds[index].claims.iter().any(|claim| claim.rule == rule))
+    }
+
+    /// Returns the name of a rule with `priority` whose claim a command for the target would contradict.
+    pub(super) fn rule_with_priority_over(&self, target: &PointTarget) -> Option<&str> {
+        if self.holds.holds.is_empty() {
+            return None;
+        }
+
+        self.affected_targets(target).iter().find_map(|target| {
+            let hold = &self.holds.holds[self.holds.position(&target.device, &target.point)?];
+            let claim = hold.claims.iter().rfind(|claim| claim.has_priority)?;
+            (!claim.value.matches(&target.value)).then_some(claim.rule.as_str())
+        })
+    }
+
+    /// Returns the time on the monotonic clock until which to wait for the first report of a point that may have just
+    /// returned. Devices usually report their state at once, which shows whether a person has changed it meanwhile.
+    pub(super) fn first_report_deadline(&self, device: &str, point: &str, now: Now) -> Option<i64> {
+        let (_, point) = self.find_point(device, point).ok()?;
+        let deadline = self.holds.returned_at.unwrap_or(now.ticks) + RECONNECT_WAIT;
+
+        let is_unheard = !point.causes.reported_since_reachable && !point.is_virtual;
+        (is_unheard && now.ticks < deadline).then_some(deadline)
     }
 
     /// Returns whether a rule must wait with its first command for a target, because another command is about to change
@@ -248,8 +299,10 @@ impl House {
             };
 
             // A claim that is later than the command's run stays, and will return the point to the command's value.
+            // So does a claim with priority if another rule merely agrees with it.
+            let is_agreed = |claim: &Claim| serial != u64::MAX && claim.has_priority && claim.value.matches(&value);
             let hold = &mut self.holds.holds[index];
-            hold.claims.retain(|claim| claim.serial > serial);
+            hold.claims.retain(|claim| claim.serial > serial || is_agreed(claim));
             hold.restoration = None;
             hold.earlier = Some(value);
             self.holds.save(index, &mut self.unsaved);
@@ -266,24 +319,10 @@ impl House {
             return;
         };
 
-        let is_commanded = self.has_open_command(&description.device, &description.point);
-        let hold = &self.holds.holds[index];
-
-        match source {
-            // A dimmer or a cover reports intermediate values while it carries out a command.
-            Some(ChangeSource::Device) if !is_commanded => {
-                self.holds.holds[index].abandon();
-                self.holds.save(index, &mut self.unsaved);
-            }
-            // A rule sends its command as soon as a device is back, which may be before the device reports its state.
-            // That state is then the value from before the command.
-            Some(ChangeSource::Unknown)
-                if is_commanded && hold.restoration.is_none() && self.has_foreign_value(hold) =>
-            {
-                self.holds.holds[index].earlier = point.series.value.clone();
-                self.holds.save(index, &mut self.unsaved);
-            }
-            _ => {}
+        // A dimmer or a cover reports intermediate values while it carries out a command.
+        if source == Some(ChangeSource::Device) && !self.has_open_command(&description.device, &description.point) {
+            self.holds.holds[index].abandon();
+            self.holds.save(index, &mut self.unsaved);
         }
         self.holds.wake();
     }

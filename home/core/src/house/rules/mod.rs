@@ -416,6 +416,8 @@ impl House {
     /// Virtual points take effect at once, so a rule that sets one may wake further rules. Rules that wake each other
     /// for ever are stopped as a loop, and `ROUNDS_MAX` only keeps a long cascade from delaying everything else.
     pub(super) fn run_rules(&mut self, now: Now) {
+        self.holds.returned_at.get_or_insert(now.ticks);
+
         for round in 0.. {
             if self.virtual_points.has_work() {
                 self.update_virtual_values(now);

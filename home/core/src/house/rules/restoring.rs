@@ -40,9 +40,9 @@ pub(super) struct Restoration {
     /// The time of the next try in ticks, or `None` to try at once.
     #[serde(skip)]
     pub(super) retry_at: Option<i64>,
-    /// The time in ticks since which the restoration has been waiting for a report, or for a point that is gone.
+    /// The time in ticks since which the point has been gone.
     #[serde(skip)]
-    waiting_since: Option<i64>,
+    missing_since: Option<i64>,
     /// The reason why the last try failed, or why the point cannot be reached.
     #[serde(skip)]
     pub(super) problem: Option<String>,
@@ -63,9 +63,20 @@ impl RuleEngine {
         house.holds.due_at = i64::MAX;
 
         // The holds are visited from the end, because saving one may remove it.
+        let mut has_changed = false;
         for index in (0..house.holds.holds.len()).rev() {
             if self.end_claims(house, index, now) {
                 house.holds.save(index, &mut house.unsaved);
+                has_changed = true;
+            }
+        }
+
+        // The goals that have waited for a rule with `priority` are newer than any earlier value, and so go first.
+        if has_changed {
+            let is_held_back = |index: &usize| self.entries[*index].held_back_by().is_some();
+            self.awake.extend((0..self.entries.len()).filter(is_held_back));
+            if !self.awake.is_empty() {
+                return house.holds.wake();
             }
         }
 
@@ -258,28 +269,24 @@ impl Restoration {
 
     /// Returns the step to take while the point is gone, cannot be reached, or has only just returned.
     fn wait_for_point(&mut self, house: &House, hold: &Hold, now: Now) -> Option<RestorationStep> {
-        let Ok((_, point)) = house.find_point(&hold.device, &hold.point) else {
-            let end = *self.waiting_since.get_or_insert(now.ticks) + TROUBLE_GRACE_PERIOD;
+        if house.find_point(&hold.device, &hold.point).is_err() {
+            let end = *self.missing_since.get_or_insert(now.ticks) + TROUBLE_GRACE_PERIOD;
             return Some(if now.ticks < end {
                 RestorationStep::Wait(end)
             } else {
                 RestorationStep::End(RunOutcome::Failed, Some("it is gone, so nothing was restored"))
             });
-        };
+        }
+        self.missing_since = None;
 
         if let Some(reason) = house.unreachable_reason(&hold.device, &hold.point, now) {
             self.problem = Some(reason.to_owned());
             self.retry_at = None;
-            self.waiting_since = None;
             return Some(RestorationStep::Wait(i64::MAX));
         }
 
-        // A device that returns usually reports its state at once, which shows whether a person has changed it.
-        if point.causes.reported_since_reachable || point.is_virtual {
-            return None;
-        }
-        let end = *self.waiting_since.get_or_insert(now.ticks) + RECONNECT_WAIT;
-        (now.ticks < end).then_some(RestorationStep::Wait(end))
+        let deadline = house.first_report_deadline(&hold.device, &hold.point, now);
+        deadline.map(RestorationStep::Wait)
     }
 }
 

@@ -114,6 +114,12 @@ impl RuleEntry {
             return (RuleState::Stopped, change.clone());
         } else if let Some(trouble) = self.describe_trouble(house, now) {
             return (RuleState::Failing, trouble);
+        } else if let Some(rule) = self.held_back_by() {
+            let title = house.settings.rule_title(rule);
+            return (
+                RuleState::Waiting,
+                format!("the rule {title} has priority until its conditions end"),
+            );
         } else if result == Some(RunOutcome::Running) {
             (RuleState::Acting, "it waits for its devices to confirm")
         } else if house.holds.restorations_of(&self.name).next().is_some() {

@@ -221,10 +221,12 @@ impl Household {
         self.plug(id).is_offline = is_offline;
         self.pending_reports.retain(|(_, topic, _)| topic != id);
 
+        let boots = self.boots;
         let plug = self.plug(id);
         let state = plug.set_point.clone().unwrap_or_else(|| on_off(plug.is_on).to_owned());
         self.report(&format!("{id}/online"), if is_offline { "offline" } else { "online" });
-        if !is_offline {
+        // After a crash in between, the plug has announced itself anew, and this state may be outdated.
+        if !is_offline && self.boots == boots {
             self.report(id, &state);
         }
     }

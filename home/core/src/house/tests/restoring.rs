@@ -304,7 +304,7 @@ fn an_unknown_earlier_value_is_reported_and_not_guessed() {
         json!({"when": when, "then": then, "keep": true, "restore": true}),
     );
 
-    home.report("motion", "ON");
+    home.report_and_wait("motion", "ON");
     home.report_and_wait("dimmer", r#"{"state": "ON"}"#);
     home.report_and_wait("motion", "OFF");
     assert_eq!(home.take_commands().len(), 1);

@@ -106,6 +106,59 @@ fn closing_a_window_does_not_restore_a_heater_whose_sensor_is_lost() {
     );
 }
 
+/// Adds a rule with priority that keeps the heater off during motion, which stands for an open window.
+fn add_airing_with_priority(home: &mut Household) {
+    let when = condition("motion", json!({"is": true}));
+    let then = set_plug("heater", false);
+    home.put_rule(
+        "airing",
+        json!({"when": when, "then": then, "keep": true, "restore": true, "priority": true}),
+    );
+}
+
+#[test]
+fn a_thermostat_waits_for_a_rule_with_priority() {
+    let mut home = home_with_thermostat();
+    add_airing_with_priority(&mut home);
+    home.report_and_wait("motion", "ON");
+
+    // A rule that agrees with the airing does not end it.
+    home.report_and_wait("temperature", "22");
+    home.report_and_wait("temperature", "18");
+    assert_eq!(
+        home.rule_status("on")["detail"],
+        "the rule airing has priority until its conditions end"
+    );
+    home.restart(0);
+    home.run_for(2 * MINUTE);
+
+    home.report_and_wait("motion", "OFF");
+    assert_eq!(home.take_commands(), ["0 heater OFF", "10 heater OFF", "150 heater ON"]);
+    assert_eq!(home.take_notifications(), [""; 0]);
+}
+
+#[test]
+fn neither_a_person_nor_a_loss_waits_for_a_rule_with_priority() {
+    let mut home = home_with_thermostat();
+    let when = condition("motion", json!({"is": true}));
+    let then = set_plug("heater", true);
+    home.put_rule(
+        "boost",
+        json!({"when": when, "then": then, "keep": true, "restore": true, "priority": true}),
+    );
+    home.report("motion", "ON");
+    home.run_for(HOUR);
+    assert_eq!(home.take_commands(), ["0 heater ON", "600 heater OFF"]);
+
+    let mut home = home_with_thermostat();
+    add_airing_with_priority(&mut home);
+    home.report_and_wait("motion", "ON");
+    home.submit_order(set_plug("heater", true));
+    home.run_for(10_000);
+    home.report_and_wait("motion", "OFF");
+    assert_eq!(home.take_commands(), ["0 heater OFF", "10 heater ON"]);
+}
+
 #[test]
 fn a_loss_is_notified_once_and_not_because_of_a_restart() {
     let mut home = Household::new();
@@ -293,6 +346,7 @@ fn a_rule_that_cannot_work_is_refused_with_its_field() {
 
     for (changes, field) in [
         (json!({"restore": true}), "restore"),
+        (json!({"keep": true, "priority": true}), "priority"),
         (json!({"keep": true, "linger": 5000}), "linger"),
         (json!({"keep": true, "restore": true, "linger": 5}), "linger"),
         (json!({"keep": true, "min_interval": 0}), "min_interval"),

@@ -69,7 +69,7 @@ impl Heating {
         let airing = on_virtual("airing", json!({"is": true}));
         home.put_rule(
             "tank-airing",
-            json!({"when": airing, "then": set_plug("pump", false), "keep": true, "restore": true}),
+            json!({"when": airing, "then": set_plug("pump", false), "keep": true, "restore": true, "priority": true}),
         );
 
         Self {
@@ -182,6 +182,6 @@ impl Heating {
     pub(super) fn assert_coverage(&self) {
         let Self { restorations, cut_outs, .. } = *self;
         println!("{restorations} restorations, {cut_outs} cut-outs");
-        assert!(restorations > size(40, 200) && cut_outs > size(40, 200));
+        assert!(restorations > size(10, 60) && cut_outs > size(15, 100));
     }
 }

@@ -95,12 +95,18 @@ impl Rule {
         Ok(())
     }
 
-    /// Checks that the options `keep`, `restore`, `linger` and `min_interval` suit each other and the rule.
+    /// Checks that the options, such as `keep` and `restore`, suit each other and the rule.
     fn check_options(&self) -> Result<(), Error> {
         if self.restore && !self.keep {
             return Err(invalid(
                 "restore",
                 "only a rule with `keep` knows when its conditions end: add `keep`",
+            ));
+        }
+        if self.priority && !self.restore {
+            return Err(invalid(
+                "priority",
+                "it lasts until the points are restored: add `restore`, or omit it",
             ));
         }
         if self.linger.is_some() && !self.restore {

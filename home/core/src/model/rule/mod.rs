@@ -38,6 +38,9 @@ pub struct Rule {
     /// The milliseconds from the end of the conditions until the earlier values are restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) linger: Option<i64>,
+    /// True if other rules with `keep` must wait with their values until this rule gives its points back.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) priority: bool,
     /// The shortest time between two runs in milliseconds, if it is not the default of a second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) min_interval: Option<i64>,
@@ -238,6 +241,7 @@ impl Rule {
             || self.then.iter().any(|action| matches!(action, Action::Step { .. }))
             || self.restore
             || self.linger.is_some()
+            || self.priority
             || self.min_interval.is_some();
         if needs_level3 {
             return SETTINGS_LEVEL;
