@@ -1,9 +1,10 @@
 // What needs attention: alarms, then rules and channels that fail, low batteries and dead devices.
-import { computed } from './vendor/vue.js'
+import { computed, watch } from './vendor/vue.js'
+import { ALARM_NAMES, Acknowledge } from './alarms.js'
 import { session } from './api.js'
 import { isDead, pointsOf, things } from './house.js'
 import { isTroubled } from './rules.js'
-import { channelStatus, ruleStatus, statusOf, useCurrent } from './stored.js'
+import { channelStatus, ruleStatus, ruleTitle, rules, statusOf, useCurrent } from './stored.js'
 import { alertText, deviceLink, titleOf } from './texts.js'
 import { DANGERS } from './traits.js'
 import { More, usePaging } from './widgets.js'
@@ -12,43 +13,65 @@ const ALARMS_PINNED = 2
 const WARNINGS_PER_PAGE = 4
 const STATUS_INTERVAL = 10_000
 
-/** @typedef {{ what: string, where: string, href: string }} Notice */
+/**
+ * `points` are those whose alarms the notice is about.
+ * @typedef {{ what: string, where: string, href: string, points?: import('./traits.js').Point[] }} Notice
+ */
 
 /** @param {import('./house.js').Thing} thing @param {string} what @returns {Notice} */
 const about = ({ id, name, room }, what) =>
   ({ what, where: name.includes(room) ? name : `${name}, ${room}`, href: deviceLink(id) })
 
+/** A switch that is an alarm has no words of its own for that. @param {import('./traits.js').Point} point */
+const textOf = point => point.writable ? ALARM_NAMES[point.alarm] : alertText(point)
+
+/** An older module sends only the class. @param {import('./traits.js').Point} point */
+const isDanger = point => [...DANGERS, 'heat', 'cold'].includes(point.alarm ?? point.class)
+
 /** @param {(point: import('./traits.js').Point) => boolean} test */
 const alerts = test => things.value.filter(thing => thing.members.some(it => it.hasAlert)).flatMap(thing => {
   const points = pointsOf(thing).filter(test)
-  const texts = [...new Set(points.map(alertText))].sort()
+  const texts = [...new Set(points.map(textOf))].sort()
+  if (!points.length) return []
+
   // A battery may report both its level and that it is low.
-  return texts.length ? [about(thing, points[0].alert === 'battery' ? texts[0] : texts.join(', '))] : []
+  return [points[0].alert === 'battery' ? about(thing, texts[0]) : { ...about(thing, texts.join(', ')), points }]
 })
 
 /** @returns {Notice[]} */
-const failures = (status, fails, describe, href) => Object.keys(status.data ?? {})
+const failures = (status, fails, describe, title, href) => Object.keys(status.data ?? {})
   .filter(name => fails(statusOf(status, name)))
-  .map(name => ({ what: describe(status.data[name]), where: titleOf(name), href }))
+  .map(name => ({ what: describe(status.data[name]), where: title(name), href }))
 
-const dangers = computed(() => alerts(point => point.alert === 'alarm' && DANGERS.includes(point.class)))
+const dangers = computed(() => alerts(point => point.alert === 'alarm' && isDanger(point)))
 // These stay in sight in every view. A loose cover may report tampering for months, so lesser alarms do not.
 export const pinned = computed(() => dangers.value.slice(0, ALARMS_PINNED))
 const alarms = computed(() => [
   ...dangers.value.slice(ALARMS_PINNED),
-  ...alerts(point => point.alert === 'alarm' && !DANGERS.includes(point.class)),
+  ...alerts(point => point.alert === 'alarm' && !isDanger(point)),
 ])
 
 const warnings = computed(() => [
-  ...failures(ruleStatus, isTroubled, it => `Rule ${it.state}`, '#/rules'),
-  ...failures(channelStatus, it => it?.error, () => 'Messages fail', '#/notifications'),
+  ...failures(ruleStatus, isTroubled, it => `Rule ${it.state}`, ruleTitle, '#/rules'),
+  ...failures(channelStatus, it => it?.error, () => 'Messages fail', titleOf, '#/notifications'),
   ...alerts(point => point.alert === 'battery'),
   ...things.value.filter(isDead).map(it => about(it, 'Not responding')),
 ])
 
-export const Notice = {
+const NoticeLink = {
   props: { what: String, where: String, href: String },
   template: `<a class="notice" :href="href"><b class="clamp">{{ what }}</b> <bdi class="clamp">{{ where }}</bdi></a>`,
+}
+
+export const Notice = {
+  components: { Acknowledge, NoticeLink },
+  props: { what: String, where: String, href: String, points: Array },
+  template: `
+    <div v-if="points" class="alarm-row">
+      <notice-link :what="what" :where="where" :href="href" />
+      <acknowledge :key="href" :points="points" :subject="what + ': ' + where" />
+    </div>
+    <notice-link v-else :what="what" :where="where" :href="href" />`,
 }
 
 export const Attention = {
@@ -56,6 +79,9 @@ export const Attention = {
   setup() {
     if (session.role === 'owner' && session.outdated !== 'module') {
       for (const status of [ruleStatus, channelStatus]) useCurrent(status, STATUS_INTERVAL)
+      // The rules are needed only for the titles of those that fail.
+      watch(() => Object.values(ruleStatus.data ?? {}).some(isTroubled), needsTitles => needsTitles && rules.load(),
+        { immediate: true })
     }
     return { alarms, ...usePaging(warnings, WARNINGS_PER_PAGE) }
   },

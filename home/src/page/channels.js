@@ -1,35 +1,69 @@
 // The channels for notifications, with their delivery status.
-import { computed, reactive, ref } from './vendor/vue.js'
-import { request, sentence, session, useTask } from './api.js'
+import { computed, reactive, ref, watch } from './vendor/vue.js'
+import { hasLevel3, isProvider, request, sentence, session, useTask } from './api.js'
 import { Collection } from './collection.js'
 import { Field, SaveForm, TitleField, ensureFree, freeTitle } from './forms.js'
-import { channelStatus, channels, statusOf, useCurrent } from './stored.js'
-import { ago, count, nameOf, titleOf } from './texts.js'
+import { Heartbeat, hostOf } from './heartbeat.js'
+import { channelStatus, channels, resource, statusOf, useCurrent } from './stored.js'
+import { HOUR, MINUTE, ago, count, durationText, nameOf, titleOf } from './texts.js'
 import { Problem } from './widgets.js'
 
 const STATUS_INTERVAL = 2000
+// The provider looks up the channels' addresses for each request.
+const OFFLINE_STATUS_INTERVAL = 30_000
+const REPEATS = [MINUTE, 5 * MINUTE, 15 * MINUTE, HOUR]
 const ALERTS = { alarm: 'Alarms', battery: 'Low batteries', dead: 'Devices that do not respond', rule: 'Failing rules' }
 const HINTS = {
   ntfy: 'Subscribe to the same topic in the ntfy app. Choose one that nobody can guess.',
   webhook: 'Each message is posted to this address.',
 }
 
-/** @param {{ webhook?: string, ntfy?: string, token?: string, alerts?: string[] }} channel */
-export const channelDraft = ({ webhook, ntfy, token = '', alerts = Object.keys(ALERTS) } = {}) =>
-  ({ kind: webhook ? 'webhook' : 'ntfy', url: webhook ?? ntfy ?? '', token, alerts: [...alerts] })
+const offlineStatus = resource(() => 'status/offline')
+
+/**
+ * @typedef {{ webhook?: string, ntfy?: string, token?: string, alerts?: string[], repeat?: number, all_clear?: boolean,
+ *   offline?: boolean }} Channel
+ */
+
+/** A new channel begins with the safe options. @returns {Channel} */
+const newChannel = () => ({ repeat: 5 * MINUTE, all_clear: true, offline: isProvider.value })
+
+/** @param {Channel} channel */
+export const channelDraft = (channel = newChannel()) => ({
+  kind: channel.webhook ? 'webhook' : 'ntfy',
+  url: channel.webhook ?? channel.ntfy ?? '',
+  token: channel.token ?? '',
+  alerts: [...channel.alerts ?? Object.keys(ALERTS)],
+  repeat: channel.repeat ?? 0,
+  allClear: channel.all_clear ?? false,
+  offline: channel.offline ?? false,
+})
 
 /** @param {string} name @param {ReturnType<typeof channelDraft>} draft @param {boolean} isNew */
-export async function saveChannel(name, { kind, url, token, alerts }, isNew) {
+export async function saveChannel(name, { kind, url, token, alerts, repeat, allClear, offline }, isNew) {
   if (isNew) await ensureFree('channel', name)
-  const hasAll = alerts.length === Object.keys(ALERTS).length
-  await request('PUT', `channels/${name}`, { [kind]: url, ...(token && { token }), ...(!hasAll && { alerts }) })
+
+  /** @type {Channel} */
+  const channel = { [kind]: url }
+  if (token) channel.token = token
+  if (alerts.length < Object.keys(ALERTS).length) channel.alerts = alerts
+  if (hasLevel3.value) {
+    channel.offline = offline
+    if (alerts.includes('alarm')) Object.assign(channel, { repeat: repeat || null, all_clear: allClear })
+  }
+
+  await request('PUT', `channels/${name}`, channel)
   await channels.load()
 }
 
 export const ChannelFields = {
   components: { Field },
   props: { draft: Object },
-  setup: () => ({ ALERTS, HINTS }),
+  setup({ draft }) {
+    // The API allows other times than those that the form offers.
+    const repeats = [...new Set([...REPEATS, draft.repeat])].filter(Boolean).sort((a, b) => a - b)
+    return { repeats, durationText, hasLevel3, isProvider, ALERTS, HINTS }
+  },
   template: `
     <field path="kind" label="Send to" class="whole">
       <select v-model="draft.kind" name="kind">
@@ -48,7 +82,21 @@ export const ChannelFields = {
       <label v-for="(text, alert) in ALERTS" class="check">
         <input v-model="draft.alerts" type="checkbox" name="alerts" :value="alert">{{ text }}
       </label>
-    </field>`,
+      <label v-if="hasLevel3 && isProvider" class="check">
+        <input v-model="draft.offline" type="checkbox" name="offline">The home going offline and returning
+      </label>
+    </field>
+    <template v-if="hasLevel3 && draft.alerts.includes('alarm')">
+      <field path="repeat" label="Repeat an alarm until somebody acknowledges it" class="whole">
+        <select v-model="draft.repeat" name="repeat">
+          <option v-for="time in repeats" :value="time">Every {{ durationText(time).replace(/^1 /, '') }}</option>
+          <option :value="0">Never</option>
+        </select>
+      </field>
+      <label class="check whole">
+        <input v-model="draft.allClear" type="checkbox" name="all_clear">Tell when an alarm has ended
+      </label>
+    </template>`,
 }
 
 const ChannelForm = {
@@ -67,18 +115,50 @@ const ChannelForm = {
     </save-form>`,
 }
 
+// Whether the provider would tell a channel that the home is offline.
+const OfflineNotices = {
+  props: { name: String },
+  setup: props => ({
+    status: computed(() => offlineStatus.data?.channels[props.name]),
+    offlineStatus, durationText, isProvider, sentence, session,
+  }),
+  template: `
+    <p v-if="session.uplink === null" class="warning">
+      Without a provider, nobody tells it that the home is offline. Use a heartbeat.
+    </p>
+    <p v-else-if="!isProvider" class="quiet">The provider's page shows whether it is told when the home is offline.</p>
+    <p v-else-if="offlineStatus.failure" class="quiet">
+      Whether it is told when the home is offline is unknown. {{ offlineStatus.failure }}
+    </p>
+    <p v-else-if="offlineStatus.data?.offered === false" class="warning">
+      This provider does not tell you when the home is offline. Ask its operator, or use a heartbeat.
+    </p>
+    <p v-else-if="status?.error" class="warning">
+      Not told when the home is offline. {{ sentence(status.error) }}
+    </p>
+    <p v-else-if="status" class="quiet">
+      Is told when the home has been offline for {{ durationText(offlineStatus.data.after) }}.
+    </p>`,
+}
+
 const Delivery = {
+  components: { OfflineNotices },
   props: { channel: Object },
   setup: props => ({
     status: computed(() => statusOf(channelStatus, props.channel.name)),
-    // The rest of the address is a secret.
-    host: computed(() => channelDraft(props.channel).url.split(/[/?#]/)[2]?.split('@').at(-1)),
+    host: computed(() => hostOf(channelDraft(props.channel).url)),
     subjects: computed(() => ['messages of rules', ...channelDraft(props.channel).alerts.map(it => ALERTS[it])]),
-    ago, channelStatus, count, sentence,
+    ago, channelStatus, count, durationText, sentence,
   }),
   template: `
     <p>{{ channel.ntfy ? 'ntfy' : 'Webhook' }} at {{ host }}</p>
     <p class="quiet">Gets {{ subjects.join(', ').toLowerCase() }}.</p>
+    <p v-if="channel.repeat || channel.all_clear" class="quiet">
+      <template v-if="channel.repeat">Gets an alarm again after {{ durationText(channel.repeat) }}, until somebody
+        acknowledges it. </template>
+      <template v-if="channel.all_clear">Is told when an alarm has ended.</template>
+    </p>
+    <offline-notices v-if="channel.offline" :name="channel.name" />
     <template v-if="status">
       <p v-if="status.error" class="warning" role="status">Not delivered. {{ sentence(status.error) }}</p>
       <p v-if="status.queued" role="status">{{ count(status.queued, 'message') }} waiting.</p>
@@ -102,10 +182,14 @@ const TestButton = {
 }
 
 export const Channels = {
-  components: { ChannelForm, Collection, Delivery, TestButton },
+  components: { ChannelForm, Collection, Delivery, Heartbeat, TestButton },
   setup() {
     if (session.outdated !== 'module') useCurrent(channelStatus, STATUS_INTERVAL)
-    return { channels }
+    if (isProvider.value && hasLevel3.value) {
+      useCurrent(offlineStatus, OFFLINE_STATUS_INTERVAL)
+      watch(() => JSON.stringify(channels.data), offlineStatus.load)
+    }
+    return { channels, hasLevel3 }
   },
   template: `
     <collection title="Notifications" noun="channel" :list="channels">
@@ -113,5 +197,6 @@ export const Channels = {
       <template #form="{ entry, close }"><channel-form :channel="entry" :close="close" /></template>
       <template #entry="{ entry }"><delivery :channel="entry" /></template>
       <template #buttons="{ entry }"><test-button :name="entry.name" /></template>
-    </collection>`,
+    </collection>
+    <heartbeat v-if="hasLevel3" />`,
 }

@@ -1,18 +1,22 @@
 // One physical device: its functions, settings and diagnostics, each with its history.
 import { computed, ref } from './vendor/vue.js'
-import { isManaged, session } from './api.js'
+import { AlarmAdvice } from './alarms.js'
+import { hasLevel3, isManaged, session } from './api.js'
 import { Consumption } from './consumption.js'
 import { FavouriteButton } from './favourite.js'
 import { History } from './history.js'
 import { isDead, pointsOf, thingOf } from './house.js'
 import { Point } from './point.js'
-import { matcher } from './texts.js'
+import { durationText, matcher } from './texts.js'
 import { canConfirm, isVirtual, sections } from './traits.js'
-import { DeviceForm, PointForm, hasAddress } from './tuning.js'
+import { DeviceForm, PointForm, hasAddress, hasPointForm } from './tuning.js'
 import { VirtualNote } from './virtual.js'
 import { More, usePaging } from './widgets.js'
 
 const POINTS_PER_PAGE = 30
+
+/** @param {import('./traits.js').Point} point */
+const canEdit = point => session.role === 'owner' && !isManaged.value && !session.outdated && hasAddress(point.device)
 
 const Row = {
   components: { Consumption, Point, PointForm, PointHistory: History },
@@ -21,14 +25,17 @@ const Row = {
     const panels = computed(() => session.role === 'guest' ? [] : [
       props.point.counter && 'Consumption',
       canConfirm(props.point) && 'History',
-      session.role === 'owner' && !isManaged.value && !session.outdated && hasAddress(props.point.device) && 'Edit',
+      canEdit(props.point) && hasPointForm(props.point) && 'Edit',
     ].filter(Boolean))
     // A chart below a control would push the other controls off a phone's screen.
     const opened = ref(props.isFirst && !props.point.writable ? panels.value[0] : null)
-    return { panels, opened, close: () => { opened.value = null } }
+    return { panels, opened, durationText, close: () => { opened.value = null } }
   },
   template: `
     <point :point="point">
+      <small v-if="point.custom?.silence_max">
+        Counts as lost after a silence of {{ durationText(point.custom.silence_max) }}.
+      </small>
       <div class="panels">
         <button v-for="panel in panels" class="disclose" :aria-expanded="opened === panel"
           :aria-label="panel + ': ' + point.name" @click="opened = opened === panel ? null : panel">{{ panel }}</button>
@@ -59,11 +66,12 @@ const Rows = {
 }
 
 export const Device = {
-  components: { DeviceForm, FavouriteButton, Rows, VirtualNote },
+  components: { AlarmAdvice, DeviceForm, FavouriteButton, Rows, VirtualNote },
   props: { id: String },
   setup(props) {
     const [thing, search] = [computed(() => thingOf(props.id)), ref('')]
-    const points = computed(() => thing.value ? pointsOf(thing.value) : [])
+    const points = computed(() => thing.value ? pointsOf(thing.value).filter(point => !point.same_as) : [])
+    const advised = computed(() => hasLevel3.value ? points.value.filter(canEdit) : [])
     const lists = computed(() => {
       const [matches, { main, settings, diagnostics }] = [matcher(search.value), sections(points.value)]
       return Object.entries({ '': main, 'Settings': settings, 'Diagnostics': diagnostics }).map(([title, list]) => ({
@@ -73,7 +81,7 @@ export const Device = {
       }))
     })
     const hasUpdate = computed(() => points.value.some(it => it.component === 'update' && it.value === true))
-    return { thing, search, points, lists, hasUpdate, isDead, isVirtual, session }
+    return { thing, search, points, advised, lists, hasUpdate, isDead, isVirtual, session }
   },
   template: `
     <favourite-button v-if="thing" :thing="thing" />
@@ -86,6 +94,7 @@ export const Device = {
       <p v-if="hasUpdate" class="quiet">An update is available. Install it with the device's own software.</p>
       <div class="columns">
         <div class="stack">
+          <alarm-advice :points="advised" />
           <input v-if="points.length > 15 || search" v-model="search" type="search" placeholder="Search this device"
             aria-label="Search this device">
           <rows v-for="list in lists" :key="list.title" v-bind="list" />

@@ -1,33 +1,52 @@
 // The owner's settings for a device and its points.
 import { computed, reactive, watch } from './vendor/vue.js'
-import { isManaged, isProvider, request, session } from './api.js'
-import { Field, SaveForm } from './forms.js'
+import { ALARM_NAMES, SILENCE_MAX, pathOf } from './alarms.js'
+import { hasLevel3, isManaged, isProvider, request, session } from './api.js'
+import { DurationField, Field, SaveForm } from './forms.js'
 import { pointsOf, removeDevice, takeSettings, things } from './house.js'
-import { compare } from './traits.js'
+import { canConfirm, compare, isVirtual } from './traits.js'
 import { Confirm, Managed } from './widgets.js'
 
-/** @param {string} id */
-const pathOf = id => `devices/${encodeURIComponent(id)}`
 /** Browsers resolve these as steps of a path, even when they are percent-encoded. @param {string} id */
 export const hasAddress = id => id !== '.' && id !== '..'
 
+/** @param {import('./traits.js').Point} point */
+const canBeAlarm = point => hasLevel3.value && point.type === 'bool' && canConfirm(point)
+
+/** A virtual point has its name and type from its own form. @param {import('./traits.js').Point} point */
+export const hasPointForm = point => !isVirtual(point.device) || canBeAlarm(point)
+
 export const PointForm = {
-  components: { Field, SaveForm },
+  components: { DurationField, Field, SaveForm },
   props: { point: Object, close: Function },
   setup(props) {
     const { device, id, custom, writable, type } = props.point
-    const draft = reactive({ name: '', type: '', unit: '', ...custom })
-    const hasType = !writable && (type === 'number' || type === 'text')
+    const draft = reactive({ name: '', type: '', unit: '', alarm: '', silence_max: 0, ...custom })
+    const isReal = !isVirtual(device)
+    const hasType = isReal && !writable && (type === 'number' || type === 'text')
+    const hasAlarm = canBeAlarm(props.point)
+    const hasSilence = isReal && hasLevel3.value && canConfirm(props.point)
+
     async function save() {
-      const change = { name: draft.name, unit: draft.unit, ...(hasType && { type: draft.type || null }) }
+      const change = {
+        ...(isReal && { name: draft.name, unit: draft.unit }),
+        ...(hasType && { type: draft.type || null }),
+        ...(hasAlarm && { alarm: draft.alarm || null }),
+        ...(hasSilence && { silence_max: draft.silence_max || null }),
+      }
       await request('PATCH', pathOf(device), { points: { [id]: change } })
       props.close()
     }
-    return { draft, hasType, save, path: `points.${id}`, OWN: 'As the device says' }
+
+    return {
+      draft, isReal, hasType, hasAlarm, hasSilence, save, ALARM_NAMES, SILENCE_MAX,
+      path: `points.${id}`,
+      OWN: 'As the device says',
+    }
   },
   template: `
     <save-form class="history" :save="save" :cancel="close">
-      <field :path="path + '.name'" label="Name">
+      <field v-if="isReal" :path="path + '.name'" label="Name">
         <input v-model.trim="draft.name" name="point.name" maxlength="255" :placeholder="OWN">
       </field>
       <field v-if="hasType" :path="path + '.type'" label="Type" hint="A number has a chart, and rules can compare it.">
@@ -39,6 +58,17 @@ export const PointForm = {
         hint="Values are not converted.">
         <input v-model.trim="draft.unit" name="point.unit" maxlength="255" autocapitalize="off" :placeholder="OWN">
       </field>
+      <field v-if="hasAlarm" :path="path + '.alarm'" label="Alarm while it is on"
+        hint="An alarm is shown in the overview, and sent as a notification.">
+        <select v-model="draft.alarm" name="point.alarm">
+          <option value="">{{ isReal ? OWN : 'As its class says' }}</option>
+          <option v-for="(name, alarm) in ALARM_NAMES" :value="alarm">{{ name }}</option>
+          <option value="none">No alarm</option>
+        </select>
+      </field>
+      <duration-field v-if="hasSilence" v-model="draft.silence_max" :path="path + '.silence_max'" :max="SILENCE_MAX"
+        label="Longest silence (optional)"
+        hint="Without a report for this long, it counts as lost, and the device as not responding." />
     </save-form>`,
 }
 
@@ -75,11 +105,14 @@ export const DeviceForm = {
       }
       location.hash = '#/devices'
     }
+    // A virtual point is renamed and deleted in its own form.
+    const isReal = !isVirtual(props.thing.id)
     return {
       draft, save, remove, isManaged, isProvider,
       rooms: computed(() => [...new Set(things.value.map(it => it.room))].filter(Boolean).sort(compare)),
       ids: computed(() => props.thing.members.map(it => it.id)),
-      takesTime: computed(() => !session.outdated && pointsOf(props.thing).some(point => point.writable)),
+      isReal,
+      takesTime: computed(() => isReal && !session.outdated && pointsOf(props.thing).some(point => point.writable)),
       hasAddress,
     }
   },
@@ -89,7 +122,7 @@ export const DeviceForm = {
       <p v-if="!ids.every(hasAddress)">A browser cannot change a device with this id.</p>
       <managed v-else-if="isManaged" subject="names and rooms" />
       <save-form v-else :save="save">
-        <field path="name" label="Name">
+        <field v-if="isReal" path="name" label="Name">
           <input v-model.trim="draft.name" name="name" maxlength="255" placeholder="The device's own name">
         </field>
         <field path="room" label="Room">
@@ -105,8 +138,8 @@ export const DeviceForm = {
       </save-form>
       <footer>
         <p class="quiet">Id: <code><bdi>{{ ids.join(', ') }}</bdi></code></p>
-        <confirm v-if="ids.every(hasAddress) && !isProvider" label="Delete" subject="this device" :action="remove"
-          question="Delete this device? It returns if it announces itself again." />
+        <confirm v-if="isReal && ids.every(hasAddress) && !isProvider" label="Delete" subject="this device"
+          :action="remove" question="Delete this device? It returns if it announces itself again." />
       </footer>
     </section>`,
 }
