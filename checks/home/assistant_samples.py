@@ -122,6 +122,7 @@ SAMPLES = [
     entity("scene", "evening", pl_on="3"),
     entity("text", "display", "hello", "", cmd_tpl='{"text": "{{ value }}"}'),
     entity("siren", "horn", "ON", {"state": "OFF"}),
+    entity("siren", "warning", cmd_tpl='{"warning": {"mode": "{{ value }}", "duration": {{ duration | d(10) }} } }'),
     entity("event", "remote", *({"event_type": kind} for kind in "abca"), "a", {}, evt_typ=["a", "b"]),
     entity("update", "firmware", "1.9.0", *(("latest", it) for it in ("1.10.0", "1.9.0", "1.8.1", "1.9.0-beta1", "x")),
            {"installed_version": "99", "latest_version": "100"}, l_ver_t="latest", dev_cla="firmware"),

@@ -17,6 +17,7 @@ PARTS = {
     "fan.preset": ("preset_mode", "set_preset_mode", "preset_mode"),
     "fan.oscillation": ("oscillating", "oscillate", "oscillating"),
     "fan.direction": ("direction", "set_direction", "direction"),
+    "siren.duration": ("duration", "turn_on", "duration"),
     "climate": ("state", "set_hvac_mode", "hvac_mode"),
     "climate.target": ("temperature", "set_temperature", "temperature"),
     "climate.current": ("current_temperature", "", ""),
