@@ -49,8 +49,8 @@ pub(crate) trait HomeAccess: Clone + Send + Sync + 'static {
     /// Passes a request about rules, channels or skipped messages to the running module, and returns its JSON answer.
     fn inquire(self, inquiry: Inquiry) -> impl Future<Output = Result<Value, Problem>> + Send;
 
-    /// Returns the status of the notices that a provider sends when the home's module goes offline. A module cannot know
-    /// it.
+    /// Returns the status of the notices that a provider sends when the home's module goes offline. A module cannot
+    /// know it.
     fn offline_notices(self) -> impl Future<Output = Result<Value, Problem>> + Send {
         let detail = "only a provider sends notices about a module that is offline: ask there, with the same key";
         std::future::ready(Err(Problem::new(409, "only at the provider", detail)))

@@ -196,8 +196,8 @@ impl Driver {
         sender.next_poll_at(now.ticks)
     }
 
-    /// Revokes a key. A module with a provider does that only while the home is suspended, because the household must be
-    /// able to lock somebody out even then.
+    /// Revokes a key. A module with a provider does that only while the home is suspended, because the household must
+    /// be able to lock somebody out even then.
     pub(super) fn revoke_key(&mut self, name: &str) -> Result<(), Problem> {
         let Some(session) = self.provider_session.as_mut().filter(|session| session.is_suspended) else {
             return self.edit_settings(|settings, _| settings.remove_key(name));

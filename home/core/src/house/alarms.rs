@@ -1,8 +1,8 @@
 //! Follows each alarm from its start to its end: reminds the notification channels of it until somebody acknowledges
 //! it, and sends the all-clear.
 //!
-//! `alerts` finds out when an alarm begins and ends, and sends its first notification. A point is one value of a device.
-//! All times here are Unix milliseconds, because they outlast a restart.
+//! `alerts` finds out when an alarm begins and ends, and sends its first notification. A point is one value of a
+//! device. All times here are Unix milliseconds, because they outlast a restart.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -105,7 +105,8 @@ impl House {
             self.channels.withdraw_reminders(device, point);
         }
 
-        // An alarm also ends when its point is removed or ceases to be an alarm, but that does not show that all is well.
+        // An alarm also ends when its point is removed or ceases to be an alarm, but that does not show that all is
+        // well.
         if told_channels.is_empty() || !self.is_alarm(device, point) {
             return;
         }

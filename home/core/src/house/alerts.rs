@@ -227,8 +227,8 @@ impl House {
         }
     }
 
-    /// Names a dead device. If only one of its points has fallen silent while the others go on reporting, as when a probe
-    /// is unplugged, it names that point.
+    /// Names a dead device. If only one of its points has fallen silent while the others go on reporting, as when a
+    /// probe is unplugged, it names that point.
     fn dead_device_title(&self, id: &str, now: Now) -> String {
         let Some(device) = self.devices.get(id) else {
             return id.to_owned();

@@ -1,5 +1,5 @@
-//! Exchanges revoked keys with the module (the process in the household) of a suspended home. The provider takes nothing
-//! else from such a module, but a key that one side has revoked must fail at both.
+//! Exchanges revoked keys with the module (the process in the household) of a suspended home. The provider takes
+//! nothing else from such a module, but a key that one side has revoked must fail at both.
 //!
 //! A *live message* is the module's regular report, which it repeats until the provider responds with `seen`.
 
@@ -10,8 +10,8 @@ use crate::problem::Problem;
 use crate::provider::database::{Database, Home};
 use crate::uplink::LiveMessage;
 
-/// Revokes the keys that a live message lists as revoked, and updates the version in `home`. Returns the settings for the
-/// module if it lacks one of the provider's revocations. A module of any release takes them over from those.
+/// Revokes the keys that a live message lists as revoked, and updates the version in `home`. Returns the settings for
+/// the module if it lacks one of the provider's revocations. A module of any release takes them over from those.
 ///
 /// This fails if the settings change meanwhile. The module then repeats its message.
 pub(super) async fn exchange_revocations(

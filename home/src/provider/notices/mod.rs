@@ -1,6 +1,6 @@
 //! Tells a household when its module (the process in the household) goes offline and when it returns, if the provider's
-//! operator has enabled that. The notices go to those of the home's *channels*, its destinations for notifications, that
-//! have the option `offline`.
+//! operator has enabled that. The notices go to those of the home's *channels*, its destinations for notifications,
+//! that have the option `offline`.
 //!
 //! Every *collector*, the role that receives the messages of modules, watches all homes. `record` decides what a home's
 //! channels are told, and is kept as a *note* in the database. A collector sends a notice only if it was the one that
@@ -40,8 +40,8 @@ use trust::SilenceTrust;
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The shortest silence that can count as an outage, in milliseconds. An idle module reports every 10 s, and needs up to
-/// half a minute to move to another collector.
+/// The shortest silence that can count as an outage, in milliseconds. An idle module reports every 10 s, and needs up
+/// to half a minute to move to another collector.
 const OFFLINE_AFTER_MIN: i64 = 40_000;
 
 /// The name of the note with which collectors show the other roles that they send notices.
