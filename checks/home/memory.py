@@ -251,9 +251,29 @@ def lost_probe(scene: Scene) -> None:
     home.report("hall/temperature", 17)
     home.awaits(HEATER, "ON", "OFF", "ON")
 
-    page.wish("Open window", {"when.any[0].device": "Cellar", "then.device": "Heater"})
+
+def window_and_thermostat(scene: Scene) -> None:
+    """a thermostat does not heat against an open window"""
+    page, home = begin(scene)
+    home.add("skylight", detector("window"))
+    home.report("hall/temperature", 20)
+    page.find(card("skylight"))
+    page.wish("Thermostat", {"when.device": "Hall", "when.below": 19, "then.device": "Heater", "back.above": 21})
+    page.click("Save rule")
+    page.find(rule("thermostat"))
+
+    page.wish("Open window", {"when.any[0].device": "Skylight", "then.device": "Heater"})
+    page.click(None, "[name=priority]:checked")
     page.see("Other rules set this too: Thermostat.")
-    page.look_twice("rivals")
+    page.click(None, "[name=priority]")
+    page.save_rule("open-window", "Other rules wait until then.")
+
+    home.report("skylight/window", "ON")
+    home.awaits(HEATER, "OFF")
+    home.report("hall/temperature", 16)
+    stays(home, HEATER, "OFF")
+    home.report("skylight/window", "OFF")
+    home.awaits(HEATER, "OFF", "ON")
 
 
 def dimmer(scene: Scene) -> None:
@@ -382,6 +402,7 @@ def rules_of_every_shape() -> dict[str, dict[str, Any]]:
             "keep": True,
             "restore": True,
             "linger": 90_000,
+            "priority": True,
             "paused": True,
         },
         # These resemble a thermostat that fails safely, but its form would write something else.
@@ -418,5 +439,5 @@ def editing(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    automations = [washer, windows, fan, away, away_through_provider, lost_probe, dimmer, several_triggers]
-    main(*automations, virtual_points, editing)
+    automations = [washer, windows, fan, away, away_through_provider, lost_probe, window_and_thermostat]
+    main(*automations, dimmer, several_triggers, virtual_points, editing)

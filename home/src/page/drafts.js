@@ -17,6 +17,7 @@ import { canConfirm, isColour, isVirtual, optionsOf } from './traits.js'
  * @property {?boolean} keep Null until it is chosen.
  * @property {boolean} restore
  * @property {number} linger
+ * @property {boolean} priority
  * @property {Condition} until The time at which a rule that begins at a time of day restores.
  * @property {number} [interval] The shortest time between runs. Undefined stands for the API's default.
  * @property {boolean} paused
@@ -82,6 +83,7 @@ export function ruleDraft(rule) {
     keep: Boolean(rule.keep),
     restore: Boolean(rule.restore),
     linger: rule.linger ?? 0,
+    priority: Boolean(rule.priority),
     until: conditionDraft({ at: '23:00' }),
     interval: rule.min_interval,
     paused: Boolean(rule.paused),
@@ -135,7 +137,8 @@ export function keeping({ when, orWhen, actions }, scenes, find) {
 }
 
 /** @param {Draft} draft @param {boolean} keep */
-export function ruleJson({ title, when, orWhen, conditions, actions, restore, linger, interval, paused }, keep) {
+export function ruleJson(draft, keep) {
+  const { title, when, orWhen, conditions, actions, restore, linger, priority, interval, paused } = draft
   return {
     ...(title && { title }),
     when: orWhen.length ? [when, ...orWhen].map(conditionJson) : conditionJson(when),
@@ -143,7 +146,7 @@ export function ruleJson({ title, when, orWhen, conditions, actions, restore, li
     // biome-ignore lint/suspicious/noThenProperty: the API's name, and never a function
     then: actions.length === 1 ? actionJson(actions[0]) : actions.map(actionJson),
     ...(keep && { keep }),
-    ...(keep && restore && { restore, ...(linger && { linger }) }),
+    ...(keep && restore && { restore, ...(linger && { linger }), ...(priority && { priority }) }),
     ...(!keep && interval !== undefined && { min_interval: interval }),
     ...(paused && { paused }),
   }

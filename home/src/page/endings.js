@@ -30,7 +30,11 @@ const RestoreFields = {
     </field>
     <time-fields v-if="draft.restore && isMoment" :clause="draft.until" path="until" />
     <duration-field v-if="draft.restore && (!isMoment || draft.linger)" v-model="draft.linger" path="linger"
-      label="And for a further (optional)" :max="DURATION_MAX" />`,
+      label="And for a further (optional)" :max="DURATION_MAX" />
+    <field v-if="draft.restore" path="priority" class="whole">
+      <label class="check"><input v-model="draft.priority" type="checkbox" name="priority">Other rules wait</label>
+      <small>Until then, rules that keep trying, such as a thermostat or a frost guard, cannot change this.</small>
+    </field>`,
 }
 
 const BackFields = {

@@ -66,13 +66,14 @@ function needsOf(drafts) {
 
 /**
  * Returns the titles of the other rules with `keep` that set a point of this draft. Such rules can work against each
- * other, as a thermostat and a rule for an open window do.
+ * other, as a thermostat and a rule for an open window do, unless exactly one of them has `priority`.
  * @param {Draft} draft @param {(name: string) => boolean} isOwn
  */
-function rivalsOf({ actions }, isOwn) {
+function rivalsOf({ actions, restore, priority }, isOwn) {
   const isShared = ({ device, point }) =>
     actions.some(action => action.kind === 'set' && action.device === device && action.point === point)
   const rivals = rules.data.filter(rule => rule.keep && !rule.paused && !isOwn(rule.name))
+    .filter(rule => Boolean(rule.priority) === (restore && priority))
   return [...new Set(rivals.filter(rule => actionsOf(rule).some(isShared)).map(entryTitle))]
 }
 
@@ -226,7 +227,7 @@ export const RuleForm = {
       ...options, rule, draft, newPlace, newChannel, needs, silences, save, close, hasLevel3, DURATION_MAX,
       INTERVAL_DEFAULT,
       title: naming.title,
-      rivals: computed(() => keep.value.isOn ? rivalsOf(draft, name => claimed.has(name)) : []),
+      rivals: computed(() => keep.value.isOn ? rivalsOf(whole.value, name => claimed.has(name)) : []),
       previews: computed(() => drafts.value.filter(isComplete).map(part => ruleJson(part, keep.value.isOn))),
       // A rule that runs at one time of day has no quick repeats.
       offersInterval: computed(() => !keep.value.isOn && (draft.interval !== undefined ||

@@ -62,10 +62,12 @@ function trigger(when, isFirst, { keep, restore }) {
   return [lead, strong(at), days ? onDays(days) : ' every day']
 }
 
-/** Returns the further sentence for a rule's options, if they need one. */
-function options({ restore, linger, min_interval: interval = INTERVAL_DEFAULT }) {
-  if (linger) return ['. Undo that ', strong(durationText(linger)), ' after it ends']
-  if (restore) return '. Undo that when it ends'
+/** Returns the further sentences for a rule's options, if they need any. */
+function options({ restore, linger, priority, min_interval: interval = INTERVAL_DEFAULT }) {
+  if (restore) {
+    const time = linger ? [strong(durationText(linger)), ' after'] : 'when'
+    return ['. Undo that ', time, ' it ends', priority ? '. Other rules wait until then' : '']
+  }
   if (interval === INTERVAL_DEFAULT) return []
   return interval ? ['. At most once in ', strong(durationText(interval))] : '. Quick repeats count too'
 }

@@ -18,6 +18,7 @@ import { PRESENCE, isColour, isSetPoint, meaningOf } from './traits.js'
  * @property {Record<string, any>} [condition]
  * @property {Record<string, any>} [action]
  * @property {boolean} [restore] Replaces `back` from settings level 3 on.
+ * @property {boolean} [priority]
  * @property {Record<string, any>} [back]
  */
 
@@ -62,7 +63,7 @@ export const WISHES = [
   },
   {
     id: 'window', title: 'Open window', text: 'The heating is off while any window of a room is open.',
-    needsLevel3: true, restore: true,
+    needsLevel3: true, restore: true, priority: true,
     when: { any: [{ is: true, prefers: isWindow }], prefers: isWindow },
     action: { value: false, prefers: point => isSetPoint(point) || onOff('switch')(point), suggest: heatingOff },
   },
@@ -135,6 +136,7 @@ export function wishDraft(wish, subject) {
     ...ruleDraft({ when: triggerOf(wish, subject), if: condition && [condition], then: action }),
     keep: null,
     restore,
+    priority: Boolean(wish.priority),
     linger: restore ? back?.for ?? 0 : 0,
     back: back && !restore ? conditionDraft(back) : null,
     failsSafely: hasLevel3.value,
