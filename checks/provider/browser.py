@@ -192,6 +192,8 @@ def crowd(scene: Scene) -> None:
     """a noisy home and a lost one are found among 10,000"""
     provider = Single(scene, "--quota-rate", 500)
     for name in ("garcia", "okafor"):
+        # A demo in a new folder has a month of history, whose upload would make these quiet homes noisy too.
+        Module(scene, name=name).process.stop()
         Module(scene, "--demo", "--provider", add_home(provider, name)["token"], name=name)
     noisy, lost = Home(provider, "smith", "default"), Home(provider, "tanaka", "default")
     lost.module.process.stop()
