@@ -150,6 +150,7 @@ impl House {
         house.channels = Channels::load(&states, boot);
         house.channels.update(house.settings.channels(), &mut house.unsaved);
         house.alarms = alarms::ActiveAlarms::load(&states);
+        house.virtual_points = virtual_points::VirtualPoints::load(&states);
         house.load_rules(&states, now);
 
         // Replaying the saved descriptions would queue them for saving again, so the changes from that replay are

@@ -71,6 +71,9 @@ pub struct VirtualPoint {
     pub(crate) template: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) inputs: Vec<ComputationInput>,
+    /// The kind of meter that a sum of meters is. It is derived from the inputs each time that the point is saved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) counter: Option<CounterKind>,
 }
 
 /// A built-in way to compute a value from inputs.
@@ -176,7 +179,10 @@ impl VirtualPoint {
             traits: PointTraits {
                 component: Some(component.to_owned()),
                 class: self.class.clone(),
-                counter: (self.compute == Some(Computation::Energy)).then_some(CounterKind::Increasing),
+                counter: match self.compute {
+                    Some(Computation::Energy) => Some(CounterKind::Increasing),
+                    _ => self.counter,
+                },
                 ..PointTraits::default()
             },
             group: None,

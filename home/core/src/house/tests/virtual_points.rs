@@ -257,6 +257,46 @@ fn energy_adds_up_only_while_the_power_is_known() {
 }
 
 #[test]
+fn a_sum_of_meters_goes_on_through_resets_false_readings_and_new_meters() {
+    let mut home = Household::new();
+    for (id, level) in [("daily", "4"), ("total", "500"), ("added", "70")] {
+        home.add_device(
+            id,
+            "sensor",
+            json!({"unit_of_meas": "kWh", "stat_cla": "total_increasing"}),
+        );
+        home.report(id, level);
+    }
+    home.put_virtual_point(
+        "both",
+        json!({"compute": "sum", "inputs": sensors(&["daily", "total"])}),
+    );
+    assert_eq!(home.virtual_value("both"), 504);
+
+    for (reports, expected) in [
+        (&[("daily", "5"), ("daily", "0.25")][..], 505.25),
+        (&[("total", "501"), ("total", "1.2"), ("total", "502")], 507.25),
+        (&[("total", "65535"), ("total", "503")], 508.25),
+    ] {
+        reports.iter().for_each(|(id, level)| home.report_and_wait(id, level));
+        assert_eq!(home.virtual_value("both"), expected);
+    }
+
+    // The daily meter is reset while the module is down.
+    home.report("daily", "3");
+    home.restart(HOUR);
+    home.report("daily", "1");
+    assert_eq!(home.virtual_value("both"), 512);
+
+    home.put_virtual_point(
+        "both",
+        json!({"compute": "sum", "inputs": sensors(&["daily", "total", "added"])}),
+    );
+    home.report("added", "72");
+    assert_eq!(home.virtual_value("both"), 514);
+}
+
+#[test]
 fn lights_follow_a_mode_and_return_when_it_ends() {
     let mut home = Household::new();
     home.press("lamp", true);

@@ -4,9 +4,10 @@
 //! its reports come from here, and not from a device. A report is *fresh* unless it is a *replay* of something older,
 //! such as a retained MQTT message. A computed value is fresh if a fresh report of one of its inputs has led to it.
 //!
-//! The module `compute` has the arithmetic.
+//! The module `compute` has the arithmetic, and `meter_sum` carries a sum of meters over their resets.
 
 mod compute;
+mod meter_sum;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -15,10 +16,11 @@ use std::sync::Arc;
 use super::House;
 use crate::devices::{Formula, PointHandle};
 use crate::model::Now;
-use crate::model::point::Value;
+use crate::model::point::{CounterKind, Value};
 use crate::model::view::SkippedMessage;
 use crate::model::virtual_point::{Computation, VirtualPoint, device_id, virtual_name};
 use compute::EnergyIntegral;
+use meter_sum::MeterSum;
 
 /// The virtual points of a home.
 #[derive(Default)]
@@ -37,6 +39,8 @@ pub(super) struct VirtualPoints {
     outdated: BTreeMap<usize, Option<PointHandle>>,
     /// The values of accepted commands that the stored points do not have yet, oldest first.
     commanded: Vec<(PointHandle, Value)>,
+    /// The states of the sums of meters, by name.
+    meter_sums: BTreeMap<String, MeterSum>,
 }
 
 /// A computed point with its runtime state.
@@ -60,6 +64,14 @@ struct ComputedPoint {
 }
 
 impl VirtualPoints {
+    /// Reads the saved state. The points themselves come from `House::define_virtual_points`.
+    pub(super) fn load(states: &BTreeMap<String, String>) -> Self {
+        Self {
+            meter_sums: MeterSum::load_all(states),
+            ..Self::default()
+        }
+    }
+
     /// Notes that the points of a device have changed.
     pub(super) fn on_described(&mut self, device: &str) {
         self.is_index_stale |= self.input_devices.contains(device);
@@ -152,6 +164,15 @@ impl House {
             self.on_replay(handle, None);
             self.remove_point(handle);
             self.translator.release_handle(handle);
+        }
+
+        let is_meter_sum = |name: &String| definitions.get(name).is_some_and(|it| it.counter.is_some());
+        for (name, _) in self
+            .virtual_points
+            .meter_sums
+            .extract_if(.., |name, _| !is_meter_sum(name))
+        {
+            MeterSum::remove_saved(&name, &mut self.unsaved);
         }
 
         let mut former = mem::take(&mut self.virtual_points.computed);
@@ -303,6 +324,7 @@ impl House {
             let value = inputs.map(|inputs| self.evaluate_definition(point, &inputs, now));
             value.transpose()
         });
+        let result = result.map(|value| self.continue_meter_sum(point, value, now));
         point.problem = result.as_ref().err().cloned();
         let Ok(Some(value)) = result else {
             return self.set_online(point.handle, false);
@@ -324,6 +346,37 @@ impl House {
             }
             self.on_replay(point.handle, Some(value));
         }
+    }
+
+    /// Turns the plain sum of meters into a total that does not fall with their resets. Any other value stays as it is.
+    ///
+    /// The meters are watched even while the sum has no value, because one may be reset while another is away.
+    fn continue_meter_sum(&mut self, point: &ComputedPoint, value: Option<Value>, now: Now) -> Option<Value> {
+        if point.definition.counter.is_none() {
+            return value;
+        }
+
+        let sum = self.virtual_points.meter_sums.entry(point.name.clone()).or_default();
+        sum.set_inputs(&point.definition.inputs);
+        let live_point = |handle: PointHandle| self.points[handle.0].as_ref();
+        let number_of = |handle: PointHandle| match live_point(handle)?.series.value {
+            Some(Value::Number(number)) => Some(number),
+            _ => None,
+        };
+
+        for (index, &(input, factor)) in point.inputs.iter().flatten().enumerate() {
+            let kind = live_point(input).and_then(|live| live.description.traits.counter);
+            if let Some(level) = number_of(input).filter(|_| kind == Some(CounterKind::Increasing)) {
+                sum.watch_level(index, level * factor, now);
+            }
+        }
+
+        let total = match value {
+            Some(Value::Number(plain_sum)) => Some(sum.total(plain_sum, number_of(point.handle))),
+            _ => None,
+        };
+        sum.save(&point.name, &mut self.unsaved);
+        total.map(|total| compute::without_rounding_noise(Value::Number(total)))
     }
 
     /// Returns the values of a point's inputs in their wanted units, or `None` if one has no current value.

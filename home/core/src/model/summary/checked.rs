@@ -66,16 +66,24 @@ impl From<Step> for StoredStep {
 
 /// What a new level changes in the checked consumption.
 #[derive(Debug, Default)]
-pub(super) struct CheckedChange {
+pub(crate) struct CheckedChange {
     /// The earlier steps that have turned out to be false, oldest first.
     pub(super) withdrawn: Vec<Step>,
     /// The consumption to book now, or `None` if the reading is no step.
     pub(super) amount: Option<f64>,
 }
 
+impl CheckedChange {
+    /// Returns the consumption that is booked, less that which is withdrawn.
+    pub(crate) fn net_amount(&self) -> f64 {
+        let withdrawn: f64 = self.withdrawn.iter().map(|step| step.amount).sum();
+        self.amount.unwrap_or(0.0) - withdrawn
+    }
+}
+
 /// The latest steps of a counter.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct RecentSteps {
+pub(crate) struct RecentSteps {
     /// Oldest first.
     steps: Vec<Step>,
     /// A bit for each of the last changes, which is set for a fall. The lowest bit is the latest.
@@ -94,7 +102,7 @@ impl RecentSteps {
     }
 
     /// Records a level that is not negative. `pause` is the time since the previous reading.
-    pub(super) fn add_level(&mut self, at: i64, pause: i64, level: f64) -> CheckedChange {
+    pub(crate) fn add_level(&mut self, at: i64, pause: i64, level: f64) -> CheckedChange {
         let Some(last) = self.steps.last().filter(|last| last.level != level) else {
             self.continue_from(at, Some(level));
             return CheckedChange::default();

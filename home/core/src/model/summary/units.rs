@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::meter::Meter;
 use crate::model::point::Value;
+use crate::model::unit::{ENERGY_UNITS, VOLUME_UNITS, factor_within};
 
 /// The start of a mark. The former and the new unit follow, separated by a space.
 const MARK_PREFIX: &str = "hearsay:unit ";
@@ -20,39 +21,10 @@ const CHANGES_MAX: usize = 64;
 /// The number of latest levels with which the first reading after a mark is compared. One of them may be false.
 const COMPARED_LEVELS: usize = 3;
 
-/// The units of energy, each with its size in Wh.
-const ENERGY_UNITS: &[(&str, f64)] = &[
-    ("mWh", 1e-3),
-    ("Wh", 1.0),
-    ("kWh", 1e3),
-    ("MWh", 1e6),
-    ("GWh", 1e9),
-    ("J", 1.0 / 3600.0),
-    ("kJ", 1e3 / 3600.0),
-    ("MJ", 1e6 / 3600.0),
-    ("GJ", 1e9 / 3600.0),
-];
-
-/// The units of volume, each with its size in litres. The gallon is that of the United States.
-const VOLUME_UNITS: &[(&str, f64)] = &[
-    ("mL", 1e-3),
-    ("ml", 1e-3),
-    ("L", 1.0),
-    ("l", 1.0),
-    ("m³", 1e3),
-    ("m3", 1e3),
-    ("gal", 3.785_411_784),
-    ("ft³", 28.316_846_592),
-    ("CCF", 2_831.684_659_2),
-];
-
 /// Returns the number by which an amount in the unit `from` is multiplied to give it in `to`, or `None` if the two are
 /// not known units of one quantity.
 pub fn conversion_factor(from: &str, to: &str) -> Option<f64> {
-    [ENERGY_UNITS, VOLUME_UNITS].into_iter().find_map(|units| {
-        let size_of = |unit| units.iter().find(|(name, _)| *name == unit).map(|(_, size)| size);
-        Some(size_of(from)? / size_of(to)?)
-    })
+    factor_within(&[ENERGY_UNITS, VOLUME_UNITS], from, to)
 }
 
 /// Returns the mark for a change of unit, or `None` if there is nothing to convert.

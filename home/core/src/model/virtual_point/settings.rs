@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Computation, ENERGY_UNIT, POINT_ID, POWER_UNIT, VirtualPoint, device_id, virtual_name};
-use crate::model::point::{Description, PointKind, Value};
+use crate::model::point::{CounterKind, Description, PointKind, Value};
 use crate::model::rule::PointDescriptions;
 use crate::model::settings::Settings;
 use crate::model::unit::conversion_factor;
@@ -145,9 +145,14 @@ impl Settings {
                 .map_err(|reason| invalid(&format!("inputs[{index}]"), reason))?;
         }
 
+        definition.counter = shared_counter(&descriptions).filter(|_| definition.compute == Some(Computation::Sum));
         if definition.compute == Some(Computation::Energy) {
             definition.unit = Some(ENERGY_UNIT.to_owned());
             definition.class.get_or_insert_with(|| "energy".to_owned());
+        } else if definition.counter.is_some() {
+            // Unlike the class `energy`, this one keeps the house's totals from counting the inputs a second time.
+            definition.unit = common_unit;
+            definition.class.get_or_insert_with(|| "subtotal".to_owned());
         } else if definition.compute.is_some() {
             definition.unit = common_unit;
             definition.class = definition.class.take().or_else(|| shared_class(&descriptions));
@@ -241,6 +246,17 @@ impl crate::model::level3::Level3Settings {
         }
         Ok(())
     }
+}
+
+/// Returns the kind of meter that the sum of the points is, or `None` unless all of them are meters.
+fn shared_counter(descriptions: &[&Description]) -> Option<CounterKind> {
+    let kinds: Option<Vec<_>> = descriptions.iter().map(|point| point.traits.counter).collect();
+    let can_fall = kinds?.contains(&CounterKind::Net);
+    Some(if can_fall {
+        CounterKind::Net
+    } else {
+        CounterKind::Increasing
+    })
 }
 
 /// Returns the class that all the points have. The classes of alarms and batteries are left out, because a point that
