@@ -350,9 +350,10 @@ def energy_per_day(scene: Scene) -> None:
     page.see("Saved", "form")
     page.click("Energy")
 
-    def amounts(within: str = "[data-counter]") -> list[float]:
-        return [float(text.split()[0]) for text in page.texts(f"{within} .bars bdi")]
+    def amounts(within: str = "[data-meter=heater]") -> list[float]:
+        return [float(text.split()[0]) for text in page.texts(f"{within} .periods .amount")]
 
+    page.click(None, "[data-meter=heater] > button")
     until(amounts, [7, 101, 3], "the kWh of today and the two days before")
     page.fill({"meter.device": "Hall", "meter.point": "Illuminance"})
     until(lambda: amounts(".other-meter"), [40], "the rise of a number that is no counter")
