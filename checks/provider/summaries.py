@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from home.scene import DAY, ENERGY, HOUR, POWER, Household, query
+from home.scene import DAY, ENERGY, HOUR, POWER, Household, Module, query
 from lib.harness import Scene, equal, expect, main, run, until
 from provider.deletion import ROWS, database, rows
 from provider.engines import Influx, Postgres
@@ -148,9 +148,11 @@ def backlog(scene: Scene) -> None:
 
 
 def await_energy(home: Home, kilowatt_hours: float) -> None:
+    def total_at(server: Module) -> object:
+        return server.call("GET", "/api/energy?by=hour", key=home.module.key)["total"]["consumers"]
+
     for server in (home.module, home.gateway):
-        get = partial(server.call, "GET", "/api/energy?by=hour", key=home.module.key)
-        until(lambda get=get: get()["total"]["consumers"], kilowatt_hours, f"the energy of {home.name}", PATIENCE)
+        until(partial(total_at, server), kilowatt_hours, f"the energy of {home.name}", PATIENCE)
 
 
 def corrections(scene: Scene) -> None:

@@ -118,15 +118,23 @@ impl MeterCount {
             (CounterKind::Increasing, Counting::Plain) => amounts.plain,
             (CounterKind::Increasing, Counting::Checked) => amounts.checked,
         };
-        let stored = Vec::from_iter(summaries.quarters().map(|(start, amounts)| (start, pick(amounts))));
+        let stored = Vec::from_iter(summaries.quarters());
 
-        let mut quarters = stored.clone();
+        let mut quarters = Vec::from_iter(stored.iter().map(|&(start, amounts)| (start, pick(amounts))));
         for (recounted, factor) in self.recounted_quarters(units) {
             // A server that lacks the quarter's readings has booked their consumption later, or not at all.
             let Ok(index) = stored.binary_search_by_key(&recounted.start, |&(start, _)| start) else {
                 continue;
             };
-            let added_since = recounted.seen.map_or(0.0, |seen| stored[index].1 - pick(seen) * factor);
+
+            let (_, present) = stored[index];
+            let added_since = recounted.seen.map_or(0.0, |mut seen| {
+                // Release 0.1.3 has summarised such a quarter, and has booked the plain amount as the checked one.
+                if present.checked == present.plain {
+                    seen.checked = seen.plain;
+                }
+                pick(present) - pick(seen) * factor
+            });
             quarters[index].1 = pick(recounted.amounts) * factor + added_since;
         }
 

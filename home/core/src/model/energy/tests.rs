@@ -135,6 +135,19 @@ fn neighbouring_discards_can_be_undone_in_any_order() {
 }
 
 #[test]
+fn a_false_reading_in_older_summaries_stays_until_it_is_discarded() {
+    for interval in [1, HOUR] {
+        let mut meter = Meter::with_readings("100 1.5 101", interval);
+        meter.stored.forget_checked_amounts();
+        meter.assert_amounts("day", &[101.0]);
+
+        meter.put("low", json!({ "discard": interval })).unwrap();
+        meter.report("103", interval);
+        meter.assert_amounts("day", &[3.0]);
+    }
+}
+
+#[test]
 fn a_false_first_reading_can_be_discarded_but_not_the_latest() {
     let mut meter = Meter::with_readings("0 549.7 549.8 9999", MINUTE);
     meter.put("first", json!({ "discard": 0 })).unwrap();

@@ -29,6 +29,17 @@ impl StoredSummaries {
         self.progress = Some(summaries.progress.to_json());
     }
 
+    /// Makes the summaries those of release 0.1.3, whose only counting is the plain one.
+    pub(crate) fn forget_checked_amounts(&mut self) {
+        let mut summaries = self.load(Vec::from_iter(Some(0..i64::MAX)));
+        for hour in summaries.days.values_mut().flatten() {
+            for (start, amounts) in Vec::from_iter(hour.quarters()) {
+                *hour.checked_mut(start) = amounts.plain;
+            }
+        }
+        self.rows = summaries.rows().collect();
+    }
+
     pub(crate) fn load(&self, days: Vec<Range<i64>>) -> Summaries {
         let progress = self.progress.as_deref().map(SummaryProgress::parse);
         let mut summaries = Summaries::new(progress.unwrap_or_default());
