@@ -169,7 +169,8 @@ const MeterList = {
           @click="opened = opened === key ? null : key">
           <span><bdi class="clamp">{{ title }}</bdi> <small v-if="note">{{ note }}</small></span>
           <bdi class="amount">{{ energyText(amount) }}</bdi>
-          <span :class="['bar', meter?.role ?? 'unmetered']" :style="{ width: 100 * Math.abs(amount) / most + '%' }"></span>
+          <span :class="['bar', meter?.role ?? 'unmetered']"
+            :style="{ width: 100 * Math.abs(amount) / most + '%' }"></span>
         </component>
         <div v-if="meter && opened === key" class="opened">
           <bars :key="JSON.stringify(span)" :point="pointOf(meter)" :span="span" :zone="zone" :scale="meter.scale" />
