@@ -102,6 +102,8 @@ pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
         // rule's `episode` is the period throughout which its conditions have held.
         if copy.table_exists(None, "states")? {
             copy.execute_batch("UPDATE states SET json = json_remove(json, '$.episode')")?;
+            // For the same reason, the values that rules were going to restore are out of date.
+            copy.execute_batch("DELETE FROM states WHERE name LIKE 'hold/%'")?;
         }
         copy.execute_batch("DROP TABLE files")
     };

@@ -43,6 +43,8 @@ struct AwaitedValue {
 pub(super) struct CauseTracker {
     /// True if the point has reported since it last became reachable.
     pub(super) reported_since_reachable: bool,
+    /// The time at which the point last came online, if it is online.
+    pub(super) returned_at: i64,
     /// The commands whose values the point has not reported yet, oldest first.
     awaited: Vec<AwaitedValue>,
     /// The time and the chain of the point's last change, if a command caused that change.
@@ -122,11 +124,12 @@ impl House {
             awaited.expected = value;
             awaited.messages = Vec::new();
             // A command for the value that the point has already changes nothing, so it passes on no chain of rules.
+            // It does change something if another command is about to take that value away.
             let is_change = point
                 .series
                 .value
                 .as_ref()
-                .is_none_or(|present| !awaited.is_reached_by(present));
+                .is_none_or(|present| !awaited.is_reached_by(present) || !point.causes.awaits_only(present));
             let chain = if is_change { chain.to_vec() } else { RuleChain::new() };
             point.causes.await_value(awaited, chain, deadline);
         }

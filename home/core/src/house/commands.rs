@@ -252,6 +252,7 @@ impl House {
             .record_command(&command, encoded.turns_on.as_deref(), time);
 
         if let Some(reason) = unreachable_reason {
+            self.on_command_unreachable(&command, origin.as_ref());
             self.finish_command(command, origin, CommandOutcome::Refused(reason));
             return Ok(());
         }

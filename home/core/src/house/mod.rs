@@ -256,7 +256,7 @@ impl House {
             DeviceChange::Removed(handle) => self.remove_point(handle),
             DeviceChange::Report { point, value, fresh: true } => self.on_report(point, value, now),
             DeviceChange::Report { point, value, fresh: false } => self.on_replay(point, value),
-            DeviceChange::Available(handle, available) => self.set_online(handle, available),
+            DeviceChange::Available(handle, available) => self.set_online(handle, available, now),
             DeviceChange::Refused { device, call, reason } => self.refuse_call(&device, call, &reason),
             DeviceChange::RequestState(message) => self.request_state(message),
             DeviceChange::Save { topic, payload } => self.unsaved.add_description(topic, payload),
@@ -278,7 +278,7 @@ impl House {
 
         self.translator.start_liveness_check();
         self.rules.wake_all();
-        self.holds.on_return();
+        self.holds.on_broker_returned();
         self.virtual_points.outdate_all();
         for point in self.points.iter_mut().flatten() {
             point.causes.reported_since_reachable = false;

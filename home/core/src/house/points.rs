@@ -311,17 +311,17 @@ impl House {
         self.holds.wake();
     }
 
-    pub(super) fn set_online(&mut self, handle: PointHandle, online: bool) {
+    pub(super) fn set_online(&mut self, handle: PointHandle, online: bool, now: Now) {
         if self.point(handle).is_some_and(|point| point.is_online != online)
             && let Some(point) = self.point_mut(handle)
         {
             point.is_online = online;
+            point.causes.returned_at = now.ticks;
             point.causes.reported_since_reachable = false;
             if online {
                 // The device may have lost the commands of rules while it was away, so they no longer get the extra
                 // time that a slow device has for confirming.
                 self.withdraw_extra_time(handle);
-                self.holds.on_return();
             }
             self.on_quiet_change(handle);
         }

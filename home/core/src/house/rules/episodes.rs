@@ -58,7 +58,7 @@ impl RuleEntry {
 
         // The loss of a point begins a new episode even if another alternative held before. Otherwise, "warm or lost"
         // would leave a heater on that a person had turned on while it was warm.
-        let is_by_loss = self.rule.when.iter().any(|when| house.holds_by_loss(when, now));
+        let is_by_loss = self.is_lost_by_unit || self.rule.when.iter().any(|when| house.holds_by_loss(when, now));
         if let Some(episode) = &mut self.progress.episode
             && episode.period == period
             && (episode.is_by_loss || !is_by_loss)
@@ -92,9 +92,10 @@ impl RuleEntry {
         let conditions = self
             .rule
             .conditions()
+            .skip(usize::from(self.is_lost_by_unit))
             .filter(|condition| !has_lit || house.class_of(condition) != Some("illuminance"));
         let truths = conditions.map(|condition| house.evaluate_condition(condition, now));
-        truths.min().unwrap_or(Truth::Unknown)
+        truths.min().unwrap_or(Truth::True)
     }
 
     /// Starts the run of an episode that has no goals yet.

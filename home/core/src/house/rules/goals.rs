@@ -12,6 +12,7 @@ use std::mem;
 
 use serde::{Deserialize, Serialize};
 
+use super::CommandPurpose;
 use super::actions::{HAD_VALUE_DETAIL, RunContext};
 use super::entry::RuleEntry;
 use super::reached::ReachedGoal;
@@ -39,7 +40,7 @@ pub(super) const SILENT_TRIES_MAX: u32 = 3;
 pub(super) const TROUBLE_GRACE_PERIOD: i64 = 60_000;
 
 /// The interval at which a goal checks whether another command for its point has ended, in milliseconds.
-const OPEN_COMMAND_POLL_INTERVAL: i64 = 1000;
+pub(super) const OPEN_COMMAND_POLL_INTERVAL: i64 = 1000;
 
 /// Returns the pause in milliseconds after the given number of failed tries.
 pub(super) fn retry_delay(tries: u32) -> i64 {
@@ -62,7 +63,7 @@ pub(super) struct Goal {
     /// The reason why the last try failed, or why the point cannot be reached.
     #[serde(skip)]
     pub(super) problem: Option<String>,
-    /// The rule with `priority` for whose end the goal waits.
+    /// The rule with `restore` for whose end the goal waits.
     #[serde(skip)]
     pub(super) held_back_by: Option<String>,
     /// True if the point has reported since the first try.
@@ -131,7 +132,7 @@ impl RuleEntry {
         self.progress.episode.as_ref().map_or(&[], |episode| &episode.goals)
     }
 
-    /// Returns the rule with `priority` for which one of the goals waits, if there is one.
+    /// Returns the rule with `restore` for which one of the goals waits, if there is one.
     pub(super) fn held_back_by(&self) -> Option<&str> {
         self.goals().iter().find_map(|goal| goal.held_back_by.as_deref())
     }
@@ -201,17 +202,17 @@ impl RuleEntry {
         self.watch_trouble(house, now);
     }
 
-    /// Sends a command for a goal of `episode`, unless its point is unreachable, a rule with `priority` has the point, or
+    /// Sends a command for a goal of `episode`, unless its point is unreachable, another rule's claim holds it back, or
     /// it is too early.
     fn try_goal(&mut self, house: &mut House, goal: &mut Goal, episode: EpisodeFacts, now: Now) {
         let EpisodeFacts { serial, is_by_loss, earliest } = episode;
         // What a rule does because a sensor is lost protects something, and must not wait.
-        let may_be_held_back = !self.rule.priority && !is_by_loss;
+        let yields_to_priority = !self.rule.priority && !is_by_loss;
 
         if let Some(reason) = house.unreachable_reason(&goal.target.device, &goal.target.point, now) {
             goal.retry = None;
             goal.problem = Some(reason.to_owned());
-        } else if let Some(rule) = house.rule_with_priority_over(&goal.target).filter(|_| may_be_held_back) {
+        } else if let Some(rule) = house.rule_holding_back(&goal.target, serial, yields_to_priority) {
             goal.problem = None;
             goal.held_back_by = Some(rule.to_owned());
             self.wake_at(now.ticks + RETRY_DELAY_MAX);
@@ -323,6 +324,7 @@ impl RuleEntry {
         command: &Command,
         turns_on: Option<&String>,
         run: u64,
+        purpose: CommandPurpose,
     ) -> bool {
         let Some(episode) = self.progress.episode.as_mut().filter(|episode| episode.serial < run) else {
             return false;
@@ -339,6 +341,12 @@ impl RuleEntry {
         let contradicted = episode.reached.extract_if(.., |goal| is_contradicted(&goal.target));
         let dropped_reached = contradicted.count() > 0;
         self.is_dirty |= dropped_reached;
+
+        // A temporary value only postpones a goal that is not reached yet. Otherwise, a thermostat that had to wait for
+        // an open window would never heat again.
+        if !purpose.is_lasting() {
+            return dropped_reached;
+        }
 
         let serial = episode.serial;
         let dropped_goals = Vec::from_iter(episode.goals.extract_if(.., |goal| is_contradicted(&goal.target)));

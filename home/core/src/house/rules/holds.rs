@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::CommandOrigin;
 use super::entry::RuleEntry;
 use super::restoring::Restoration;
 use super::triggers::RECONNECT_WAIT;
@@ -30,9 +31,9 @@ pub(in crate::house) struct HoldLedger {
     pub(super) holds: Vec<Hold>,
     /// The time on the monotonic clock at which the holds must next be reviewed.
     pub(super) due_at: i64,
-    /// The time on the monotonic clock at which a device or the broker last returned. It is `None` if that has only just
+    /// The time on the monotonic clock at which the broker last returned. It is `None` if that has only just
     /// happened.
-    pub(super) returned_at: Option<i64>,
+    pub(super) broker_returned_at: Option<i64>,
 }
 
 /// A point that rules with `restore` have set, or are about to set.
@@ -46,9 +47,9 @@ pub(super) struct Hold {
     pub(super) unit: Option<String>,
     /// The values that have been sent for the claims. While it is empty, there is nothing to undo.
     pub(super) sent: Vec<Value>,
-    /// The claims, oldest first. The point should have the value of the last one.
+    /// The claims, oldest first.
     pub(super) claims: Vec<Claim>,
-    /// The progress of the undoing, after the last claim has ended.
+    /// The progress of the undoing, after the ruling claim has ended.
     pub(super) restoration: Option<Restoration>,
 }
 
@@ -71,7 +72,7 @@ impl Default for HoldLedger {
         Self {
             holds: Vec::new(),
             due_at: i64::MAX,
-            returned_at: None,
+            broker_returned_at: None,
         }
     }
 }
@@ -95,9 +96,8 @@ impl HoldLedger {
         }
     }
 
-    /// Notes that a device or the broker has returned.
-    pub(in crate::house) fn on_return(&mut self) {
-        self.returned_at = None;
+    pub(in crate::house) fn on_broker_returned(&mut self) {
+        self.broker_returned_at = None;
         self.wake();
     }
 
@@ -137,9 +137,25 @@ impl HoldLedger {
 }
 
 impl Hold {
-    /// Returns the value that the point should have now: that of the last claim, or else the earlier one.
+    /// Returns the claim that is in force: the last one with priority, or else the last one.
+    pub(super) fn ruling_claim(&self) -> Option<&Claim> {
+        let with_priority = self.claims.iter().rfind(|claim| claim.has_priority);
+        with_priority.or(self.claims.last())
+    }
+
+    /// Returns the value that the point should have now: that of the ruling claim, or else the earlier one.
     pub(super) fn wanted_value(&self) -> Option<&Value> {
-        self.claims.last().map(|claim| &claim.value).or(self.earlier.as_ref())
+        self.ruling_claim().map(|claim| &claim.value).or(self.earlier.as_ref())
+    }
+
+    /// Returns whether a number lies between the earlier one and that of the ruling claim.
+    fn is_on_the_way(&self, value: &Value) -> bool {
+        match (&self.earlier, value, self.ruling_claim().map(|claim| &claim.value)) {
+            (Some(Value::Number(from)), Value::Number(number), Some(Value::Number(to))) => {
+                (number - from) * (to - number) > 0.0
+            }
+            _ => false,
+        }
     }
 
     pub(super) fn target(&self, value: &Value) -> PointTarget {
@@ -192,9 +208,7 @@ impl House {
                 self.holds.holds.len() - 1
             });
 
-            // An unfinished restoration is given up, but its earlier value stays for the end of this claim.
             let hold = &mut self.holds.holds[index];
-            hold.restoration = None;
             hold.claims.retain(|claim| claim.rule != rule);
             hold.claims.push(Claim {
                 rule: rule.to_owned(),
@@ -203,6 +217,11 @@ impl House {
                 has_priority: entry.rule.priority,
                 ends_at: None,
             });
+
+            // An unfinished restoration is given up, but its earlier value stays for the end of this claim.
+            if hold.ruling_claim().is_some_and(|claim| claim.rule == rule) {
+                hold.restoration = None;
+            }
             self.holds.save(index, &mut self.unsaved);
         }
     }
@@ -213,16 +232,25 @@ impl House {
         index.is_some_and(|index| self.holds.holds[index].claims.iter().any(|claim| claim.rule == rule))
     }
 
-    /// Returns the name of a rule with `priority` whose claim a command for the target would contradict.
-    pub(super) fn rule_with_priority_over(&self, target: &PointTarget) -> Option<&str> {
+    /// Returns the name of the rule whose claim a goal of the run `serial` must wait for, if there is one.
+    ///
+    /// A goal waits for a contrary claim that is later than its own run. If it `yields_to_priority`, it also waits for
+    /// an earlier one with priority.
+    pub(super) fn rule_holding_back(
+        &self,
+        target: &PointTarget,
+        serial: u64,
+        yields_to_priority: bool,
+    ) -> Option<&str> {
         if self.holds.holds.is_empty() {
             return None;
         }
 
         self.affected_targets(target).iter().find_map(|target| {
             let hold = &self.holds.holds[self.holds.position(&target.device, &target.point)?];
-            let claim = hold.claims.iter().rfind(|claim| claim.has_priority)?;
-            (!claim.value.matches(&target.value)).then_some(claim.rule.as_str())
+            let claim = hold.ruling_claim()?;
+            let goes_first = claim.serial > serial || (claim.has_priority && yields_to_priority);
+            (goes_first && !claim.value.matches(&target.value)).then_some(claim.rule.as_str())
         })
     }
 
@@ -230,7 +258,8 @@ impl House {
     /// returned. Devices usually report their state at once, which shows whether a person has changed it meanwhile.
     pub(super) fn first_report_deadline(&self, device: &str, point: &str, now: Now) -> Option<i64> {
         let (_, point) = self.find_point(device, point).ok()?;
-        let deadline = self.holds.returned_at.unwrap_or(now.ticks) + RECONNECT_WAIT;
+        let broker_returned_at = self.holds.broker_returned_at.unwrap_or(now.ticks);
+        let deadline = broker_returned_at.max(point.causes.returned_at) + RECONNECT_WAIT;
 
         let is_unheard = !point.causes.reported_since_reachable && !point.is_virtual;
         (is_unheard && now.ticks < deadline).then_some(deadline)
@@ -319,11 +348,40 @@ impl House {
             return;
         };
 
-        // A dimmer or a cover reports intermediate values while it carries out a command.
-        if source == Some(ChangeSource::Device) && !self.has_open_command(&description.device, &description.point) {
-            self.holds.holds[index].abandon();
-            self.holds.save(index, &mut self.unsaved);
+        let hold = &self.holds.holds[index];
+        let is_commanded = self.has_open_command(&description.device, &description.point);
+
+        match (source, point.series.value.clone()) {
+            // A valve that stops at its own minimum has done what it could, and a dimmer reports intermediate values.
+            (Some(_), Some(value)) if is_commanded && !hold.sent.is_empty() && hold.is_on_the_way(&value) => {
+                self.holds.holds[index].note_sent(&value);
+                self.holds.save(index, &mut self.unsaved);
+            }
+            // A slow device may report the rule's value only after the command has ended.
+            (Some(ChangeSource::Device), _) if !is_commanded && !self.has_claimed_value(hold) => {
+                self.holds.holds[index].abandon();
+                self.holds.save(index, &mut self.unsaved);
+            }
+            _ => {}
         }
         self.holds.wake();
+    }
+
+    /// Returns whether a held point has the value of its ruling claim, and that value has been sent.
+    fn has_claimed_value(&self, hold: &Hold) -> bool {
+        hold.ruling_claim()
+            .is_some_and(|claim| hold.sent.contains(&claim.value) && self.has_value(&hold.target(&claim.value)))
+    }
+
+    /// Handles a command that was refused because its point cannot be reached.
+    ///
+    /// If it asked for the value that the point has, its sender wants that value to stay, so nothing is restored. Any
+    /// other value was never in force, and is not sent late in place of the earlier one.
+    pub(in crate::house) fn on_command_unreachable(&mut self, command: &Command, origin: Option<&CommandOrigin>) {
+        let is_lasting = origin.is_none_or(|origin| origin.purpose.is_lasting());
+        if is_lasting && self.has_value(&command.target()) {
+            let turns_on = None;
+            self.override_claims(command, turns_on, origin.map_or(u64::MAX, |origin| origin.serial));
+        }
     }
 }

@@ -70,6 +70,13 @@ enum CommandPurpose {
     Restoration,
 }
 
+impl CommandPurpose {
+    /// Returns whether the command is meant to last, unlike those that are undone or that undo.
+    fn is_lasting(self) -> bool {
+        matches!(self, Self::Ordinary | Self::Safeguard)
+    }
+}
+
 /// News about a command.
 pub(super) enum CommandEvent {
     /// The command has been accepted, and will be published.
@@ -207,12 +214,12 @@ impl RuleEngine {
                     let (serial, purpose) = origin.map_or((u64::MAX, CommandPurpose::Ordinary), |origin| {
                         (origin.serial, origin.purpose)
                     });
-                    if matches!(purpose, CommandPurpose::Ordinary | CommandPurpose::Safeguard) {
+                    if purpose.is_lasting() {
                         house.override_claims(&command, turns_on.as_ref(), serial);
                     }
 
                     for (index, entry) in self.entries.iter_mut().enumerate() {
-                        let has_yielded = entry.yield_to_command(house, &command, turns_on.as_ref(), serial);
+                        let has_yielded = entry.yield_to_command(house, &command, turns_on.as_ref(), serial, purpose);
                         let has_ended =
                             purpose == CommandPurpose::Safeguard && entry.yield_to_safeguard(house, &command, now);
                         if has_yielded || has_ended {
@@ -416,7 +423,7 @@ impl House {
     /// Virtual points take effect at once, so a rule that sets one may wake further rules. Rules that wake each other
     /// for ever are stopped as a loop, and `ROUNDS_MAX` only keeps a long cascade from delaying everything else.
     pub(super) fn run_rules(&mut self, now: Now) {
-        self.holds.returned_at.get_or_insert(now.ticks);
+        self.holds.broker_returned_at.get_or_insert(now.ticks);
 
         for round in 0.. {
             if self.virtual_points.has_work() {

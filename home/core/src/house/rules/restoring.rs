@@ -6,9 +6,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::goals::{SILENT_TRIES_MAX, TROUBLE_GRACE_PERIOD, retry_delay};
+use super::goals::{OPEN_COMMAND_POLL_INTERVAL, SILENT_TRIES_MAX, TROUBLE_GRACE_PERIOD, retry_delay};
 use super::holds::Hold;
-use super::triggers::RECONNECT_WAIT;
+use super::triggers::{CYCLE_DURATION_MIN, RECONNECT_WAIT};
 use super::{CommandOrigin, CommandPurpose, RuleEngine};
 use crate::house::House;
 use crate::house::causes::RuleChain;
@@ -71,7 +71,7 @@ impl RuleEngine {
             }
         }
 
-        // The goals that have waited for a rule with `priority` are newer than any earlier value, and so go first.
+        // The goals that have waited for a claim are newer than any earlier value, and so go first.
         if has_changed {
             let is_held_back = |index: &usize| self.entries[*index].held_back_by().is_some();
             self.awake.extend((0..self.entries.len()).filter(is_held_back));
@@ -93,7 +93,7 @@ impl RuleEngine {
         }
     }
 
-    /// Removes the claims of a hold that have ended, and begins a restoration if the last one is among them. Returns
+    /// Removes the claims of a hold that have ended, and begins a restoration if the ruling one is among them. Returns
     /// whether the hold has changed.
     fn end_claims(&self, house: &mut House, index: usize, now: Now) -> bool {
         let ledger = &mut house.holds;
@@ -120,11 +120,14 @@ impl RuleEngine {
                 continue;
             }
 
+            let was_ruling = hold
+                .ruling_claim()
+                .is_some_and(|ruling| std::ptr::eq(ruling, &raw const hold.claims[position]));
             let claim = hold.claims.remove(position);
             has_changed = true;
-            if position == hold.claims.len() && !hold.sent.is_empty() {
+            if was_ruling && !hold.sent.is_empty() {
                 let chain = entry
-                    .filter(|_| linger.is_none())
+                    .filter(|_| linger < Some(CYCLE_DURATION_MIN))
                     .map(|entry| entry.ending_chain.clone());
                 hold.restoration = Some(Restoration {
                     rule: claim.rule,
@@ -215,6 +218,10 @@ impl Restoration {
         if self.open_command.is_some() {
             return RestorationStep::Wait(i64::MAX);
         }
+        // The rule whose claim now rules may be sending its value itself.
+        if !hold.claims.is_empty() && house.has_open_command(&hold.device, &hold.point) {
+            return RestorationStep::Wait(now.ticks + OPEN_COMMAND_POLL_INTERVAL);
+        }
 
         let Some(wanted) = hold.wanted_value() else {
             return RestorationStep::End(
@@ -284,6 +291,9 @@ impl Restoration {
             self.retry_at = None;
             return Some(RestorationStep::Wait(i64::MAX));
         }
+
+        // Without a time for a retry, the problem was that the point could not be reached.
+        self.problem.take_if(|_| self.retry_at.is_none());
 
         let deadline = house.first_report_deadline(&hold.device, &hold.point, now);
         deadline.map(RestorationStep::Wait)

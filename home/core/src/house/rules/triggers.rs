@@ -28,9 +28,9 @@ pub(super) const RUN_INTERVAL_MIN: i64 = 1000;
 /// The time after a start of the module for which a rule waits for its devices to reconnect, in milliseconds.
 pub(super) const RECONNECT_WAIT: i64 = 5000;
 
-/// The shortest `for` duration with which rules that trigger each other count as an intended cycle, such as that of a
+/// The shortest `for` or `linger` with which rules that trigger each other count as an intended cycle, such as that of a
 /// pump, in milliseconds.
-const CYCLE_DURATION_MIN: i64 = 10_000;
+pub(super) const CYCLE_DURATION_MIN: i64 = 10_000;
 
 /// The number of rounds that a loop of rules may make before it is stopped.
 pub(super) const LOOP_ROUNDS_MAX: usize = 2;

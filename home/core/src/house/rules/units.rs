@@ -31,6 +31,7 @@ impl RuleEntry {
     pub(super) fn check_units(&mut self, house: &House) {
         let mut quantities = Vec::new();
         let mut change = None;
+        let mut is_loss = self.rule.keep;
 
         for (device, point, number) in self.numbers() {
             let present = house
@@ -50,6 +51,7 @@ impl RuleEntry {
                 continue;
             };
             if let Some(present) = present.filter(|present| *present != unit) {
+                is_loss &= self.is_triggered_by_loss_of(device, point);
                 change = Some(format!(
                     "{} is now in {present}, but the rule's {number} is in {unit}: change that number, or resume the \
                      rule if it is still right",
@@ -70,15 +72,38 @@ impl RuleEntry {
         }
         self.is_dirty |= quantities != self.progress.quantities;
         self.progress.quantities = quantities;
+        self.is_lost_by_unit = is_loss && change.is_some();
         self.changed_unit = change;
     }
 
-    /// Returns whether the rule must not act because a unit has changed. If so, drops its triggers, timers and goals,
-    /// and reports the change once.
+    /// Returns whether the loss of a point makes the rule's `when` true, and no other part of the rule uses the point.
+    fn is_triggered_by_loss_of(&self, device: &str, point: &str) -> bool {
+        let tests = || {
+            let all = self.rule.point_tests();
+            all.filter(|(_, test)| test.device == device && test.point == point)
+        };
+        let mut set_points = self.steps.iter().filter_map(Action::point);
+
+        tests().any(|(_, test)| test.comparison == Comparison::Lost(true))
+            && tests().all(|(position, _)| position == 0)
+            && !set_points.any(|ids| (ids.0.as_str(), ids.1.as_str()) == (device, point))
+    }
+
+    /// Returns whether the rule must not act because a unit has changed. If so, drops its triggers, timers and goals.
+    /// The change is reported once.
     pub(super) fn halt_if_unit_changed(&mut self, house: &mut House, now: Now) -> bool {
         let Some(change) = self.changed_unit.clone() else {
             return false;
         };
+
+        // The change is reported even if another failure has already been reported.
+        if !mem::replace(&mut self.progress.is_unit_reported, true) {
+            self.progress.is_failing = false;
+            self.report_failure(house, &change, now);
+        }
+        if self.is_lost_by_unit {
+            return false;
+        }
 
         // An episode is a period throughout which the conditions of a rule with `keep` hold.
         self.end_episode(house, "a unit changed");
@@ -90,11 +115,6 @@ impl RuleEntry {
             trigger.reset();
         }
 
-        // The change is reported even if another failure has already been reported.
-        if !mem::replace(&mut self.progress.is_unit_reported, true) {
-            self.progress.is_failing = false;
-            self.report_failure(house, &change, now);
-        }
         true
     }
 

@@ -153,7 +153,7 @@ fn a_start_does_not_restore_what_a_rule_is_about_to_set_again() {
     let mut home = home_with_airing();
     home.report_and_wait("left", "ON");
 
-    // The backup of a module has the earlier values, but no episodes.
+    // Without its episode, the rule has to begin again.
     home.disk.states.remove("rule/airing");
     home.restart(10_000);
     home.run_for(10_000);
@@ -313,15 +313,71 @@ fn an_unknown_earlier_value_is_reported_and_not_guessed() {
 
 #[test]
 fn a_rule_that_undoes_its_own_condition_is_stopped() {
-    let mut home = Household::new();
-    home.press("pump", true);
-    let when = condition("pump", json!({"is": true}));
-    home.put_rule(
-        "off",
-        json!({"when": when, "then": set_plug("pump", false), "keep": true, "restore": true}),
-    );
+    for linger in [json!(null), json!(1000)] {
+        let mut home = Household::new();
+        home.press("pump", true);
+        let when = condition("pump", json!({"is": true}));
+        let then = set_plug("pump", false);
+        home.put_rule(
+            "off",
+            json!({"when": when, "then": then, "keep": true, "restore": true, "linger": linger}),
+        );
 
-    home.run_for(10 * MINUTE);
-    assert!(home.take_commands().len() <= 4);
-    assert_eq!(home.rule_status("off")["state"], "stopped");
+        home.run_for(10 * MINUTE);
+        assert!(home.take_commands().len() <= 4);
+        assert_eq!(home.rule_status("off")["state"], "stopped");
+    }
+}
+
+#[test]
+fn a_valve_that_confirms_late_or_stops_at_its_minimum_is_restored() {
+    for reports in [&[(2000, "21"), (9000, "21"), (500, "5")][..], &[(100, "7")]] {
+        let mut home = home_with_airing();
+        home.plug("radiator").ignores_commands = true;
+        home.report("left", "ON");
+        for (delay, set_point) in reports {
+            home.run_for(*delay);
+            home.report("radiator", set_point);
+        }
+
+        home.plug("radiator").ignores_commands = false;
+        home.run_for(MINUTE);
+        home.report_and_wait("left", "OFF");
+        assert!(
+            home.take_commands().pop().unwrap().ends_with("radiator 21"),
+            "{reports:?}"
+        );
+    }
+}
+
+#[test]
+fn a_refused_command_for_the_present_value_cancels_the_restoring() {
+    for (refused, last_command) in [(5, "0 radiator 5"), (19, "20 radiator 21")] {
+        let mut home = home_with_airing();
+        home.report_and_wait("left", "ON");
+        home.set_offline("radiator", true);
+        home.report_and_wait("left", "OFF");
+
+        home.submit_order(set_radiator(refused));
+        home.set_offline("radiator", false);
+        home.run_for(MINUTE);
+        assert_eq!(home.take_commands().pop().unwrap(), last_command);
+    }
+}
+
+#[test]
+fn the_return_of_another_device_delays_nothing() {
+    let mut home = Household::new();
+    let then = json!({"device": "dimmer", "point": "light.p", "value": true});
+    let when = condition("motion", json!({"is": true}));
+    home.put_rule(
+        "light",
+        json!({"when": when, "then": then, "keep": true, "restore": true}),
+    );
+    home.run_for(10_000);
+
+    home.set_offline("pump", true);
+    home.set_offline("pump", false);
+    home.report("motion", "ON");
+    assert_eq!(home.take_commands().len(), 1);
 }

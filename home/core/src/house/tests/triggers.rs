@@ -137,6 +137,87 @@ fn a_thermostat_waits_for_a_rule_with_priority() {
     assert_eq!(home.take_notifications(), [""; 0]);
 }
 
+/// Adds a rule with `restore` that sets the heater while a binary sensor is on. `options` has its further fields.
+fn add_temporary_rule(home: &mut Household, sensor: &str, is_on: bool, mut options: Json) {
+    options["when"] = condition(sensor, json!({"is": true}));
+    options["then"] = set_plug("heater", is_on);
+    options["keep"] = json!(true);
+    options["restore"] = json!(true);
+    home.put_rule(sensor, options);
+}
+
+#[test]
+fn a_thermostat_that_had_to_wait_acts_in_the_end() {
+    // A second rule, and a second episode of the first, begin while the thermostat waits.
+    for (is_on, temperature) in [(false, "18"), (true, "22")] {
+        let mut home = home_with_thermostat();
+        home.press("heater", is_on);
+        add_temporary_rule(&mut home, "motion", is_on, json!({"priority": true, "linger": MINUTE}));
+        add_temporary_rule(&mut home, "moisture", is_on, json!({"priority": true}));
+
+        home.report_and_wait("motion", "ON");
+        home.report_and_wait("temperature", temperature);
+        for (sensor, state) in [
+            ("moisture", "ON"),
+            ("motion", "OFF"),
+            ("motion", "ON"),
+            ("moisture", "OFF"),
+        ] {
+            home.report_and_wait(sensor, state);
+            assert_eq!(home.plug("heater").is_on, is_on);
+        }
+
+        home.report("motion", "OFF");
+        home.run_for(2 * MINUTE);
+        assert_eq!(home.plug("heater").is_on, !is_on);
+    }
+
+    // The heater is away when it gets cold, and returns during a later rule without priority.
+    let mut home = home_with_thermostat();
+    add_temporary_rule(&mut home, "motion", false, json!({}));
+    home.set_offline("heater", true);
+    home.report_and_wait("temperature", "18");
+    home.report_and_wait("motion", "ON");
+    home.set_offline("heater", false);
+    home.run_for(10_000);
+    home.report_and_wait("motion", "OFF");
+    assert_eq!(home.take_commands(), ["20 heater OFF", "30 heater ON"]);
+}
+
+#[test]
+fn the_end_of_one_rule_does_not_bring_in_a_value_that_waits_for_another() {
+    let mut home = Household::new();
+    add_temporary_rule(&mut home, "motion", false, json!({"priority": true}));
+    add_temporary_rule(&mut home, "moisture", false, json!({"priority": true}));
+    add_temporary_rule(&mut home, "lamp", true, json!({}));
+
+    for (topic, state) in [
+        ("motion", "ON"),
+        ("lamp", "ON"),
+        ("moisture", "ON"),
+        ("moisture", "OFF"),
+    ] {
+        home.report_and_wait(topic, state);
+    }
+    home.report_and_wait("motion", "OFF");
+    home.report_and_wait("lamp", "OFF");
+    assert_eq!(
+        home.take_commands(),
+        ["0 heater OFF", "20 heater OFF", "40 heater ON", "50 heater OFF"]
+    );
+}
+
+#[test]
+fn a_thermometer_that_changes_its_unit_turns_the_heater_off() {
+    let mut home = home_with_thermostat();
+    home.report_and_wait("temperature", "18");
+
+    home.add_device("temperature", "sensor", json!({"unit_of_meas": "°F"}));
+    home.report_and_wait("temperature", "17");
+    assert_eq!(home.take_commands(), ["0 heater ON", "10 heater OFF"]);
+    assert_eq!(home.rule_status("off")["state"], "stopped");
+}
+
 #[test]
 fn neither_a_person_nor_a_loss_waits_for_a_rule_with_priority() {
     let mut home = home_with_thermostat();

@@ -282,6 +282,12 @@ fn a_sum_of_meters_goes_on_through_resets_false_readings_and_new_meters() {
         assert_eq!(home.virtual_value("both"), expected);
     }
 
+    // The module restarts within a false reading.
+    home.report_and_wait("total", "1.2");
+    home.restart(0);
+    home.report_and_wait("total", "503");
+    assert_eq!(home.virtual_value("both"), 508.25);
+
     // The daily meter is reset while the module is down.
     home.report("daily", "3");
     home.restart(HOUR);
@@ -335,6 +341,21 @@ fn rules_that_loop_through_a_computed_point_are_stopped() {
     home.run_for(MINUTE);
     assert_eq!(home.commands.len(), 5);
     assert_eq!(home.rule_status("up")["state"], "stopped");
+}
+
+#[test]
+fn a_rule_that_sets_its_own_trigger_off_and_on_is_stopped() {
+    let mut home = Household::new();
+    home.put_virtual_point("flag", json!({"type": "bool"}));
+    let then = [false, true].map(|value| on_virtual("flag", json!({"value": value})));
+    home.put_rule(
+        "blink",
+        json!({"when": on_virtual("flag", json!({"is": true})), "then": then, "min_interval": 0}),
+    );
+
+    home.submit_order(on_virtual("flag", json!({"value": true})));
+    assert_eq!(home.commands.len(), 5);
+    assert_eq!(home.rule_status("blink")["state"], "stopped");
 }
 
 #[test]

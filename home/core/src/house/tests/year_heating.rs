@@ -20,6 +20,9 @@ const SILENCE_MAX: i64 = 30 * MINUTE;
 /// The time within which the pump must be off, once that is due and possible. After a start, rules wait for 5 s.
 const REACTION_TIME: i64 = 7000;
 
+/// The time within which a command gets through, even if a crash takes the first try.
+const RETRY_TIME: i64 = 15_000;
+
 /// The set-point of the radiator while a window is open.
 const AIRING_SET_POINT: &str = "5";
 
@@ -30,6 +33,8 @@ pub(super) struct Heating {
     /// The set-point that a person has last chosen.
     chosen_set_point: String,
     dial_turns: u32,
+    /// Whether the probe's last report asks for heat.
+    is_cold: bool,
     /// The time of the probe's last report, in ticks.
     probe_reported_at: i64,
     /// The time at which the pump last came online, in ticks.
@@ -77,6 +82,7 @@ impl Heating {
             open_windows: [false; 2],
             chosen_set_point: "21".to_owned(),
             dial_turns: 0,
+            is_cold: false,
             probe_reported_at: home.now.ticks,
             pump_online_at: home.now.ticks,
             commands_checked: 0,
@@ -99,8 +105,9 @@ impl Heating {
                 (0..2).for_each(|_| home.report(["left", "right"][index], state));
             }
             4..8 => {
-                let temperature = self.random.random_range(15..23).to_string();
-                (0..2).for_each(|_| home.report("probe", &temperature));
+                let temperature = self.random.random_range(15..23);
+                self.is_cold = temperature < 19;
+                (0..2).for_each(|_| home.report("probe", &temperature.to_string()));
                 self.probe_reported_at = home.now.ticks;
             }
             8 => {
@@ -122,8 +129,13 @@ impl Heating {
     pub(super) fn run_and_check(&mut self, home: &mut Household, pause: i64) {
         let end = home.now.ticks + pause;
 
+        if pause > RETRY_TIME {
+            home.run_for(RETRY_TIME);
+            self.check_warmth(home);
+        }
+
         let until_cut_out = self.pump_deadline(home) - home.now.ticks;
-        if (1..pause).contains(&until_cut_out) {
+        if (1..end - home.now.ticks).contains(&until_cut_out) {
             let was_on = home.plug("pump").is_on;
             home.run_for(until_cut_out);
             self.check_pump(home);
@@ -150,6 +162,19 @@ impl Heating {
     fn pump_deadline(&self, home: &Household) -> i64 {
         let due = self.probe_reported_at + SILENCE_MAX;
         due.max(self.pump_online_at).max(home.house.started_at) + REACTION_TIME
+    }
+
+    /// Checks that the pump heats if the probe is cold and all windows are closed.
+    fn check_warmth(&self, home: &mut Household) {
+        let now = home.now;
+        let is_probe_current = now.ticks < self.probe_reported_at + SILENCE_MAX;
+        let must_heat = self.is_cold && is_probe_current && self.open_windows == [false; 2];
+
+        let pump = home.plug("pump");
+        assert!(
+            !must_heat || pump.is_on || pump.is_offline,
+            "the pump leaves it cold at {now:?}"
+        );
     }
 
     fn check_pump(&self, home: &mut Household) {

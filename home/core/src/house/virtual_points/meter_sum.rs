@@ -23,13 +23,13 @@ pub(super) struct MeterSum {
     inputs: Vec<ComputationInput>,
     /// The amount that is added to the plain sum. It is `None` until all inputs have had a value.
     offset: Option<f64>,
-    #[serde(skip)]
+    /// The recent levels of each input, by which a false reading is recognised even across a restart.
     meters: Vec<WatchedMeter>,
     #[serde(skip)]
     is_unsaved: bool,
 }
 
-#[derive(Default)]
+#[derive(Default, Serialize, Deserialize)]
 struct WatchedMeter {
     steps: RecentSteps,
     /// The last level, with its Unix time.
@@ -73,6 +73,7 @@ impl MeterSum {
             return;
         }
 
+        self.is_unsaved = true;
         let former = meter.last.replace((level, now.wall));
         let pause = former.map_or(0, |(_, at)| now.wall - at);
         let change = meter.steps.add_level(now.wall, pause, level);
@@ -82,7 +83,6 @@ impl MeterSum {
             let loss = change.net_amount() - (level - former_level);
             if loss.abs() > 1e-9 {
                 *offset += loss;
-                self.is_unsaved = true;
             }
         }
     }

@@ -216,7 +216,7 @@ impl House {
 
     /// Makes a stored point available, with its saved value. If it has none that fits, it gets its initial value.
     fn prepare_stored_point(&mut self, handle: PointHandle, definition: &VirtualPoint, now: Now) {
-        self.set_online(handle, true);
+        self.set_online(handle, true, now);
         let Some(point) = &mut self.points[handle.0] else {
             return;
         };
@@ -327,10 +327,10 @@ impl House {
         let result = result.map(|value| self.continue_meter_sum(point, value, now));
         point.problem = result.as_ref().err().cloned();
         let Ok(Some(value)) = result else {
-            return self.set_online(point.handle, false);
+            return self.set_online(point.handle, false, now);
         };
 
-        self.set_online(point.handle, true);
+        self.set_online(point.handle, true, now);
         if mem::take(&mut point.is_new) || fresh_input.is_some() {
             // The rules that have changed the input have also changed this point, which reveals a loop among them.
             let chain = fresh_input.and_then(|input| self.chain_of(input, now)).cloned();
@@ -421,7 +421,7 @@ impl House {
         if let Some(total) = point.integral.advance(saved_total, watts, now) {
             self.on_report(point.handle, Some(Value::Number(total)), now);
         }
-        self.set_online(point.handle, watts.is_some());
+        self.set_online(point.handle, watts.is_some(), now);
     }
 }
 
