@@ -22,7 +22,7 @@ use crate::mqtt::connection::{BrokerConnection, BrokerTarget, ConnectionEvent};
 use crate::mqtt::publish_packet;
 use crate::mqtt::url::BrokerUrl;
 pub(crate) use house::DemoHouse;
-pub(crate) use past::simulate_past;
+pub(crate) use past::{add_first_settings, simulate_past};
 
 const SECOND: Duration = Duration::from_secs(1);
 

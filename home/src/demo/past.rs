@@ -1,10 +1,14 @@
-//! Gives a new demo a month of history, so that its charts and its page of energy have something to show at once.
+//! Gives a new demo a month of history and a few settings, so that its pages have something to show at once.
 //!
 //! The simulated devices report to a `House`, the logic of a home, whose clock is set back. The history thus takes the
 //! same way as real readings.
 
 use home_core::house::{House, SavedHouse, UnsavedChanges};
-use home_core::model::Now;
+use home_core::model::rule::PointDescriptions;
+use home_core::model::settings::Settings;
+use home_core::model::{Error, Now};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 
 use super::house::{DemoHouse, DemoMessage};
 use super::meters::DAY_SECONDS;
@@ -41,6 +45,21 @@ pub(crate) fn simulate_past(wall: i64) -> UnsavedChanges {
 
     house.collect_unsaved();
     house.on_saved(now_at(end))
+}
+
+/// Marks two favourites, and sets a price for energy.
+pub(crate) fn add_first_settings(settings: &mut Settings, points: &dyn PointDescriptions) -> Result<(), Error> {
+    for device in ["demo-lamp", "demo-leak"] {
+        settings.patch_device(device, parse(json!({ "favourite": true }))?, points)?;
+    }
+
+    let prices = parse(json!({ "price": 0.3, "export_price": 0.08, "currency": "EUR" }))?;
+    settings.set_energy_setup(prices, points).map(drop)
+}
+
+/// Reads a setting from the JSON that the API would take for it.
+fn parse<T: DeserializeOwned>(json: serde_json::Value) -> Result<T, Error> {
+    serde_json::from_value(json).map_err(|error| Error::Internal(error.to_string()))
 }
 
 #[cfg(test)]

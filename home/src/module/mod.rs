@@ -209,7 +209,8 @@ fn open_data_folder(
     let secrets = ModuleSecrets::open(&options.data)?;
 
     // Only an empty database gets the demo's past, whose points and readings would collide with existing ones.
-    if options.demo && is_new && store.load(embedded)?.points.is_empty() {
+    let is_new_demo = options.demo && is_new && store.load(embedded)?.points.is_empty();
+    if is_new_demo {
         let saved = store.save(&demo::simulate_past(clock::now().wall));
         saved.map_err(|error| Error(format!("cannot save the demo's history: {error}. Check the disk")))?;
     }
@@ -235,6 +236,13 @@ fn open_data_folder(
     driver
         .set_owner(secret::hash(&secrets.owner_key))
         .map_err(|problem| Error(format!("cannot save the owner's key: {}", problem.detail)))?;
+
+    // With a provider, edited settings would replace those that the home may already have there.
+    if is_new_demo && options.provider.is_none() {
+        driver
+            .edit_settings(demo::add_first_settings)
+            .map_err(|problem| Error(format!("cannot save the demo's settings: {}", problem.detail)))?;
+    }
 
     Ok(OpenedFolder { driver, secrets, retained, demo })
 }

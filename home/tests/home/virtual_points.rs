@@ -7,6 +7,7 @@
 use serde_json::{Value, json};
 
 use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, start_house, switch_command};
+use crate::support::module::Module;
 use crate::support::process::run;
 use crate::support::provider::Provider;
 use crate::support::{assert_json_matches, await_match, column};
@@ -56,13 +57,16 @@ fn virtual_points_and_titles_work_through_a_provider() {
     home.devices.0.publish("a-lamp/power", "OFF");
     assert_eq!(api.get("/api/session")["level"], 3);
 
-    // A rule can use a virtual point at once, before the module has described it to the provider.
+    // Commands and rules can use a virtual point at once, before the module has described it to the provider.
     api.expect(
         201,
         "PUT",
         "/api/virtual/away",
         &json!({ "type": "bool", "title": "Abwesend" }),
     );
+    let stay = json!({ "device": "virtual:away", "point": "value", "value": false });
+    api.expect(201, "PUT", "/api/commands/stay", &stay);
+    api.await_command_state("stay", "confirmed");
     api.expect(201, "PUT", "/api/rules/away", &while_away("a-lamp"));
     let level = json!({ "device": "a-meter", "point": LEVEL_POINT });
     let doubled = json!({ "template": "{{ a * 2 }}", "unit": "L", "inputs": [level] });
@@ -146,5 +150,42 @@ fn titles_favourites_and_silences_are_set_and_taken_back() {
     assert_eq!(
         api.expect(200, "PATCH", "/api/devices/meter", &patch(false, Value::Null)),
         plain
+    );
+}
+
+#[test]
+fn a_stored_database_of_version_4_opens_whole() {
+    let folder = tempfile::tempdir().unwrap();
+    let database = rusqlite::Connection::open(folder.path().join("home.db")).unwrap();
+    database.execute_batch(include_str!("../samples/memory-4.sql")).unwrap();
+
+    let level3 = || {
+        let query = "SELECT json ->> 'level3' FROM settings";
+        database.query_row(query, [], |row| row.get::<_, String>(0)).unwrap()
+    };
+    let stored = level3();
+    let module = Module::open(folder, &["--keep=100y"]);
+    let api = &module.api;
+    assert_eq!(level3(), stored, "the settings, written again with a new key");
+
+    // The oven had a false reading of 1.2, and the dryer was reset and then changed from kWh to Wh.
+    for (meter, amounts) in [("oven", json!([3.0, 0.07])), ("dryer", json!([null, 1500.0]))] {
+        let days = "zone=UTC&counting=checked&from=1798934400000&to=1799107200000";
+        let consumption = api.get(&format!("/api/consumption?device={meter}&point=sensor.energy&{days}"));
+        assert_eq!(column(&consumption["periods"], "amount"), amounts);
+    }
+
+    // The sum continues from 555.3.
+    let mut devices = FakeDevices::connect(&module);
+    devices.0.publish("dryer/state", r#"{"energy": 700}"#);
+    devices.0.publish("oven/state", r#"{"energy": 550.8}"#);
+    api.await_point("virtual:both", "value", &json!({ "name": "Küche", "value": 556.5 }));
+
+    // A rule holds the heater on while the mode is `away`.
+    devices.0.publish("heater/relay", "ON");
+    run(&mut module.client_command(&["set", "virtual:mode", "value", "home"])).assert_success();
+    await_match(
+        &json!({ "by": "rule:away", "by_title": "Frost guard", "value": false }),
+        || api.get("/api/commands")[0].clone(),
     );
 }

@@ -18,7 +18,6 @@ use axum::{Extension, Router};
 use gossip_node::http::{Body, Segment};
 use home_core::model;
 use home_core::model::command::{Command, CommandState, OPEN_COMMANDS_MAX, Order, RECENT_COMMANDS_MAX};
-use home_core::model::rule::PointDescriptions as _;
 use home_core::model::view::{DeviceList, DeviceView, Session};
 use home_core::model::{check_id, no_device};
 use tokio::time::sleep;
@@ -130,7 +129,7 @@ impl Caller {
 
         order.check_expiry(clock::now().wall)?;
         let (_, catalog) = database.catalog(home).await?;
-        catalog.check_command(&order.device, &order.point, &order.value)?;
+        self.settings.check_order(&order, &catalog)?;
         // A catalogue can be large, so it is not kept during the waits below.
         drop(catalog);
         if database.count_open_commands(home, clock::now().wall).await? >= OPEN_COMMANDS_MAX {

@@ -338,6 +338,20 @@ impl House {
         }
     }
 
+    /// Keeps a held point from being turned on again, because the rule that had turned it on no longer runs. Nothing
+    /// would turn a heater off again after its thermostat was deleted during an airing.
+    pub(super) fn forget_earlier_on(&mut self, device: &str, point: &str) {
+        let Some(index) = self.holds.position(device, point) else {
+            return;
+        };
+
+        let hold = &mut self.holds.holds[index];
+        if hold.earlier == Some(Value::Bool(true)) && hold.sent.contains(&Value::Bool(false)) {
+            hold.earlier = Some(Value::Bool(false));
+            self.holds.save(index, &mut self.unsaved);
+        }
+    }
+
     /// Handles a fresh report of a point. `source` is `None` unless the value has changed.
     pub(super) fn pass_report_to_holds(&mut self, handle: PointHandle, source: Option<ChangeSource>) {
         let Some(point) = self.point(handle).filter(|point| point.description.writable) else {

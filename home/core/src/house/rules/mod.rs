@@ -137,6 +137,19 @@ impl RuleEngine {
             .ok()
     }
 
+    /// Returns the points that a running rule with `keep`, but without `restore`, turns on, such as the heater of a
+    /// thermostat.
+    fn regulated_points(&self) -> BTreeSet<(String, String)> {
+        let is_regulating = |entry: &&RuleEntry| entry.rule.keep && !entry.rule.restore && !entry.rule.paused;
+        let steps = self.entries.iter().filter(is_regulating).flat_map(|entry| &entry.steps);
+
+        steps
+            .filter_map(Action::target)
+            .filter(|target| target.value == Value::Bool(true))
+            .map(|target| (target.device.clone(), target.point.clone()))
+            .collect()
+    }
+
     /// Notes that the points of a device have changed.
     pub(super) fn on_described(&mut self, device: &str) {
         self.is_index_stale |= self.devices.contains(device);
@@ -348,6 +361,7 @@ impl House {
         self.rules.save(&mut self.unsaved);
         self.holds.wake();
 
+        let formerly_regulated = self.rules.regulated_points();
         let rules = self.settings.all_rules();
         let mut entries = mem::take(&mut self.rules.entries);
         for RuleEntry { name, .. } in entries.extract_if(.., |entry| !rules.contains_key(&entry.name)) {
@@ -379,6 +393,10 @@ impl House {
             clock_offset: self.rules.clock_offset,
             ..RuleEngine::default()
         };
+
+        for (device, point) in formerly_regulated.difference(&self.rules.regulated_points()) {
+            self.forget_earlier_on(device, point);
+        }
     }
 
     /// Passes a fresh report to the rules that use the point. The point must already have the new value. `source` is

@@ -208,6 +208,20 @@ fn the_end_of_one_rule_does_not_bring_in_a_value_that_waits_for_another() {
 }
 
 #[test]
+fn closing_a_window_does_not_turn_on_a_heater_whose_thermostat_is_gone() {
+    let mut home = home_with_thermostat();
+    add_airing_with_priority(&mut home);
+    home.report_and_wait("temperature", "18");
+    home.report_and_wait("motion", "ON");
+
+    for rule in ["on", "off"] {
+        home.edit_settings(|settings, _| settings.remove_rule(rule)).unwrap();
+    }
+    home.report_and_wait("motion", "OFF");
+    assert_eq!(home.take_commands(), ["0 heater ON", "10 heater OFF"]);
+}
+
+#[test]
 fn a_thermometer_that_changes_its_unit_turns_the_heater_off() {
     let mut home = home_with_thermostat();
     home.report_and_wait("temperature", "18");

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Computation, ENERGY_UNIT, POINT_ID, POWER_UNIT, VirtualPoint, device_id, virtual_name};
+use crate::model::command::Order;
 use crate::model::point::{CounterKind, Description, PointKind, Value};
 use crate::model::rule::PointDescriptions;
 use crate::model::settings::Settings;
@@ -51,6 +52,15 @@ impl PointDescriptions for WithVirtualPoints<'_> {
 }
 
 impl Settings {
+    /// Checks a command against `points`, or against its definition if it is for a virtual point.
+    pub fn check_order(&self, order: &Order, points: &dyn PointDescriptions) -> Result<(), Error> {
+        let Order { device, point, value, .. } = order;
+        match virtual_name(device, point) {
+            Some(_) => WithVirtualPoints::new(self, points).check_command(device, point, value),
+            None => points.check_command(device, point, value),
+        }
+    }
+
     pub fn list_virtual_points(&self) -> Vec<Named<VirtualPoint>> {
         named_entries(&self.level3.virtual_points)
     }
