@@ -11,7 +11,7 @@ import http.server
 
 from home.automations import Receiver
 from home.browser import Page
-from home.scene import HOUR, Module
+from home.scene import HOUR, Household, Module, detector
 from lib.browser import NARROW
 from lib.harness import Scene, equal, main, serve, until
 from provider.roles import Home, Single
@@ -64,6 +64,33 @@ def classless_detector(scene: Scene) -> None:
     until(lambda: [it["kind"] for it in receiver.notifications], ["alarm", "clear"], "the notifications")
     client.publish("sink", "ON")
     page.control("Acknowledge")
+
+
+def several_alarms(scene: Scene) -> None:
+    """the banner begins with what is unacknowledged and threatens life, and counts and unfolds the rest"""
+    page, home = Page(scene, NARROW), Household(Module(scene))
+    sensors = {"bath": "moisture", "cellar": "moisture", "study": "smoke"}
+    for device, kind in sensors.items():
+        home.add(device, detector(kind))
+    page.enter(home.module)
+    page.see("Study")
+    page.click("Activity")
+
+    def awaits_banner(*places: str) -> None:
+        until(lambda: page.texts(".notices .notice bdi"), list(places), "the alarms in the banner")
+
+    for device, kind in sensors.items():
+        home.report(f"{device}/{kind}", "ON")
+    awaits_banner("Study", "Bath")
+    page.look_twice("three-alarms")
+
+    page.click(None, "[aria-label='Acknowledge Leak: Bath']")
+    awaits_banner("Study", "Cellar")
+    page.click(None, "[aria-label='Acknowledge Smoke: Study']")
+    awaits_banner("Cellar", "Study")
+    page.click("1 more alarm: Leak")
+    awaits_banner("Cellar", "Study", "Bath")
+    page.look_twice("three-alarms-unfolded")
 
 
 def heartbeat(scene: Scene) -> None:
@@ -121,4 +148,4 @@ def at_a_provider(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(classless_detector, heartbeat, at_a_provider)
+    main(classless_detector, several_alarms, heartbeat, at_a_provider)

@@ -61,7 +61,7 @@ watch([raisedKeys, canAcknowledge, () => link.state], refreshStatus)
 setInterval(refreshStatus, STATUS_INTERVAL)
 
 /** @param {Point} point @returns {{ by: string, at: number } | undefined} */
-const acknowledgementOf = point =>
+export const acknowledgementOf = point =>
   alarmStatus.data?.find(alarm => alarm.device === point.device && alarm.point === point.id)?.acknowledged
 
 // The button that acknowledges the alarms of `points`, or the note that somebody has.
@@ -77,13 +77,16 @@ export const Acknowledge = {
       await alarmStatus.load()
     })
 
+    // The next alarm moves up into this one's place, where the second half of a double tap would acknowledge it unseen.
+    const onClick = (/** @type {MouseEvent} */ event) => event.detail > 1 || acknowledge()
+
     const done = computed(() => open.value.length ? null : acknowledgementOf(props.points[0]))
-    return { acknowledge, done, canAcknowledge, ago, ...task }
+    return { onClick, done, canAcknowledge, ago, ...task }
   },
   template: `
     <small v-if="done" class="acknowledged">Acknowledged by {{ done.by }}, {{ ago(done.at) }}</small>
     <button v-else-if="canAcknowledge" class="second" :disabled="isBusy" :aria-label="'Acknowledge ' + subject"
-      @click="acknowledge">Acknowledge</button>
+      @click="onClick">Acknowledge</button>
     <problem v-if="!done" :text="failure" />`,
 }
 

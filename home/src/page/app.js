@@ -2,7 +2,7 @@
 import { computed, createApp, nextTick, shallowRef, watch } from './vendor/vue.js'
 import { Activity } from './activity.js'
 import { hasLevel3, isProvider, session, signIn, signOut, storedKey } from './api.js'
-import { Notice, pinned } from './attention.js'
+import { PinnedAlarms } from './attention.js'
 import { Channels } from './channels.js'
 import { attempts, isFailure } from './commands.js'
 import { Device } from './device.js'
@@ -96,8 +96,8 @@ watch(() => session.key && place.value.key, async (key, previous) => {
 })
 
 createApp({
-  components: { Keys, Notice, Outcome, PointName, SignIn },
-  setup: () => ({ session, link, menu, place, siblings, pinned, trouble, failuresElsewhere, isLockedOut, signOut }),
+  components: { Keys, Outcome, PinnedAlarms, PointName, SignIn },
+  setup: () => ({ session, link, menu, place, siblings, trouble, failuresElsewhere, isLockedOut, signOut }),
   template: `
     <header v-if="session.key">
       <span class="brand">Home</span>
@@ -114,7 +114,7 @@ createApp({
     </header>
     <div v-if="session.key" class="notices">
       <div role="status"><p v-if="trouble" class="warning">{{ trouble }}</p></div>
-      <div class="alarms" role="alert"><notice v-for="it in pinned" v-bind="it" /></div>
+      <pinned-alarms />
       <outcome v-for="attempt in failuresElsewhere" :key="attempt.key" :attempt="attempt">
         <point-name :device="attempt.device" :point="attempt.point" /><br>
       </outcome>

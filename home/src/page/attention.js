@@ -1,15 +1,16 @@
 // What needs attention: alarms, then rules and channels that fail, low batteries and dead devices.
-import { computed, watch } from './vendor/vue.js'
-import { ALARM_NAMES, Acknowledge } from './alarms.js'
+import { computed, ref, watch } from './vendor/vue.js'
+import { ALARM_NAMES, Acknowledge, acknowledgementOf } from './alarms.js'
 import { session } from './api.js'
 import { isDead, pointsOf, things } from './house.js'
 import { isTroubled } from './rules.js'
 import { channelStatus, ruleStatus, ruleTitle, rules, statusOf, useCurrent } from './stored.js'
 import { alertText, deviceLink, titleOf } from './texts.js'
-import { DANGERS } from './traits.js'
+import { DANGERS, meaningOf } from './traits.js'
 import { More, usePaging } from './widgets.js'
 
 const ALARMS_PINNED = 2
+const THREATS_TO_LIFE = ['smoke', 'carbon_monoxide', 'gas']
 const WARNINGS_PER_PAGE = 4
 const STATUS_INTERVAL = 10_000
 
@@ -43,13 +44,22 @@ const failures = (status, fails, describe, title, href) => Object.keys(status.da
   .filter(name => fails(statusOf(status, name)))
   .map(name => ({ what: describe(status.data[name]), where: title(name), href }))
 
-const dangers = computed(() => alerts(point => point.alert === 'alarm' && isDanger(point)))
+/** Returns 0 for the most urgent notices. What nobody has acknowledged goes before all else. @param {Notice} notice */
+function urgencyRank({ points }) {
+  const rankOf = point => (acknowledgementOf(point) ? 2 : 0) + (THREATS_TO_LIFE.includes(meaningOf(point)) ? 0 : 1)
+  return Math.min(...points.map(rankOf))
+}
+
+/** @param {(point: import('./traits.js').Point) => boolean} test */
+const alarmsByUrgency = test =>
+  alerts(point => point.alert === 'alarm' && test(point)).sort((a, b) => urgencyRank(a) - urgencyRank(b))
+
 // These stay in sight in every view. A loose cover may report tampering for months, so lesser alarms do not.
-export const pinned = computed(() => dangers.value.slice(0, ALARMS_PINNED))
-const alarms = computed(() => [
-  ...dangers.value.slice(ALARMS_PINNED),
-  ...alerts(point => point.alert === 'alarm' && !isDanger(point)),
-])
+const dangers = computed(() => alarmsByUrgency(isDanger))
+const areAllPinned = ref(false)
+const pinned = computed(() => areAllPinned.value ? dangers.value : dangers.value.slice(0, ALARMS_PINNED))
+const unpinned = computed(() => dangers.value.slice(pinned.value.length))
+const alarms = computed(() => [...unpinned.value, ...alarmsByUrgency(point => !isDanger(point))])
 
 const warnings = computed(() => [
   ...failures(ruleStatus, isTroubled, it => `Rule ${it.state}`, ruleTitle, '#/rules'),
@@ -72,6 +82,27 @@ export const Notice = {
       <acknowledge :key="href" :points="points" :subject="what + ': ' + where" />
     </div>
     <notice-link v-else :what="what" :where="where" :href="href" />`,
+}
+
+// The banner of every view. It counts the dangers for which it has no room, and unfolds to show them.
+export const PinnedAlarms = {
+  components: { Notice },
+  setup() {
+    const surplus = computed(() => Math.max(0, dangers.value.length - ALARMS_PINNED))
+    watch(surplus, count => { if (!count) areAllPinned.value = false })
+
+    const summary = computed(() => {
+      const kinds = [...new Set(unpinned.value.map(notice => notice.what))].join(', ')
+      return `${surplus.value} more ${surplus.value === 1 ? 'alarm' : 'alarms'}: ${kinds}`
+    })
+    return { pinned, areAllPinned, surplus, summary }
+  },
+  template: `
+    <div class="alarms" role="alert">
+      <notice v-for="it in pinned" :key="it.href" v-bind="it" />
+      <button v-if="surplus" class="second danger further-alarms" :aria-expanded="areAllPinned"
+        @click="areAllPinned = !areAllPinned">{{ areAllPinned ? 'Show fewer alarms' : summary }}</button>
+    </div>`,
 }
 
 export const Attention = {
