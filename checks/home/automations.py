@@ -169,6 +169,24 @@ def thermostat(scene: Scene) -> None:
     home.awaits(HEATER, "ON", "OFF", seconds=60)
 
 
+def decimal_commas(scene: Scene) -> None:
+    """a number may have a decimal comma, and one that could mean thousands is refused"""
+    page, home = begin(scene)
+    page.wish("Thermostat", {"when.device": "Hall", "when.below": "19,5", "then.device": "Heater"})
+    for text, advice in {"1,500": "Write 1500 or 1.5.", "1.000,5": "without grouping", "warm": "a number"}.items():
+        page.fill({"back.above": text})
+        page.click("Save rule")
+        message = page.run("return document.activeElement.validationMessage")
+        expect(advice in message, f"{text} is refused with {advice!r}, not with {message!r}")
+    equal(home.module.get("/api/rules"), [], "the rules after the refusals")
+
+    page.fill({"back.above": "21.25", "silence[0]": "1,5"})
+    page.save_rule("thermostat", "is above 21.25 °C")
+    equal(triggers(home)["thermostat"]["below"], 19.5, "the limit with a comma")
+    probe = home.module.get("/api/devices/hall")["points"]["sensor.temperature"]
+    equal(probe["custom"], {"silence_max": 1.5 * HOUR}, "the duration with a comma")
+
+
 def evening_scene(scene: Scene) -> None:
     """a scene runs from the overview and from a button, and names a device that it misses"""
     page, home = begin(scene)
@@ -518,4 +536,5 @@ def through_provider(scene: Scene) -> None:
 
 if __name__ == "__main__":
     wishes = [button, thermostat, evening_scene, motion_light, schedule, sunset, leak_message, low_battery, colour]
-    main(*wishes, energy_per_day, night_schedule, switching_back, pairs, editing, loop, through_provider)
+    forms = [decimal_commas, switching_back, pairs, editing]
+    main(*wishes, energy_per_day, night_schedule, *forms, loop, through_provider)

@@ -8,6 +8,7 @@ import { PointPicker, ValueField } from './pickers.js'
 import { channels, place, scenes } from './stored.js'
 import { DAY, entryTitle, titleOf } from './texts.js'
 import { canConfirm, compare } from './traits.js'
+import { NumberInput } from './widgets.js'
 
 export const DURATION_MAX = 30 * DAY
 const MEMBERS_MAX = 20
@@ -188,7 +189,7 @@ export const MessageFields = {
 }
 
 export const ActionFields = {
-  components: { Field, MessageFields, PointPicker, ValueField },
+  components: { Field, MessageFields, NumberInput, PointPicker, ValueField },
   props: { clause: Object, path: String },
   setup: props => ({
     point: computed(() => findPoint(props.clause.device, props.clause.point)),
@@ -219,8 +220,8 @@ export const ActionFields = {
           <select v-model="clause.direction" :name="path + '.direction'" aria-label="Direction">
             <option :value="1">Up by</option><option :value="-1">Down by</option>
           </select>
-          <input v-model.number="clause.amount" :name="path + '.step'" type="number" min="0" step="any" required
-            aria-label="Size of the step">
+          <number-input v-model="clause.amount" :name="path + '.step'" :min="0" required
+            aria-label="Size of the step" />
         </div>
       </field>
     </template>

@@ -8,6 +8,7 @@ import { DurationField, Field } from './forms.js'
 import { findPoint } from './house.js'
 import { canFailSafely, endsOf, hasLimit } from './pairs.js'
 import { valueText } from './texts.js'
+import { NumberInput } from './widgets.js'
 
 /** @typedef {import('./drafts.js').Draft} Draft */
 
@@ -38,7 +39,7 @@ const RestoreFields = {
 }
 
 const BackFields = {
-  components: { DurationField, Field, TimeFields },
+  components: { DurationField, Field, NumberInput, TimeFields },
   props: { draft: Object },
   /** @param {{ draft: Draft }} props */
   setup(props) {
@@ -71,7 +72,7 @@ const BackFields = {
     <template v-else-if="when">
       <field :path="'back.' + when.test"
         :label="'When it is ' + when.test + (point?.unit ? ' (' + point.unit + ')' : '')">
-        <input v-model.number="draft.back.value" :name="'back.' + when.test" type="number" step="any" required>
+        <number-input v-model="draft.back.value" :name="'back.' + when.test" required />
       </field>
       <duration-field v-model="draft.back.duration" path="back.for" :max="DURATION_MAX"
         label="For at least (optional)"

@@ -2,7 +2,7 @@
 import { computed, inject, nextTick, onUnmounted, provide, ref, shallowRef, useId, watch } from './vendor/vue.js'
 import { request, sentence } from './api.js'
 import { TIME_UNITS, entryTitle, nameOf, titleOf, unitOf } from './texts.js'
-import { Problem } from './widgets.js'
+import { NumberInput, Problem } from './widgets.js'
 
 const LATIN_ONLY = 'Only the letters A to Z and digits can be saved in this name. Spell it with those.'
 
@@ -105,7 +105,7 @@ export const TitleField = {
 
 // Milliseconds as a number and a unit. An empty field is 0.
 export const DurationField = {
-  components: { Field },
+  components: { Field, NumberInput },
   props: { modelValue: Number, path: String, label: String, hint: String, max: Number, required: Boolean },
   emits: ['update:modelValue'],
   setup(props, { emit }) {
@@ -118,8 +118,7 @@ export const DurationField = {
     <field :path="path" :hint="hint">
       <label :for="id">{{ label }}</label>
       <div class="pair">
-        <input :id="id" v-model.number="amount" :name="path" type="number" min="0" :max="max / unit" step="any"
-          inputmode="decimal" :required="required">
+        <number-input :id="id" v-model="amount" :name="path" :min="0" :max="max / unit" :required="required" />
         <select v-model="unit" :name="path + '.unit'" :aria-label="label + ': unit'">
           <option v-for="it in units" :value="it.length">{{ it.name }}s</option>
         </select>

@@ -5,6 +5,7 @@ import { Field } from './forms.js'
 import { findPoint, pointsOf, thingOf, things } from './house.js'
 import { boolWords, valueText } from './texts.js'
 import { isColour, isVirtual, optionsOf, sections } from './traits.js'
+import { NumberInput } from './widgets.js'
 
 // Offers the points that pass `accepts`. Those that also pass `prefers` come first.
 export const PointPicker = {
@@ -62,7 +63,7 @@ export const PointPicker = {
 
 // A value of null stands for a toggle.
 export const ValueField = {
-  components: { ColourPicker, Field },
+  components: { ColourPicker, Field, NumberInput },
   props: { clause: Object, path: String, label: String, isBounded: Boolean, canToggle: Boolean },
   setup(props) {
     const point = computed(() => findPoint(props.clause.device, props.clause.point))
@@ -83,8 +84,8 @@ export const ValueField = {
       <select v-else-if="point.options?.length" v-model="clause.value" :name="path" required>
         <option v-for="option in optionsOf(point, clause.value)" :value="option">{{ valueText(point, option) }}</option>
       </select>
-      <input v-else-if="point.type === 'number'" v-model.number="clause.value" :name="path" type="number" step="any"
-        :min="isBounded ? point.min : null" :max="isBounded ? point.max : null" required>
+      <number-input v-else-if="point.type === 'number'" v-model="clause.value" :name="path"
+        :min="isBounded ? point.min : null" :max="isBounded ? point.max : null" required />
       <input v-else v-model="clause.value" :name="path" maxlength="255">
     </field>`,
 }

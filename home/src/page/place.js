@@ -3,7 +3,7 @@ import { ref, watchEffect } from './vendor/vue.js'
 import { isManaged, request, session, useTask } from './api.js'
 import { Field, SaveForm } from './forms.js'
 import { place, useCurrent } from './stored.js'
-import { Managed, Outdated, Problem } from './widgets.js'
+import { Managed, NumberInput, Outdated, Problem } from './widgets.js'
 
 export const browserZone = Intl.DateTimeFormat().resolvedOptions().timeZone
 
@@ -22,7 +22,7 @@ const position = () => new Promise((resolve, reject) => {
 })
 
 export const PlaceFields = {
-  components: { Field, Problem },
+  components: { Field, NumberInput, Problem },
   props: { draft: Object, hasSun: Boolean, needsSun: Boolean },
   setup(props) {
     const task = useTask()
@@ -44,10 +44,10 @@ export const PlaceFields = {
     <template v-if="hasSun">
       <div class="pair whole">
         <field path="latitude" label="Latitude">
-          <input v-model.number="draft.latitude" name="latitude" type="number" step="any" :required="needsSun">
+          <number-input v-model="draft.latitude" name="latitude" :required="needsSun" />
         </field>
         <field path="longitude" label="Longitude">
-          <input v-model.number="draft.longitude" name="longitude" type="number" step="any" :required="needsSun">
+          <number-input v-model="draft.longitude" name="longitude" :required="needsSun" />
         </field>
       </div>
       <small class="whole">For sunrise and sunset. South and west are negative: New York is 40.7 and -74.</small>

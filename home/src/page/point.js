@@ -7,6 +7,7 @@ import { findPoint, link, pointTitle } from './house.js'
 import { Icon } from './icons.js'
 import { DAY, HOUR, MINUTE, ago, boolWords, valueText } from './texts.js'
 import { canConfirm, isColour, isSetPoint, isVirtual, optionsOf } from './traits.js'
+import { NumberInput } from './widgets.js'
 
 const AGE_SHOWN = 15 * MINUTE
 const SLIDER_STEPS_MAX = 1000
@@ -144,7 +145,7 @@ export const Brief = {
 
 // With `isCompact`, the usual controls fit into the point's line. The slot `title` replaces the point's name.
 export const Point = {
-  components: { ColourPicker, Icon, Outcome },
+  components: { ColourPicker, Icon, NumberInput, Outcome },
   props: { point: Object, isReadOnly: Boolean, isCompact: Boolean },
   setup(props) {
     const { key } = props.point
@@ -221,8 +222,8 @@ export const Point = {
         :aria-valuetext="valueText(point, draft ?? point.value)" @input="edit($event.target.valueAsNumber)"
         @change="commit($event.target.valueAsNumber)" @pointerup="release" @pointercancel="release">
       <form v-else-if="control === 'number' || control === 'text'" class="entry" @submit.prevent="set(typed)">
-        <input v-if="control === 'number'" v-model.number="typed" type="number" :min="point.min" :max="point.max"
-          step="any" required placeholder="New value" :aria-label="label">
+        <number-input v-if="control === 'number'" v-model="typed" :min="point.min" :max="point.max" required
+          placeholder="New value" :aria-label="label" />
         <input v-else v-model="typed" maxlength="255" placeholder="New text" :aria-label="label">
         <button class="second">Set</button>
       </form>

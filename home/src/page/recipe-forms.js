@@ -11,6 +11,7 @@ import { firstChannelName } from './rule-form.js'
 import { replacing, useSteps } from './saving.js'
 import { channels, rules, virtuals } from './stored.js'
 import { canConfirm } from './traits.js'
+import { NumberInput } from './widgets.js'
 
 /**
  * @typedef {import('./traits.js').Point} Point
@@ -141,7 +142,7 @@ const ApplianceForm = {
 }
 
 const DimmerForm = {
-  components: { Field, PointPicker, SaveForm, TitleField },
+  components: { Field, NumberInput, PointPicker, SaveForm, TitleField },
   props: FORM_PROPS,
   /** @param {FormProps} props */
   setup(props) {
@@ -189,7 +190,7 @@ const DimmerForm = {
         <point-picker :clause="target" path="then" :accepts="isAdjustable" :prefers="isBrightness"
           @pick="pick(target, $event)" />
         <field path="then.step" :label="unit ? 'By (' + unit + ')' : 'By'">
-          <input v-model.number="target.amount" name="then.step" type="number" min="0" step="any" required>
+          <number-input v-model="target.amount" name="then.step" :min="0" required />
         </field>
       </fieldset>
       <div class="card"><title-field v-model="title" is-free /></div>

@@ -5,7 +5,7 @@ import { hasLevel3, isManaged, isProvider, request, session } from './api.js'
 import { DurationField, Field, SaveForm } from './forms.js'
 import { pointsOf, removeDevice, takeSettings, things } from './house.js'
 import { canConfirm, compare, isVirtual } from './traits.js'
-import { Confirm, Managed } from './widgets.js'
+import { Confirm, Managed, NumberInput } from './widgets.js'
 
 /** Browsers resolve these as steps of a path, even when they are percent-encoded. @param {string} id */
 export const hasAddress = id => id !== '.' && id !== '..'
@@ -74,7 +74,7 @@ export const PointForm = {
 
 // A change applies to each member of a group.
 export const DeviceForm = {
-  components: { Confirm, Field, Managed, SaveForm },
+  components: { Confirm, Field, Managed, NumberInput, SaveForm },
   props: { thing: Object },
   setup(props) {
     const stored = computed(() => {
@@ -132,8 +132,7 @@ export const DeviceForm = {
         <datalist id="rooms"><option v-for="room in rooms" :value="room"></option></datalist>
         <field v-if="takesTime" path="confirm_within" label="Time to confirm (seconds)"
           hint="For a slow device, such as a blind that reports only when it has arrived.">
-          <input v-model.number="draft.seconds" name="confirm_within" type="number" min="1" max="600" step="any"
-            placeholder="10">
+          <number-input v-model="draft.seconds" name="confirm_within" :min="1" :max="600" placeholder="10" />
         </field>
       </save-form>
       <footer>

@@ -7,6 +7,7 @@ import { replacing, useSteps } from './saving.js'
 import { virtuals } from './stored.js'
 import { canConfirm, virtualId } from './traits.js'
 import { INPUTS_MAX, KINDS, inputDraft, letterOf, virtualDraft, virtualJson } from './virtual-drafts.js'
+import { NumberInput } from './widgets.js'
 
 /**
  * @typedef {import('./traits.js').Point} Point
@@ -16,17 +17,17 @@ import { INPUTS_MAX, KINDS, inputDraft, letterOf, virtualDraft, virtualJson } fr
 const GROUPS = [['Set by people and rules', false], ['Computed from other values', true]]
 
 const NumberFields = {
-  components: { Field },
+  components: { Field, NumberInput },
   props: { draft: Object },
   setup: () => ({ LABELS: { min: 'Lowest', max: 'Highest', step: 'Step' } }),
   template: `
     <div class="pair whole">
       <field v-for="(label, name) in LABELS" :path="name" :label="label">
-        <input v-model.number="draft[name]" :name="name" type="number" step="any" placeholder="Optional">
+        <number-input v-model="draft[name]" :name="name" placeholder="Optional" />
       </field>
     </div>
     <field path="initial" label="At first">
-      <input v-model.number="draft.initial" name="initial" type="number" step="any" placeholder="Optional">
+      <number-input v-model="draft.initial" name="initial" placeholder="Optional" />
     </field>`,
 }
 

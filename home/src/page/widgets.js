@@ -1,5 +1,5 @@
 // Small parts that several views use. The operator's page uses them too, so they must not import house.js.
-import { computed, nextTick, onMounted, ref, watch } from './vendor/vue.js'
+import { computed, nextTick, onMounted, ref, watch, watchPostEffect } from './vendor/vue.js'
 import { session, signIn, useTask } from './api.js'
 
 // Shows a long list in parts. A change of `reset` returns to the first part.
@@ -21,6 +21,59 @@ export const More = {
 export const Problem = {
   props: { text: String },
   template: `<p v-if="text" class="problem" role="alert">{{ text }}</p>`,
+}
+
+const DECIMAL_MARK = (0.5).toLocaleString().includes(',') ? ',' : '.'
+const NUMBER = /^[+-]?(\d+[.,]?\d*|[.,]\d+)(e[+-]?\d+)?$/i
+const LIKE_THOUSANDS = /^[+-]?[1-9]\d{0,2}[.,]\d{3}$/
+
+/** @param {number | string} [value] */
+const numberText = value => String(value ?? '').replace('.', DECIMAL_MARK)
+
+/**
+ * Reads a number with a decimal point or a decimal comma. `value` is '' if the text is empty or is no clear number.
+ * @param {string} typed @param {{ min?: number, max?: number }} range
+ * @returns {{ value: number | '', problem: string }}
+ */
+function readNumber(typed, { min, max }) {
+  const text = typed.normalize('NFKC').replace('−', '-').trim()
+  if (!text) return { value: '', problem: typed && 'Write a number.' }
+
+  const value = Number(text.replace(',', '.'))
+  if (!NUMBER.test(text) || !Number.isFinite(value)) {
+    return { value: '', problem: `Write a number such as 1500 or ${numberText(19.5)}, without grouping its digits.` }
+  }
+  // Where the browser's language groups thousands with this mark, either may be meant.
+  if (LIKE_THOUSANDS.test(text) && !text.includes(DECIMAL_MARK)) {
+    return { value: '', problem: `This is ambiguous. Write ${text.replace(/[.,]/, '')} or ${numberText(value)}.` }
+  }
+
+  if (value < (min ?? -Infinity)) return { value, problem: `Use ${numberText(min)} or more.` }
+  return { value, problem: value > (max ?? Infinity) ? `Use ${numberText(max)} or less.` : '' }
+}
+
+// The field for every number. A browser's own drops a decimal mark that is foreign to it, and so makes 195 of 19,5.
+// The model of an empty field is ''. A phone's decimal keypad may lack a minus, so only fields without one ask for it.
+export const NumberInput = {
+  props: { modelValue: [Number, String], min: Number, max: Number },
+  emits: ['update:modelValue'],
+  setup(props, { emit }) {
+    const [field, text] = [ref(), ref(numberText(props.modelValue))]
+    const reading = computed(() => readNumber(text.value, props))
+
+    /** @param {string} typed */
+    function take(typed) {
+      text.value = typed
+      emit('update:modelValue', reading.value.value)
+    }
+
+    watch(() => props.modelValue, value => { if (value !== reading.value.value) text.value = numberText(value) })
+    watchPostEffect(() => field.value?.setCustomValidity(reading.value.problem))
+    return { field, text, take }
+  },
+  template: `
+    <input ref="field" :value="text" :inputmode="min != null && min >= 0 ? 'decimal' : null" autocomplete="off"
+      @input="take($event.target.value)">`,
 }
 
 // Stands in for the controls that a module with a provider would refuse.
