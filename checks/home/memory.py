@@ -252,6 +252,29 @@ def lost_probe(scene: Scene) -> None:
     home.awaits(HEATER, "ON", "OFF", "ON")
 
 
+def other_heater(scene: Scene) -> None:
+    """a thermostat that gets another heater says that the former one stays on, and offers its switch"""
+    page, home = begin(scene)
+    home.add("stove", SWITCH)
+    page.find(card("stove"))
+    page.wish("Thermostat", {"when.device": "Hall", "when.below": 19, "then.device": "Heater", "back.above": 21})
+    page.click("Save rule")
+    home.awaits(HEATER, "ON")
+
+    page.click("Edit")
+    page.find("[name=name]")
+    equal(page.texts(".advice"), [], "the advice before a change")
+    page.fill({"then.device": "Stove"})
+    page.see("Heater stays “On”", ".advice")
+    page.look_twice("left-on")
+    page.click(None, ".advice [role=switch]")
+    home.awaits(HEATER, "ON", "OFF")
+    until(lambda: page.texts(".advice"), [], "the advice about a heater that is off")
+    equal(home.got("stove/switch"), [], "the new heater's commands before the rule is saved")
+    page.click("Save rule")
+    home.awaits("stove/switch", "ON")
+
+
 def window_and_thermostat(scene: Scene) -> None:
     """a thermostat does not heat against an open window"""
     page, home = begin(scene)
@@ -440,4 +463,4 @@ def editing(scene: Scene) -> None:
 
 if __name__ == "__main__":
     automations = [washer, windows, fan, away, away_through_provider, lost_probe, window_and_thermostat]
-    main(*automations, dimmer, several_triggers, virtual_points, editing)
+    main(*automations, other_heater, dimmer, several_triggers, virtual_points, editing)

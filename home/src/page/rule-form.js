@@ -4,19 +4,20 @@ import { hasLevel3, session } from './api.js'
 import { ChannelFields, channelDraft, saveChannel } from './channels.js'
 import { ActionFields, ConditionFields, DURATION_MAX } from './clauses.js'
 import {
-  INTERVAL_DEFAULT, actionDraft, actionsOf, conditionDraft, conditionsOf, isSolar, keeping, ruleJson,
+  INTERVAL_DEFAULT, actionDraft, actionJson, actionsOf, conditionDraft, conditionsOf, isSolar, keeping, ruleJson,
 } from './drafts.js'
 import { EndingFields } from './endings.js'
 import { DurationField, Field, SaveForm, TitleField, ensureFree, fieldError, freeTitle } from './forms.js'
-import { findPoint } from './house.js'
+import { findPoint, pointTitle } from './house.js'
 import { useNaming } from './naming.js'
 import { canSwitchBack, hasLimit, joinedDraft, lasting, partName, partsOf } from './pairs.js'
 import { PlaceFields, placeDraft, savePlace } from './place.js'
+import { Point } from './point.js'
 import { replacing, useSteps } from './saving.js'
 import { RuleSentence } from './sentence.js'
 import { SilenceFields, useSilences } from './silences.js'
 import { channels, place, rules, scenes } from './stored.js'
-import { entryTitle } from './texts.js'
+import { entryTitle, valueText } from './texts.js'
 import { wishDraft } from './wishes.js'
 
 /** @typedef {import('./drafts.js').Draft} Draft */
@@ -75,6 +76,35 @@ function rivalsOf({ actions, restore, priority }, isOwn) {
   const rivals = rules.data.filter(rule => rule.keep && !rule.paused && !isOwn(rule.name))
     .filter(rule => Boolean(rule.priority) === (restore && priority))
   return [...new Set(rivals.filter(rule => actionsOf(rule).some(isShared)).map(entryTitle))]
+}
+
+/**
+ * Returns the points that are on, and that the saved rules switch but the draft does not. Nothing will turn them off.
+ * @param {any[]} parts @param {Draft} draft
+ */
+function abandonedBy(parts, { actions }) {
+  const targetsOf = action => action.scene ? scenes.data.find(it => it.name === action.scene)?.set ?? [] : [action]
+  const pointsSetBy = list => list.flatMap(targetsOf).map(it => findPoint(it.device, it.point)).filter(Boolean)
+
+  const kept = pointsSetBy(actions.filter(action => action.kind !== 'notify').map(actionJson))
+  // A rule with `restore` gives back what it holds.
+  const former = pointsSetBy(parts.filter(part => !part.restore).flatMap(actionsOf))
+  return [...new Set(former)].filter(point => point.type === 'bool' && point.value === true && !kept.includes(point))
+}
+
+// The point's buttons stand inside the rule's form, and must not submit it.
+const LeftOn = {
+  components: { Point },
+  props: { point: Object },
+  setup: () => ({ pointTitle, valueText }),
+  template: `
+    <div class="card fields advice">
+      <p role="status">
+        <b><bdi>{{ pointTitle(point.device, point.id) }}</bdi></b> stays “{{ valueText(point, true) }}”, because this
+        rule will no longer switch it. You can switch it here.
+      </p>
+      <ul @click.prevent><point :point="point" is-compact /></ul>
+    </div>`,
 }
 
 /** An end that overlaps the beginning would work against it. @param {Draft} draft */
@@ -186,8 +216,8 @@ const Clauses = {
 // of stored.js must be loaded.
 export const RuleForm = {
   components: {
-    ChannelFields, Clauses, DurationField, EndingFields, Field, PlaceFields, RuleSentence, SaveForm, SilenceFields,
-    TitleField,
+    ChannelFields, Clauses, DurationField, EndingFields, Field, LeftOn, PlaceFields, RuleSentence, SaveForm,
+    SilenceFields, TitleField,
   },
   props: { parts: { type: Array, default: () => [] }, wish: Object, subject: Object },
   setup({ parts, wish, subject }) {
@@ -228,6 +258,7 @@ export const RuleForm = {
       INTERVAL_DEFAULT,
       title: naming.title,
       rivals: computed(() => keep.value.isOn ? rivalsOf(whole.value, name => claimed.has(name)) : []),
+      abandoned: computed(() => abandonedBy(parts, draft)),
       previews: computed(() => drafts.value.filter(isComplete).map(part => ruleJson(part, keep.value.isOn))),
       // A rule that runs at one time of day has no quick repeats.
       offersInterval: computed(() => !keep.value.isOn && (draft.interval !== undefined ||
@@ -265,5 +296,6 @@ export const RuleForm = {
           :model-value="whole.interval ?? INTERVAL_DEFAULT" @update:model-value="draft.interval = $event" />
         <title-field v-if="!rule || hasLevel3" v-model="title" :is-free="hasLevel3" />
       </div>
+      <left-on v-for="point in abandoned" :key="point.key" :point="point" />
     </save-form>`,
 }
