@@ -252,6 +252,32 @@ def lost_probe(scene: Scene) -> None:
     home.awaits(HEATER, "ON", "OFF", "ON")
 
 
+def lost_probe_off_first(scene: Scene) -> None:
+    """the same holds for a rule that begins with the limit at which the heater goes off"""
+    page, home = begin(scene)
+    page.wish("My own rule", {"when.device": "Hall", "when.point": "Temperature", "when.above": 21})
+    page.fill({"then.device": "Heater", "then.value": "Off"})
+    page.click(None, "[name=back]")
+    page.fill({"back.below": 19})
+    page.find("[name=safe]:checked")
+    page.save_rule("my-own-rule", "When Hall (Temperature) is lost, turn off Heater.")
+    probe = home.module.get("/api/devices/hall")["points"]["sensor.temperature"]
+    equal(probe["custom"], {"silence_max": 2 * HOUR}, "the probe's settings")
+    home.awaits(HEATER, "ON")
+
+    home.report("hall/link", "offline")
+    home.awaits(HEATER, "ON", "OFF")
+    home.report("hall/link", "online")
+    home.report("hall/temperature", 17)
+    home.awaits(HEATER, "ON", "OFF", "ON")
+
+    page.click("Edit")
+    page.click(None, "[name=safe]:checked")
+    page.click("Save rule")
+    page.find(rule("my-own-rule"))
+    equal(names(home.module, "rules"), ["my-own-rule", "my-own-rule-end"], "the rules without the option")
+
+
 def other_heater(scene: Scene) -> None:
     """a thermostat that gets another heater says that the former one stays on, and offers its switch"""
     page, home = begin(scene)
@@ -463,4 +489,4 @@ def editing(scene: Scene) -> None:
 
 if __name__ == "__main__":
     automations = [washer, windows, fan, away, away_through_provider, lost_probe, window_and_thermostat]
-    main(*automations, other_heater, dimmer, several_triggers, virtual_points, editing)
+    main(*automations, lost_probe_off_first, other_heater, dimmer, several_triggers, virtual_points, editing)

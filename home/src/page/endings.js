@@ -6,7 +6,7 @@ import { DURATION_MAX, TimeFields } from './clauses.js'
 import { conditionDraft } from './drafts.js'
 import { DurationField, Field } from './forms.js'
 import { findPoint } from './house.js'
-import { canFailSafely, endsOf, hasLimit } from './pairs.js'
+import { canFailSafely, endsOf, hasLimit, switchesAllTo } from './pairs.js'
 import { valueText } from './texts.js'
 import { NumberInput } from './widgets.js'
 
@@ -55,6 +55,7 @@ const BackFields = {
       point: computed(() => findPoint(draft.when.device, draft.when.point)),
       when: computed(() => endsOf(draft)[0]),
       offersSafety: computed(() => canFailSafely(draft) && (hasLevel3.value || draft.failsSafely)),
+      delaysLoss: computed(() => draft.failsSafely && draft.back?.duration && switchesAllTo(draft, true)),
       valueText,
       DURATION_MAX,
     }
@@ -76,7 +77,7 @@ const BackFields = {
       </field>
       <duration-field v-model="draft.back.duration" path="back.for" :max="DURATION_MAX"
         label="For at least (optional)"
-        :hint="offersSafety && draft.failsSafely && draft.back.duration ? 'This also applies to a lost sensor.' : ''" />
+        :hint="offersSafety && delaysLoss ? 'This also applies to a lost sensor.' : ''" />
       <label v-if="offersSafety" class="check whole">
         <input v-model="draft.failsSafely" type="checkbox" name="safe">Also turn off when the sensor is lost
       </label>

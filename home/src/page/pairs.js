@@ -1,4 +1,5 @@
-// A rule that switches back is several rules of the API: NAME, NAME-end, and NAME-end-2 and so on for its periods.
+// A rule that switches back is several rules of the API: NAME, NAME-end, and NAME-end-2 and so on for its periods
+// and for a lost sensor.
 import { DAYS, conditionDraft, isSolar, ruleDraft, ruleJson, ruleText } from './drafts.js'
 import { recognise } from './recipes.js'
 
@@ -46,9 +47,12 @@ export function canSwitchBack({ when, orWhen, actions }, find) {
 /** Tells whether a rule begins above or below a limit, as a thermostat does. @param {Draft} draft */
 export const hasLimit = ({ when }) => when.kind === 'point' && when.test !== 'is'
 
-/** A lost sensor may only ever turn things off. @param {Draft} draft */
+/** @param {Draft} draft @param {boolean} value */
+export const switchesAllTo = (draft, value) => draft.actions.filter(isSwitching).every(it => it.value === value)
+
+/** A lost sensor may only ever turn things off, so one of the limits must turn all off. @param {Draft} draft */
 export const canFailSafely = draft =>
-  Boolean(draft.back) && hasLimit(draft) && draft.actions.filter(isSwitching).every(action => action.value)
+  Boolean(draft.back) && hasLimit(draft) && (switchesAllTo(draft, true) || switchesAllTo(draft, false))
 
 /**
  * Returns the draft with a trigger that can be kept, if there is one of the same meaning: two moments become a period,
@@ -95,15 +99,19 @@ export function partsOf(draft, keep) {
   if (!end) return [first]
   if (!draft.failsSafely || !canFailSafely(draft)) return [first, end, ...periods]
 
-  // The first rule's further condition makes it begin again when the sensor returns, and the room is still cold.
   const { device, point } = first.when
   const lost = isLost => conditionDraft({ device, point, lost: isLost })
+  // This condition makes a rule that turns on begin again when the sensor returns, and the room is still cold.
+  const unlessLost = part => ({ ...part, conditions: [...part.conditions, lost(false)] })
+
+  if (switchesAllTo(draft, false)) {
+    // The loss gets a rule of its own, because the first one's conditions and messages are not meant for it.
+    const onLoss = { ...end, when: lost(true), actions: draft.actions.filter(isSwitching) }
+    return [first, ...[end, ...periods].map(unlessLost), onLoss]
+  }
+
   const members = [{ ...end.when, duration: 0 }, lost(true)]
-  return [
-    { ...first, conditions: [...first.conditions, lost(false)] },
-    { ...end, when: { ...end.when, kind: 'any', members } },
-    ...periods,
-  ]
+  return [unlessLost(first), { ...end, when: { ...end.when, kind: 'any', members } }, ...periods]
 }
 
 /** @param {any[]} parts Rules of the API that belong together. @returns {Draft} */
@@ -111,8 +119,8 @@ export function joinedDraft([rule, end]) {
   const draft = ruleDraft(rule)
   if (!end) return draft
 
-  const back = ruleDraft(end).when
-  if (back.kind !== 'any') return { ...draft, back }
+  const { when: back, conditions } = ruleDraft(end)
+  if (back.kind !== 'any') return { ...draft, back, failsSafely: conditions.some(it => it.kind === 'lost') }
 
   const limit = { ...back.members[0], duration: back.duration }
   return { ...draft, conditions: draft.conditions.slice(0, -1), back: limit, failsSafely: true }
