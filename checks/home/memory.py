@@ -424,6 +424,27 @@ def virtual_points(scene: Scene) -> None:
     until(lambda: "anything" in names(module, "virtual"), False, "the deleted point is listed")
 
 
+def faulty_formula(scene: Scene) -> None:
+    """a formula that gives no value says why, until it is corrected"""
+    page, home = begin(scene)
+    page.go("Rules", "Virtual points")
+    inputs = {"inputs[0].device": "Hall", "inputs[0].point": "Temperature", "inputs[1].device": "Cellar"}
+    add_virtual(page, "Thaw", "Formula", {"template": "a > -10", **inputs})
+    page.see("No value.", "[data-name=thaw] .warning", seconds=3)
+    reason = home.module.skipped()["virtual:thaw"]
+    page.see(reason[1:], "[data-name=thaw] .warning")
+    page.look_twice("faulty-formula")
+
+    page.click("Value and history")
+    page.find(".back")
+    page.see(reason[1:], ".warning")
+    page.click("Change this virtual point")
+    page.fill({"type": "Yes or no"})
+    page.click("Save")
+    page.see("Yes", "[data-name=thaw] .value")
+    equal(page.texts(".warning"), [], "the warnings after the correction")
+
+
 def rules_of_every_shape() -> dict[str, dict[str, Any]]:
     warm = {"device": "hall", "point": "sensor.temperature"}
     motion = {"device": "hall", "point": "binary_sensor.motion"}
@@ -488,5 +509,6 @@ def editing(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    automations = [washer, windows, fan, away, away_through_provider, lost_probe, window_and_thermostat]
-    main(*automations, lost_probe_off_first, other_heater, dimmer, several_triggers, virtual_points, editing)
+    automations = [washer, windows, fan, away, away_through_provider]
+    thermostats = [lost_probe, lost_probe_off_first, other_heater, window_and_thermostat]
+    main(*automations, *thermostats, dimmer, several_triggers, virtual_points, faulty_formula, editing)
