@@ -10,7 +10,7 @@ The variable HOME_PICTURES names a folder that keeps a picture of each step.
 import http.server
 
 from home.automations import Receiver
-from home.browser import Page
+from home.browser import Page, card
 from home.scene import HOUR, Household, Module, detector
 from lib.browser import NARROW
 from lib.harness import Scene, equal, main, serve, until
@@ -93,6 +93,22 @@ def several_alarms(scene: Scene) -> None:
     page.look_twice("three-alarms-unfolded")
 
 
+def simulated_leak(scene: Scene) -> None:
+    """the demo's leak can be simulated from its card among the favourites"""
+    page, module = Page(scene, NARROW), Module(scene, "--demo")
+    until(lambda: module.value("demo-leak", "switch.simulate_leak"), False, "the demo's switch")
+    module.call("PATCH", "/api/devices/demo-leak", {"favourite": True})
+    page.enter(module)
+    page.see("Simulate a leak", card("demo-leak"))
+    page.see("Dry", f"{card('demo-leak')} .head")
+    page.look_twice("demo-favourite")
+
+    page.click(None, f"{card('demo-leak')} [role=switch]")
+    page.see("Leak", ".notices")
+    page.click(None, f"{card('demo-leak')} [role=switch][aria-checked=true]")
+    until(lambda: page.texts(".notices .notice"), [], "the alarms after the simulation")
+
+
 def heartbeat(scene: Scene) -> None:
     """a heartbeat is added, called and removed"""
     paths: list[str] = []
@@ -148,4 +164,4 @@ def at_a_provider(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(classless_detector, several_alarms, heartbeat, at_a_provider)
+    main(classless_detector, several_alarms, simulated_leak, heartbeat, at_a_provider)

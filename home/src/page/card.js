@@ -1,11 +1,11 @@
 // A device in the overview. It takes one line for each thing that it switches, and mentions its further values beneath
-// its name. A favourite also shows its further controls, such as a lamp's brightness.
+// its name. A favourite also shows its further controls, such as a lamp's brightness or a sensor's switch.
 import { computed } from './vendor/vue.js'
 import { pointsOf } from './house.js'
 import { Icon, iconOf } from './icons.js'
 import { Brief, Point } from './point.js'
 import { deviceLink } from './texts.js'
-import { cardPoints, mainControls } from './traits.js'
+import { cardPoints, mainControls, sideSwitches } from './traits.js'
 
 /**
  * @typedef {import('./traits.js').Point} PointData
@@ -88,7 +88,11 @@ export const Card = {
   /** @param {{ thing: Thing, search: string }} props */
   setup(props) {
     const points = computed(() => cardPoints(pointsOf(props.thing)))
-    const found = computed(() => foundPoints(props.thing, points.value, props.search))
+    const switches = computed(() => {
+      const hasRoom = props.thing.isFavourite && !points.value.some(point => point.writable)
+      return hasRoom ? sideSwitches(pointsOf(props.thing)) : []
+    })
+    const found = computed(() => foundPoints(props.thing, [...points.value, ...switches.value], props.search))
     const layout = computed(() => layoutOf(points.value, props.thing.isFavourite))
 
     const heading = computed(() => {
@@ -101,7 +105,7 @@ export const Card = {
         briefs,
       }
     })
-    return { found, layout, heading }
+    return { found, layout, switches, heading }
   },
   template: `
     <article class="card device" :data-device="thing.id">
@@ -110,7 +114,7 @@ export const Card = {
           <template #title><heading v-bind="heading" /></template>
         </point>
         <li v-else class="head"><div class="line"><div class="title"><heading v-bind="heading" /></div></div></li>
-        <point v-for="point in layout.lines" :key="point.key" :point="point" is-compact />
+        <point v-for="point in [...layout.lines, ...switches]" :key="point.key" :point="point" is-compact />
         <point v-for="point in found" :key="point.key" :point="point" is-read-only />
       </ul>
     </article>`,

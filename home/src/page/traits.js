@@ -163,6 +163,13 @@ export function cardPoints(points) {
 }
 
 /**
+ * Returns the switches that count as settings only because their device has a clearer function.
+ * @param {Point[]} points
+ */
+export const sideSwitches = points =>
+  sections(points).settings.filter(point => roleOf(point) === 'switch' && !point.same_as).slice(0, ROWS_USUAL)
+
+/**
  * Returns the one control for each function among the points of a card: a lamp's switch without its brightness, a
  * blind's buttons without its position, a thermostat's temperature without its mode.
  * @param {Point[]} points
