@@ -265,9 +265,8 @@ def lost_probe_off_first(scene: Scene) -> None:
     equal(probe["custom"], {"silence_max": 2 * HOUR}, "the probe's settings")
     home.awaits(HEATER, "ON")
 
-    home.report("hall/link", "offline")
+    home.module.call("PATCH", "/api/devices/hall", {"points": {"sensor.temperature": {"silence_max": 10_000}}})
     home.awaits(HEATER, "ON", "OFF")
-    home.report("hall/link", "online")
     home.report("hall/temperature", 17)
     home.awaits(HEATER, "ON", "OFF", "ON")
 
@@ -430,7 +429,7 @@ def faulty_formula(scene: Scene) -> None:
     page.go("Rules", "Virtual points")
     inputs = {"inputs[0].device": "Hall", "inputs[0].point": "Temperature", "inputs[1].device": "Cellar"}
     add_virtual(page, "Thaw", "Formula", {"template": "a > -10", **inputs})
-    page.see("No value.", "[data-name=thaw] .warning", seconds=3)
+    page.see("has no value", "[data-name=thaw] .warning", seconds=3)
     reason = home.module.skipped()["virtual:thaw"]
     page.see(reason[1:], "[data-name=thaw] .warning")
     page.look_twice("faulty-formula")

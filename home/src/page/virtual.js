@@ -1,6 +1,6 @@
 // The list of virtual points, and what the page of such a device says about it. #/virtual/NAME opens a point's form.
 import { computed, watch } from './vendor/vue.js'
-import { isManaged, sentence, session } from './api.js'
+import { isManaged, session } from './api.js'
 import { Collection } from './collection.js'
 import { findPoint } from './house.js'
 import { Point } from './point.js'
@@ -28,9 +28,8 @@ const MissingValue = {
       const { available, value } = findPoint(device, point) ?? {}
       return available && value !== null ? undefined : skipped.data?.find(it => it.topic === device)?.reason
     }),
-    sentence,
   }),
-  template: `<p v-if="reason" class="warning" role="status">No value. {{ sentence(reason) }}</p>`,
+  template: `<p v-if="reason" class="warning" role="status">{{ reason }}</p>`,
 }
 
 const Entry = {
