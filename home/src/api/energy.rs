@@ -143,6 +143,8 @@ impl From<CorrectionError> for Problem {
             CorrectionError::NameTaken => Self::new(409, "name taken", error).with_field("name"),
             CorrectionError::AlreadyDiscarded(_) => Self::new(409, "already discarded", error).with_field("discard"),
             CorrectionError::LatestReading => Self::new(409, "latest reading", error).with_field("discard"),
+            CorrectionError::CountedOn => Self::new(409, "counted on", error).with_field("discard"),
+            CorrectionError::OpenJump => Self::new(409, "open jump", error).with_field("amount"),
             CorrectionError::ChangedMeanwhile => Self::new(409, "changed meanwhile", error),
         }
     }

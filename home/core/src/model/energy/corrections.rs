@@ -72,6 +72,9 @@ pub(super) enum CorrectionKind {
         /// What the quarter of `made_at` had by then, if the period had not ended.
         #[serde(skip_serializing_if = "Option::is_none")]
         seen: Option<Amounts>,
+        /// What `seen` would be without each jump that could still turn out to be false.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        before_jumps: Vec<Amounts>,
     },
 }
 
@@ -140,7 +143,7 @@ impl Correction {
         check_text("unit", self.unit.as_deref().unwrap_or_default())?;
 
         let is_time = |time: i64| (0..=TIME_MAX).contains(&time);
-        let CorrectionKind::Amount { amount, seen } = self.kind else {
+        let CorrectionKind::Amount { amount, seen, .. } = self.kind else {
             let mut times = self.quarter_starts().chain([self.from, self.to]);
             let detail = "use the time of a reading, in Unix milliseconds";
             return times
@@ -206,7 +209,11 @@ impl CorrectionRequest {
                     return Err(invalid("amount", "this meter does not run backwards: use 0 or more"));
                 }
                 let seen = (now < to).then(Amounts::default);
-                (from, to, CorrectionKind::Amount { amount, seen })
+                (
+                    from,
+                    to,
+                    CorrectionKind::Amount { amount, seen, before_jumps: Vec::new() },
+                )
             }
             _ => {
                 return Err(invalid(

@@ -143,10 +143,10 @@ impl MeterCount {
         }
 
         for correction in &self.corrections {
-            if let CorrectionKind::Amount { amount, seen } = correction.kind {
+            if let CorrectionKind::Amount { amount, seen, before_jumps } = &correction.kind {
                 let factor = units.factor_since(correction.made_at);
-                let seen = seen.map(|seen| pick(seen) * factor);
-                self.set_amount(&mut quarters, correction, amount * factor, seen);
+                let seen = Vec::from_iter(seen.iter().chain(before_jumps).map(|&seen| pick(seen) * factor));
+                self.set_amount(&mut quarters, correction, amount * factor, &seen);
             }
         }
         quarters
@@ -164,10 +164,10 @@ impl MeterCount {
         all
     }
 
-    /// Makes the quarters of a corrected period add up to `amount`. If the period had not ended, `seen` is what the
-    /// quarter of the correction had by then, and all later consumption comes on top.
-    fn set_amount(&self, quarters: &mut Quarters, correction: &Correction, amount: f64, seen: Option<f64>) {
-        let end = match seen {
+    /// Makes the quarters of a corrected period add up to `amount`. If the period had not ended, `seen` has what the
+    /// quarter of the correction had by then, with and without its open jumps, and all later consumption comes on top.
+    fn set_amount(&self, quarters: &mut Quarters, correction: &Correction, amount: f64, seen: &[f64]) {
+        let end = match seen.first() {
             Some(_) => quarter_of(correction.made_at) + QUARTER_HOUR,
             None => correction.to,
         };
@@ -179,10 +179,17 @@ impl MeterCount {
             amounts[((start - correction.from) / QUARTER_HOUR) as usize] = amount;
         }
 
+        // An open jump is far larger than a quarter's consumption, so the nearest amount tells if it was withdrawn.
         let last = amounts.len() - 1;
+        let distance = |seen: &f64| (amounts[last] - seen).abs();
+        let seen = seen
+            .iter()
+            .copied()
+            .min_by(|one, other| distance(one).total_cmp(&distance(other)));
+
         let mut added_since = seen.map_or(0.0, |seen| std::mem::replace(&mut amounts[last], seen) - seen);
         if self.counter == CounterKind::Increasing {
-            // What had been seen may have been a false reading, which has been withdrawn since.
+            // The summaries may not have all the readings yet that had been seen.
             added_since = added_since.max(0.0);
         }
 

@@ -11,6 +11,7 @@ use std::ops::Range;
 
 use super::EnergySettings;
 use super::corrections::{Correction, CorrectionKind, CorrectionRequest, CorrectionView, RecountedQuarter};
+use super::counting::rounded;
 use crate::model::summary::checked::{EXCURSION_LEVELS_MAX, STEPS_MAX};
 use crate::model::summary::{Amounts, HOUR, QUARTER_HOUR, Sample, Summaries, quarter_of};
 use crate::model::view::PointView;
@@ -58,6 +59,15 @@ pub enum CorrectionError {
     AlreadyDiscarded(String),
     #[error("the meter has not reported another value since: wait for that, or correct the period")]
     LatestReading,
+    #[error(
+        "the meter went on counting from this value, so discarding it would not help: set the period's amount instead"
+    )]
+    CountedOn,
+    #[error(
+        "the meter has just jumped and may still return, which would lose consumption: try again when this quarter \
+         hour has ended, or when the meter has reported five more values"
+    )]
+    OpenJump,
     #[error("the meter's corrections were changed at the same time: try again")]
     ChangedMeanwhile,
 }
@@ -223,6 +233,7 @@ impl CorrectionPlan {
         match recount {
             WaitingRecount::NewDiscard(_) if later.is_empty() => return Err(CorrectionError::LatestReading),
             WaitingRecount::NewDiscard(name) => {
+                self.require_effect(&subject, readings)?;
                 self.queue_neighbours(Some(&name), &reach);
                 self.after.insert(name.clone(), subject);
                 self.recount(&name, readings, &reach)?;
@@ -238,6 +249,39 @@ impl CorrectionPlan {
         Ok(())
     }
 
+    /// Fails if the meter went on counting from a newly discarded reading, so that the next one would take its amount.
+    fn require_effect(&self, discard: &Correction, readings: &[(i64, Sample)]) -> Result<(), CorrectionError> {
+        let Some(run) = discard.discarded_run() else {
+            return Ok(());
+        };
+        let is_other = |(at, sample): &&(i64, Sample)| sample.number().is_none() || !run.times.contains(at);
+        let with = kept_readings(readings, &self.before);
+
+        let numbers = || with.iter().filter_map(|(at, sample)| Some((*at, sample.number()?)));
+        let previous = numbers().rfind(|&(at, _)| at < run.times.start);
+        let next = numbers().find(|&(at, _)| at >= run.times.end);
+        let (Some((_, previous)), Some((_, next))) = (previous, next) else {
+            return Ok(());
+        };
+
+        // A reading from which the meter came back spoils at least a chart.
+        let next_step = (next - run.value).abs();
+        if (next - previous).abs() < next_step {
+            return Ok(());
+        }
+
+        let before = count_quarters(with.iter().copied())?;
+        let after = count_quarters(with.iter().copied().filter(is_other))?;
+        let is_changed = |pick: fn(&Amounts) -> f64| {
+            let change = after.values().map(pick).sum::<f64>() - before.values().map(pick).sum::<f64>();
+            rounded(change.abs() - next_step) > 0.0
+        };
+        if is_changed(|amounts| amounts.plain) || is_changed(|amounts| amounts.checked) {
+            return Ok(());
+        }
+        Err(CorrectionError::CountedOn)
+    }
+
     /// Lets the corrections near a changed one wait for a recount, except for the one called `changed`.
     fn queue_neighbours(&mut self, changed: Option<&String>, reach: &Range<i64>) {
         let quarters = reach.start..quarter_of(reach.end) + QUARTER_HOUR;
@@ -250,20 +294,28 @@ impl CorrectionPlan {
     }
 
     /// Renews what a correction holds of the readings. A discarded reading can change the quarters within `reach`.
-    fn recount(&mut self, name: &str, readings: &[(i64, Sample)], reach: &Range<i64>) -> Result<(), Error> {
-        let discarded = Vec::from_iter(self.after.values().filter_map(Correction::discarded_run));
-        let kept = readings
-            .iter()
-            .filter(|(at, sample)| sample.number().is_none() || !discarded.iter().any(|run| run.times.contains(at)));
+    fn recount(&mut self, name: &str, readings: &[(i64, Sample)], reach: &Range<i64>) -> Result<(), CorrectionError> {
+        let kept = kept_readings(readings, &self.after).into_iter();
+        let is_new = !self.before.contains_key(name);
         let now = self.now;
         let Some(Correction { kind, from, made_at, .. }) = self.after.get_mut(name) else {
             return Ok(());
         };
 
         match kind {
-            CorrectionKind::Amount { seen, .. } => {
-                let counted = count_quarters(kept.filter(|(at, _)| at <= made_at))?;
-                *seen = counted.get(&quarter_of(*made_at)).copied().or(*seen);
+            CorrectionKind::Amount { seen, before_jumps, .. } => {
+                let summaries = summarise(kept.filter(|(at, _)| at <= made_at));
+                let quarter = quarter_of(*made_at);
+                let Some(&amounts) = finite_quarters(&summaries)?.get(&quarter) else {
+                    return Ok(());
+                };
+
+                *seen = Some(amounts);
+                match summaries.amounts_before_open_jumps(quarter, amounts) {
+                    Some(alternatives) => *before_jumps = alternatives,
+                    None if is_new => return Err(CorrectionError::OpenJump),
+                    None => before_jumps.clear(),
+                }
             }
             CorrectionKind::Discard { quarters, counted_until, .. } if has_reading(readings, *from) => {
                 *counted_until = readings.last().map_or(*from, |(at, _)| *at);
@@ -284,6 +336,18 @@ impl CorrectionPlan {
         }
         Ok(())
     }
+}
+
+/// Returns the readings that none of `corrections` discards.
+fn kept_readings<'a>(
+    readings: &'a [(i64, Sample)],
+    corrections: &BTreeMap<String, Correction>,
+) -> Vec<&'a (i64, Sample)> {
+    let discarded = Vec::from_iter(corrections.values().filter_map(Correction::discarded_run));
+    readings
+        .iter()
+        .filter(|(at, sample)| sample.number().is_none() || !discarded.iter().any(|run| run.times.contains(at)))
+        .collect()
 }
 
 fn has_reading(readings: &[(i64, Sample)], at: i64) -> bool {
@@ -318,11 +382,18 @@ fn times_of_changes(readings: &[(i64, Sample)]) -> Vec<i64> {
 
 /// Returns the consumption of each quarter hour, in the unit of the last reading.
 fn count_quarters<'a>(readings: impl Iterator<Item = &'a (i64, Sample)>) -> Result<BTreeMap<i64, Amounts>, Error> {
+    finite_quarters(&summarise(readings))
+}
+
+fn summarise<'a>(readings: impl Iterator<Item = &'a (i64, Sample)>) -> Summaries {
     let mut summaries = Summaries::default();
     for (at, sample) in readings {
         summaries.add_sample(*at, sample);
     }
+    summaries
+}
 
+fn finite_quarters(summaries: &Summaries) -> Result<BTreeMap<i64, Amounts>, Error> {
     // JSON has no infinite numbers, so the settings could not be read again.
     let quarters = BTreeMap::from_iter(summaries.quarters());
     let is_finite = |amounts: &Amounts| (amounts.net + amounts.plain + amounts.checked).is_finite();

@@ -119,6 +119,9 @@ pub(super) struct AssignedMeter {
     pub(super) role: MeterRole,
     /// True if the owner has not chosen the role.
     pub(super) guessed: bool,
+    /// The role that the name suggests, if the meter is left out until the owner chooses one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    suggested: Option<MeterRole>,
     /// True if no device has the point any more.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) removed: bool,
@@ -221,6 +224,7 @@ impl EnergySetup {
                 point: meter.point.clone(),
                 role: meter.role,
                 guessed: false,
+                suggested: None,
                 removed: point.is_none(),
                 unit: point.map_or(&meter.unit, |point| &point.unit).clone(),
                 counter: point.and_then(|point| point.traits.counter),
@@ -242,6 +246,7 @@ impl EnergySetup {
                     point: id.to_owned(),
                     role: if is_doubtful { MeterRole::Ignored } else { role },
                     guessed: true,
+                    suggested: (is_doubtful && role != MeterRole::Ignored).then_some(role),
                     removed: false,
                     unit: point.unit.clone(),
                     counter: point.traits.counter,

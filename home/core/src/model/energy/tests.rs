@@ -200,6 +200,63 @@ fn consumption_after_the_correction_of_today_comes_on_top() {
 }
 
 #[test]
+fn correcting_an_open_spike_loses_no_later_consumption() {
+    let today = json!({ "from": 0, "to": DAY, "amount": 0.6 });
+    for spike in ["65535", "65535 65535.1", "65535 99999", "400", "0"] {
+        // The return and the later readings fall into the quarter hour of the correction, or into later ones.
+        for interval in [1, 2 * MINUTE, 5 * MINUTE, 20 * MINUTE] {
+            let mut meter = Meter::with_readings("549.7 549.8 549.9 550.1 550.2 550.3", MINUTE);
+            meter.report(spike, MINUTE);
+            meter.put("today", today.clone()).unwrap();
+            assert_eq!(meter.amounts_from(0, "day", "checked"), [0.6]);
+
+            meter.now += interval;
+            meter.report("550.5 551.5 553 554 556", interval);
+            assert_eq!(meter.amounts_from(0, "day", "checked"), [6.3], "{spike}, {interval}");
+
+            if !spike.contains(' ') {
+                meter.put("spike", json!({ "discard": 6 * MINUTE })).unwrap();
+                meter.assert_amounts("day", &[6.3]);
+            }
+        }
+    }
+
+    let mut meter = Meter::with_readings("549.7 549.9 550.3 65535", MINUTE);
+    meter.is_net = true;
+    meter.put("today", today).unwrap();
+    meter.report("550.5 549.3", MINUTE);
+    meter.assert_amounts("day", &[-0.4]);
+}
+
+#[test]
+fn an_amount_must_wait_while_consumption_could_hide_the_withdrawal_of_a_jump() {
+    let today = json!({ "from": 0, "to": DAY, "amount": 1 });
+    let mut meter = Meter::with_readings("549.7 550 550.3 1.2", MINUTE);
+    assert_eq!(meter.put("today", today.clone()), Err(CorrectionError::OpenJump));
+
+    meter.now = 16 * MINUTE;
+    meter.put("today", today).unwrap();
+    meter.report("550.5 553", MINUTE);
+    assert_eq!(meter.amounts_from(0, "day", "checked"), [3.7]);
+}
+
+#[test]
+fn the_first_reading_of_a_lasting_jump_cannot_be_discarded() {
+    for readings in [
+        "1001 1002 9000 9001 9002",
+        "1001 1002 9000 8999.9 9002",
+        "1001 1002 400 401",
+    ] {
+        for interval in [1, HOUR] {
+            let mut meter = Meter::with_readings(readings, interval);
+            let result = meter.put("jump", json!({ "discard": 2 * interval }));
+            assert_eq!(result, Err(CorrectionError::CountedOn), "{readings}");
+            assert!(meter.settings.level3.energy.is_empty());
+        }
+    }
+}
+
+#[test]
 fn a_false_reading_of_a_net_counter_spoils_neither_day() {
     let mut meter = Meter::with_readings("500 499 498 0 0 501 502", 6 * HOUR);
     meter.is_net = true;
@@ -265,6 +322,7 @@ fn a_house_adds_its_guessed_meters_up_in_one_unit() {
         "fridge energy_today ignored",
     ];
     assert_eq!(roles(&house), expected_roles);
+    assert!(!house.to_string().contains("suggested"));
 }
 
 #[test]
@@ -279,4 +337,5 @@ fn a_chosen_net_meter_measures_both_directions_and_silences_guesses() {
     let total = json!({ "import": 5.0, "export": 3.0, "solar": null, "use": 2.0, "consumers": null, "cost": null });
     assert_eq!(house["total"], total);
     assert_eq!(roles(&house), ["cellar balance import", "grid total ignored"]);
+    assert_eq!(house["meters"][1]["suggested"], "import");
 }

@@ -12,7 +12,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::meter::RESET_FRACTION;
-use super::{HOUR, quarter_of};
+use super::{HOUR, QUARTER_HOUR, quarter_of};
 
 /// The most levels that an excursion can have. A level that is reported many times in a row counts once.
 pub(crate) const EXCURSION_LEVELS_MAX: usize = 5;
@@ -81,6 +81,18 @@ impl CheckedChange {
     }
 }
 
+/// A recent jump of a counter, which is withdrawn if the counter returns.
+#[derive(Debug)]
+pub(super) struct OpenJump {
+    pub(super) at: i64,
+    /// How far the counter has moved from the level before the jump.
+    pub(super) net_change: f64,
+    /// The consumption that a withdrawal would take from the quarter hour in question.
+    pub(super) at_stake: f64,
+    /// The least amount that the counter cannot truly add within a quarter hour.
+    pub(super) absurd_amount: f64,
+}
+
 /// The latest steps of a counter.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct RecentSteps {
@@ -142,6 +154,36 @@ impl RecentSteps {
     /// Returns the latest levels, newest first.
     pub(super) fn levels(&self) -> impl Iterator<Item = f64> {
         self.steps.iter().rev().map(|step| step.level)
+    }
+
+    /// Returns the jumps that can still be withdrawn, with what that would take from the quarter hour `quarter`.
+    pub(super) fn open_jumps(&self, quarter: i64) -> Vec<OpenJump> {
+        let mut jumps = Vec::new();
+        let earliest_start = self.steps.len().saturating_sub(EXCURSION_LEVELS_MAX).max(1);
+        for start in earliest_start..self.steps.len() {
+            let (history, away) = self.steps.split_at(start);
+            let former = history[start - 1].level;
+
+            // While the counter's pace is unknown, its level is the only measure.
+            let usual = usual_rise(history, away[0].pause);
+            let (jump_min, absurd_amount) = if usual > 0.0 {
+                (JUMP_FACTOR * usual, ABSURD_FACTOR * usual_rise(history, QUARTER_HOUR))
+            } else {
+                ((1.0 - RESET_FRACTION) * former, former)
+            };
+            if away.iter().any(|step| (step.level - former).abs() <= jump_min) {
+                continue;
+            }
+
+            let in_quarter = away.iter().filter(|step| quarter_of(step.at) == quarter);
+            jumps.push(OpenJump {
+                at: away[0].at,
+                net_change: away[away.len() - 1].level - former,
+                at_stake: in_quarter.map(|step| step.amount).sum(),
+                absurd_amount,
+            });
+        }
+        jumps
     }
 
     /// Converts the steps to another unit, in which consumption is booked from the quarter hour `since` on.

@@ -204,6 +204,28 @@ impl Summaries {
             .map(|(start, amounts)| (start, amounts.scaled(units.factor_of_quarter(start))))
     }
 
+    /// Returns what the latest quarter hour, which starts at `quarter` and has `amounts`, would have without each jump
+    /// that can still be withdrawn. Returns `None` if a withdrawal would be so small that later consumption in the same
+    /// quarter could hide it.
+    pub(crate) fn amounts_before_open_jumps(&self, quarter: i64, amounts: Amounts) -> Option<Vec<Amounts>> {
+        let mut alternatives = Vec::new();
+        for jump in self.progress.meter.recent.open_jumps(quarter) {
+            if jump.at_stake > 0.0 && jump.at_stake < jump.absurd_amount {
+                return None;
+            }
+
+            let mut before = amounts;
+            before.checked -= jump.at_stake;
+            if quarter_of(jump.at) == quarter && jump.net_change.abs() >= jump.absurd_amount {
+                before.net -= jump.net_change;
+            }
+            if before != amounts {
+                alternatives.push(before);
+            }
+        }
+        Some(alternatives)
+    }
+
     fn hours(&self) -> impl DoubleEndedIterator<Item = &HourSummary> {
         self.days.values().flatten()
     }
