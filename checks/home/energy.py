@@ -167,6 +167,42 @@ def house(scene: Scene) -> None:
     equal(page.run("return window.pwned"), None, "the effect of a hostile name")
 
 
+def guesses(scene: Scene) -> None:
+    """a price leaves the roles guessed, a new meter asks for its role, and a lasting jump cannot be discarded"""
+    module = Module(scene)
+    furnish(module, module)
+    page = Page(scene, NARROW)
+    page.enter(module)
+    page.click("Energy")
+    page.click("Meters and price")
+    page.fill({"price": 0.3})
+    page.click("Save")
+    page.find("[data-flow=cost]")
+    equal(module.get("/api/energy/setup"), {"meters": [], "price": 0.3}, "the setup with only a price")
+
+    choose_meters(page)
+    now = module.now()
+    readings = [(now - (5 - index) * HOUR, total) for index, total in enumerate((1001, 1002, 900_000, 900_001))]
+    insert_readings(module, {("inverter", "energy"): readings})
+    Household(module).add("inverter", counter("energy", "kWh"))
+    until(lambda: module.request("GET", "/api/devices/inverter", key=module.key)[0], 200, "the new meter")
+    page.enter(module)
+    page.click("Energy")
+    page.see("inverter", ".needs-role")
+    page.look_twice("energy-needs-role")
+    page.click("Choose", ".needs-role button")
+    page.fill({"inverter/sensor.energy": "Solar"})
+    page.click("Save")
+
+    page.see("inverter", ".suspect")
+    equal(page.texts(".needs-role"), [], "the meters without a role")
+    page.click("Check it")
+    page.click("Discard", ".jump button")
+    page.see("set the period's amount instead", ".suspect .problem")
+    page.look_twice("energy-lasting-jump")
+    equal(module.get("/api/energy/corrections"), [], "the corrections")
+
+
 def provided(scene: Scene) -> None:
     """a correction in the provider's page shows in the module's, which offers none, as a member's page does not"""
     provider = Single(scene)
@@ -218,4 +254,4 @@ def year(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(house, provided, year)
+    main(house, guesses, provided, year)

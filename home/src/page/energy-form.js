@@ -1,5 +1,5 @@
 // The form that chooses what each meter measures, and the prices. It starts with the server's guesses.
-import { reactive, ref } from './vendor/vue.js'
+import { computed, reactive, ref } from './vendor/vue.js'
 import { request } from './api.js'
 import { Field, SaveForm } from './forms.js'
 import { pointTitle } from './house.js'
@@ -18,13 +18,35 @@ const CURRENCIES = ['EUR', 'USD', 'GBP', 'CHF', 'CAD', 'AUD']
 /** @param {{ type: string, unit?: string }} point */
 const isEnergy = point => point.type === 'number' && /^[mkMG]?(Wh|J)$/.test(point.unit ?? '')
 
+/** A meter that waits for a role starts without one. @param {{ role: string, suggested?: string }} meter */
+const initialRole = ({ role, suggested }) => suggested ? '' : role
+
+/**
+ * Returns the rows of the form whose roles are stored as the owner's choice. All others remain guesses.
+ * @param {{ role: string }[]} rows @param {any[]} shown The server's meters, in the order of the rows.
+ */
+function chosenRows(rows, shown) {
+  const isChanged = (row, index) => !shown[index] || row.role !== initialRole(shown[index])
+  const hasChanges = rows.some(isChanged)
+
+  return rows.filter((row, index) => {
+    // A removed meter that is left out need not be remembered.
+    if (row.role === 'ignored' && shown[index]?.removed) return false
+    if (isChanged(row, index) || !shown[index].guessed) return true
+
+    // The first choice ends the guessing of grid and solar, so those that the owner has left as they are go with it.
+    return hasChanges && ['import', 'export', 'solar'].includes(row.role)
+  })
+}
+
 export const EnergyForm = {
   components: { Field, PointPicker, SaveForm },
   // `house` is a response of /api/energy.
   props: { house: Object },
   emits: ['done'],
   setup({ house }, { emit }) {
-    const meters = reactive(house.meters.map(({ device, point, role }) => ({ device, point, role })))
+    const meters = reactive(house.meters.map(it => ({ device: it.device, point: it.point, role: initialRole(it) })))
+    const chosen = computed(() => chosenRows(meters, house.meters))
     const prices = reactive({ price: house.price, export_price: house.export_price, currency: house.currency })
     const picked = ref(null)
 
@@ -36,14 +58,12 @@ export const EnergyForm = {
     }
 
     async function save() {
-      // A removed meter that is left out need not be remembered.
-      const kept = meters.filter((meter, index) => meter.role !== 'ignored' || !house.meters[index]?.removed)
       const filled = Object.entries(prices).filter(([, value]) => value !== '')
-      await request('PUT', 'energy/setup', { meters: kept, ...Object.fromEntries(filled) })
+      await request('PUT', 'energy/setup', { meters: chosen.value, ...Object.fromEntries(filled) })
       emit('done')
     }
 
-    return { meters, prices, picked, addPicked, save, isEnergy, pointTitle, ROLE_NAMES, CURRENCIES }
+    return { meters, chosen, prices, picked, addPicked, save, isEnergy, pointTitle, ROLE_NAMES, CURRENCIES }
   },
   template: `
     <save-form class="editor" :save="save" :cancel="() => $emit('done')">
@@ -66,9 +86,10 @@ export const EnergyForm = {
       <fieldset>
         <legend>What each meter measures</legend>
         <p v-if="!meters.length" class="quiet whole">No device says that it counts energy.</p>
-        <field v-for="(meter, index) in meters" :path="'meters[' + index + ']'"
+        <field v-for="(meter, index) in meters" :path="'meters[' + chosen.indexOf(meter) + ']'"
           :label="pointTitle(meter.device, meter.point)" :hint="house.meters[index]?.removed ? 'Removed' : ''">
           <select v-model="meter.role" :name="meter.device + '/' + meter.point">
+            <option v-if="house.meters[index]?.suggested" value="">Needs a role</option>
             <option v-for="(name, role) in ROLE_NAMES" :value="role">{{ name }}</option>
           </select>
         </field>

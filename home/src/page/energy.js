@@ -301,6 +301,7 @@ const House = {
         suspect: findSuspect(house, span.by),
         consumers: consumerRows(house, chosen),
         sources: sources.map(row => ({ ...row, note: ROLE_NAMES[row.meter.role] })),
+        waiting: house.meters.filter(meter => meter.suggested),
         isGuessed: sources.some(row => row.meter.guessed),
       }
     })
@@ -327,6 +328,15 @@ const House = {
       <problem :text="loaded.failure" />
       <p v-if="!view && !loaded.failure" class="quiet">Loading…</p>
       <p v-if="view && !view.hasMeters" class="quiet">No meter counts the energy of this house yet.</p>
+      <div v-if="view?.waiting.length" class="card needs-role">
+        <div class="item">
+          <p>
+            Left out until the owner chooses a role:
+            <bdi>{{ view.waiting.map(meterTitle).join(', ') }}</bdi>
+          </p>
+          <button v-if="canCorrect" class="second" @click="isEditing = true">Choose</button>
+        </div>
+      </div>
       <template v-if="view?.hasMeters">
         <div v-if="view.suspect" class="card suspect">
           <div class="item">
