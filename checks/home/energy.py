@@ -99,7 +99,7 @@ def choose_yesterday(page: Page) -> None:
 def choose_meters(page: Page) -> None:
     page.click("Meters and price")
     equal(page.run("return document.querySelector('[name=\"grid/sensor.export\"]').value"), "export", "the guess")
-    page.fill({"roof/sensor.energy": "Solar", "price": 0.3, "export_price": 0.1, "currency": "EUR"})
+    page.fill({"roof/sensor.energy": "Solar", "price": "0,3", "export_price": 0.1, "currency": "EUR"})
     page.look_twice("energy-form")
     page.click("Save")
     page.find("[data-flow=cost]")

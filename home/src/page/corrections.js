@@ -5,7 +5,7 @@ import { Field, SaveForm } from './forms.js'
 import { pointTitle } from './house.js'
 import { resource, useCurrent } from './stored.js'
 import { DAY, HOUR, MINUTE, valueText } from './texts.js'
-import { More, Problem, usePaging } from './widgets.js'
+import { More, NumberInput, Problem, usePaging } from './widgets.js'
 
 const CORRECTIONS_PER_PAGE = 5
 // The readings that are shown on each side of the largest jump.
@@ -93,7 +93,7 @@ async function findJump(point, { from, to }, zone) {
 
 // With `scale`, the kWh in one of the point's units, the amount is entered in kWh.
 export const PeriodCorrection = {
-  components: { Field, Problem, SaveForm },
+  components: { Field, NumberInput, Problem, SaveForm },
   props: { point: Object, period: Object, zone: String, scale: Number },
   emits: ['done'],
   setup({ point, period, zone, scale }, { emit }) {
@@ -135,7 +135,7 @@ export const PeriodCorrection = {
       </div>
       <save-form :save="setAmount" :cancel="() => $emit('done')" label="Set amount">
         <field path="amount" :label="label" :hint="hint">
-          <input v-model.number="amount" name="amount" type="number" step="any" required>
+          <number-input v-model="amount" name="amount" required />
         </field>
       </save-form>
     </div>`,

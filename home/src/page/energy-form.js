@@ -4,6 +4,7 @@ import { request } from './api.js'
 import { Field, SaveForm } from './forms.js'
 import { pointTitle } from './house.js'
 import { PointPicker } from './pickers.js'
+import { NumberInput } from './widgets.js'
 
 export const ROLE_NAMES = {
   import: 'From the grid',
@@ -40,7 +41,7 @@ function chosenRows(rows, shown) {
 }
 
 export const EnergyForm = {
-  components: { Field, PointPicker, SaveForm },
+  components: { Field, NumberInput, PointPicker, SaveForm },
   // `house` is a response of /api/energy.
   props: { house: Object },
   emits: ['done'],
@@ -71,11 +72,10 @@ export const EnergyForm = {
         <legend>Price</legend>
         <div class="pair whole">
           <field path="price" label="Per kWh bought">
-            <input v-model.number="prices.price" name="price" type="number" min="0" step="any" inputmode="decimal">
+            <number-input v-model="prices.price" name="price" :min="0" />
           </field>
           <field path="export_price" label="Per kWh sold">
-            <input v-model.number="prices.export_price" name="export_price" type="number" min="0" step="any"
-              inputmode="decimal">
+            <number-input v-model="prices.export_price" name="export_price" :min="0" />
           </field>
         </div>
         <field path="currency" label="Currency" hint="Prices are optional, and apply to all of the past too.">
