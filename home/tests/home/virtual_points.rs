@@ -137,7 +137,10 @@ fn titles_favourites_and_silences_are_set_and_taken_back() {
     assert_eq!(api.get("/api/scenes"), json!([scene]));
 
     let plain = api.get("/api/devices/meter");
-    let patch = |favourite: bool, silence: Value| json!({ "favourite": favourite, "points": { LEVEL_POINT: { "silence_max": silence } } });
+    let patch = |favourite: bool, silence: Value| {
+        let points = json!({ LEVEL_POINT: { "silence_max": silence } });
+        json!({ "favourite": favourite, "points": points })
+    };
     let patched = api.expect(200, "PATCH", "/api/devices/meter", &patch(true, json!(60_000)));
     let custom = json!({ "silence_max": 60_000 });
     assert_json_matches(

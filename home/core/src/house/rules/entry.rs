@@ -45,8 +45,8 @@ pub(super) struct RuleEntry {
     pub(super) defect: Option<String>,
     /// An explanation, if a point's unit is no longer the unit of the rule's number for that point.
     pub(super) changed_unit: Option<String>,
-    /// True if the rule has `keep`, and only points whose loss it tests for have changed their units. The rule then takes
-    /// them for lost instead of stopping, because it probably protects something.
+    /// True if the rule has `keep`, and only points whose loss it tests for have changed their units. The rule then
+    /// takes them for lost instead of stopping, because it probably protects something.
     pub(super) is_lost_by_unit: bool,
     /// The time since which the rule has had a defect, or a wanted value that it cannot reach.
     pub(super) troubled_since: Option<i64>,

@@ -1,12 +1,12 @@
 //! Decides when an automation rule runs: on a report, on a change of state, after a duration, or at a time of day.
 //!
-//! Each trigger of a rule has its own state, and is addressed by its `position` in the rule's `when`. A rule with `keep`
-//! has one trigger, whose timer runs here, but `episodes` decides when it acts. Rules run in the module, the process in
-//! the household.
+//! Each trigger of a rule has its own state, and is addressed by its `position` in the rule's `when`. A rule with
+//! `keep` has one trigger, whose timer runs here, but `episodes` decides when it acts. Rules run in the module, the
+//! process in the household.
 //!
 //! A *point* is one value of a device, and a *chain* lists the rules that have led to a change. A trigger is *derived*
-//! if it is "any of" or tests for the loss of a point. *Ticks* are milliseconds on the monotonic clock. `is_dirty` means
-//! that `progress` must be saved.
+//! if it is "any of" or tests for the loss of a point. *Ticks* are milliseconds on the monotonic clock. `is_dirty`
+//! means that `progress` must be saved.
 
 use std::mem;
 
@@ -28,8 +28,8 @@ pub(super) const RUN_INTERVAL_MIN: i64 = 1000;
 /// The time after a start of the module for which a rule waits for its devices to reconnect, in milliseconds.
 pub(super) const RECONNECT_WAIT: i64 = 5000;
 
-/// The shortest `for` or `linger` with which rules that trigger each other count as an intended cycle, such as that of a
-/// pump, in milliseconds.
+/// The shortest `for` or `linger` with which rules that trigger each other count as an intended cycle, such as that of
+/// a pump, in milliseconds.
 pub(super) const CYCLE_DURATION_MIN: i64 = 10_000;
 
 /// The number of rounds that a loop of rules may make before it is stopped.

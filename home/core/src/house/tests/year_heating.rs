@@ -91,7 +91,8 @@ impl Heating {
         }
     }
 
-    /// Causes one random event: a window, a report of the probe, a turn of the dial, or a device that fails or recovers.
+    /// Causes one random event: a window, a report of the probe, a turn of the dial, or a device that fails or
+    /// recovers.
     pub(super) fn disturb(&mut self, home: &mut Household) {
         // The simulated devices change their state at once and report it later, so their reports must arrive first.
         self.run_and_check(home, 100);

@@ -192,7 +192,8 @@ impl TryFrom<ActionFields> for Action {
             (None, false, None, Some(scene), None) if !has_point => Ok(Self::Scene(scene)),
             (None, false, None, None, Some(text)) if !has_point => Ok(Self::Notify { text, channel }),
             _ => Err(
-                "an action is a point with `value`, `toggle` or `step`, a `scene`, or `notify`: list several in an array",
+                "an action is a point with `value`, `toggle` or `step`, a `scene`, or `notify`: \
+                list several in an array",
             ),
         }
     }
