@@ -20,6 +20,7 @@ HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE.parent / "checks"), str(HERE.parent)]
 
 from hearsay.layout import CALLGRIND, SECTION, executed, files, pattern  # noqa: E402
+
 from home.scene import POWER, RELAY, Module, Plug  # noqa: E402
 from lib.harness import Scene  # noqa: E402
 
