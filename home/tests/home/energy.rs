@@ -131,7 +131,10 @@ fn corrections_and_the_setup_reach_the_module_and_can_be_undone() {
         );
     }
 
-    let period = |from: i64, to: i64, amount: f64| json!({ "device": "cellar", "point": LEVEL_POINT, "from": from, "to": to, "amount": amount });
+    let period = |from: i64, to: i64, amount: f64| {
+        let device = "cellar";
+        json!({ "device": device, "point": LEVEL_POINT, "from": from, "to": to, "amount": amount })
+    };
     let earlier = period(hour - 3 * HOUR, hour - 2 * HOUR, 4.0);
     remote.expect(201, "PUT", "/api/energy/corrections/outage", &earlier);
     await_cost(11.0);
