@@ -135,6 +135,8 @@ def move_lamp(page: Page, module: Module) -> None:
     page.find(".chart canvas")
     page.look("lamp")
     page.click("All devices")
+    # The demo's lamp is a favourite, which keeps it out of its room.
+    module.call("PATCH", f"/api/devices/{LAMP}", {"favourite": False})
     page.see("Attic", f".room:has({card(LAMP)}) > h2")
 
 
