@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use rustix::fs::{FlockOperation, flock};
 use rustix::process::{Pid, kill_process};
 use serde_json::Value;
 use test_support::until;
@@ -153,8 +154,11 @@ fn each_due_time_runs_at_most_once_although_the_server_is_killed() {
             .parse()
             .unwrap();
         kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
-        until("its exit", || {
-            fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default().is_empty()
+        // A dying process loses its command line before it closes its files, so the lock is what to wait for.
+        until("the release of its lock", || {
+            let lock = fs::File::open(demo.0.path("demo/server/lock")).unwrap();
+            flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok()
+                && flock(&lock, FlockOperation::Unlock).is_ok()
         });
         demo.run_ok(&words("demo up 1"));
     }
