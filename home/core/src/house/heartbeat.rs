@@ -23,7 +23,7 @@ pub struct HeartbeatCaller {
 
 impl House {
     /// Returns the heartbeat to call now, if one is due. The caller must report the result with
-    /// [`HeartbeatCaller::on_result`]. `is_writable` says whether the module's database can write.
+    /// `HeartbeatCaller::on_result`. `is_writable` says whether the module's database can write.
     pub fn poll_heartbeat(&mut self, is_writable: bool, now: Now) -> Option<Heartbeat> {
         let caller = &mut self.heartbeat;
         if caller.heartbeat != self.settings.level3.heartbeat {
