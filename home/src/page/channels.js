@@ -115,7 +115,7 @@ const ChannelForm = {
     </save-form>`,
 }
 
-// Whether the provider would tell a channel that the home is offline.
+// Shows whether the provider would notify a channel when the home goes offline.
 const OfflineNotices = {
   props: { name: String },
   setup: props => ({

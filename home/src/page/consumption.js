@@ -1,4 +1,4 @@
-// What one counter has added up per hour, day or month. False readings are left out.
+// Shows one counter's consumption per hour, day or month. False readings are left out.
 import { computed, ref } from './vendor/vue.js'
 import { PeriodCorrection, canCorrect, periodLabel, useCorrected } from './corrections.js'
 import { browserZone } from './place.js'

@@ -95,7 +95,7 @@ const InputFields = {
 }
 
 /**
- * What a starting point for rules asks of a new virtual point.
+ * The presets of the form, when a starting point for rules needs a new virtual point.
  * @typedef {{ title: string, kinds: string[], legends?: string[], prefers?: (point: Point) => boolean }} Preset
  */
 

@@ -53,8 +53,8 @@ const OFFER_INTERVAL: i64 = 30_000;
 /// The number of deliveries in progress at which a collector claims no more.
 const DELIVERIES_MAX: usize = 200;
 
-/// How often the saving of a result is tried. It conflicts with those of the home's other channels, of which there are
-/// fewer than this.
+/// The most attempts to save a result. Each other channel of the home can make one attempt fail, and a home has fewer
+/// channels than this.
 const SAVE_ATTEMPTS_MAX: usize = 20;
 
 /// The milliseconds within which every connected module is heard.
@@ -338,7 +338,7 @@ pub(super) async fn status(database: &Database, home: &Home, settings: &Settings
     Ok(json!({ "offered": true, "after": offer.after, "channels": Value::from_iter(statuses) }))
 }
 
-/// How the notices fare at one channel.
+/// The delivery status of the notices at one channel.
 #[derive(Serialize)]
 struct OfflineChannelStatus {
     /// True if the provider finds no address for the channel that it may connect to.

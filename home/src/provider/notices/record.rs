@@ -26,7 +26,7 @@ const OUTAGE_BURST: i64 = 5;
 /// with a bad line must not use it up.
 const OUTAGE_INTERVAL: i64 = 3_600_000;
 
-/// What the channels of a home have been told about its module.
+/// The record of the notices about a module that went to its home's channels.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::provider) struct OutageRecord {
     /// The time of the module's last message, while the module counts as offline.
@@ -52,7 +52,7 @@ pub(super) struct ChannelRecord {
     pub(super) error: Option<String>,
 }
 
-/// What the provider knows about its contact with a module.
+/// The state of the provider's contact with a module.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ModuleContact {
     /// The time of the module's last message.

@@ -74,7 +74,7 @@ pub(super) struct Goal {
     reports: Vec<(String, bool)>,
 }
 
-/// What the goals of an episode need to know about it while they are tried.
+/// The facts about an episode that decide whether its goals are tried.
 #[derive(Clone, Copy)]
 struct EpisodeFacts {
     serial: u64,
@@ -206,7 +206,7 @@ impl RuleEntry {
     /// it is too early.
     fn try_goal(&mut self, house: &mut House, goal: &mut Goal, episode: EpisodeFacts, now: Now) {
         let EpisodeFacts { serial, is_by_loss, earliest } = episode;
-        // What a rule does because a sensor is lost protects something, and must not wait.
+        // A rule that acts on the loss of a sensor is a safeguard, so it must not wait for a rule with priority.
         let yields_to_priority = !self.rule.priority && !is_by_loss;
 
         if let Some(reason) = house.unreachable_reason(&goal.target.device, &goal.target.point, now) {

@@ -57,7 +57,7 @@ pub(super) struct TriggerState {
     pub(super) next: Option<i64>,
     /// The latest scheduled times at which the rule ran. They prevent a second run if the clock steps back.
     pub(super) served: VecDeque<i64>,
-    /// Whether the trigger held when that was last known, if it is "any of" or tests for a loss.
+    /// The last known result of the trigger. It is kept only for "any of" and for a test for a loss.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) has_held: Option<bool>,
 

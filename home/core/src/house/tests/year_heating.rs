@@ -28,12 +28,12 @@ const AIRING_SET_POINT: &str = "5";
 
 pub(super) struct Heating {
     random: Xoshiro256PlusPlus,
-    /// Whether the left and the right window are open.
+    /// True for an open window: first the left one, then the right one.
     open_windows: [bool; 2],
     /// The set-point that a person has last chosen.
     chosen_set_point: String,
     dial_turns: u32,
-    /// Whether the probe's last report asks for heat.
+    /// True if the probe's last report asks for heat.
     is_cold: bool,
     /// The time of the probe's last report, in ticks.
     probe_reported_at: i64,

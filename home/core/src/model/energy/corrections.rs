@@ -69,10 +69,10 @@ pub(super) enum CorrectionKind {
     },
     Amount {
         amount: f64,
-        /// What the quarter of `made_at` had by then, if the period had not ended.
+        /// The consumption from the start of the quarter hour until `made_at`. Set if the period had not ended.
         #[serde(skip_serializing_if = "Option::is_none")]
         seen: Option<Amounts>,
-        /// What `seen` would be without each jump that could still turn out to be false.
+        /// For each jump that could still turn out to be false, the value of `seen` without it.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         before_jumps: Vec<Amounts>,
     },
@@ -250,9 +250,16 @@ impl CorrectionRequest {
 }
 
 impl EnergySettings {
+    /// Returns the corrections of a point that count.
+    ///
+    /// A provider stores a module's settings as they arrive. Counting needs memory for each quarter hour of a period,
+    /// so corrections beyond the limits, which no real module sends, are left out.
     pub(super) fn corrections_of(&self, device: &str, point: &str) -> impl Iterator<Item = &Correction> {
-        let all = self.corrections.values();
-        all.filter(move |correction| correction.device == device && correction.point == point)
+        self.corrections
+            .values()
+            .take(CORRECTIONS_MAX)
+            .filter(move |correction| correction.device == device && correction.point == point)
+            .filter(|correction| correction.check_form().is_ok())
     }
 
     /// Returns the readings of a point that the owner has discarded.

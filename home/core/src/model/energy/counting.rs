@@ -201,12 +201,6 @@ impl MeterCount {
     }
 }
 
-/// Rounds to six decimals, because differences of decimal fractions are not exact.
-pub(crate) fn rounded(amount: f64) -> f64 {
-    // Adding 0 turns -0 into 0.
-    (amount * 1e6).round() / 1e6 + 0.0
-}
-
 /// Changes `amounts` so that they add up to `total`, and keeps as much of their shape as it can.
 ///
 /// The amounts that lie furthest in the wrong direction give way first, because a false reading spoils few quarters.

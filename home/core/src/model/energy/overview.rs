@@ -5,9 +5,9 @@
 
 use serde::Serialize;
 
-use super::counting::{Counting, MeterCount, PeriodSum, rounded};
+use super::counting::{Counting, MeterCount, PeriodSum};
 use super::roles::{AssignedMeter, EnergySetup, HOUSE_UNIT, METERS_MAX, MeterRole};
-use crate::model::point::CounterKind;
+use crate::model::point::{CounterKind, round_number};
 use crate::model::settings::Settings;
 use crate::model::summary::Summaries;
 use crate::model::summary::periods::{Period, PeriodQuery, Periods};
@@ -51,7 +51,7 @@ struct Balance {
     import: Option<f64>,
     export: Option<f64>,
     solar: Option<f64>,
-    /// What the house has used: import and solar, less export.
+    /// The house's consumption: import plus solar, minus export.
     #[serde(rename = "use")]
     used: Option<f64>,
     /// The sum of the meters of consumers.
@@ -161,7 +161,7 @@ impl OverviewCount {
         let mut meters = Vec::new();
         for meter in self.meters {
             let totals = sums.next().unwrap_or_default().into_iter();
-            let amounts = Vec::from_iter(totals.map(|sum| sum.map(|sum| rounded(sum.total))));
+            let amounts = Vec::from_iter(totals.map(|sum| sum.map(|sum| round_number(sum.total))));
             meters.push(MeterTotal {
                 scale: meter.scale(),
                 meter,
@@ -221,9 +221,9 @@ impl OverviewCount {
             import,
             export,
             solar,
-            used: is_known.then(|| rounded(imported + produced - exported)),
+            used: is_known.then(|| round_number(imported + produced - exported)),
             consumers: sum_of(MeterRole::Consumer, whole),
-            cost: price.map(|price| rounded(imported * price - payment)),
+            cost: price.map(|price| round_number(imported * price - payment)),
         }
     }
 
@@ -234,5 +234,5 @@ impl OverviewCount {
 
 /// Returns the rounded sum of the known amounts, or `None` if there are none.
 fn sum_known(amounts: impl Iterator<Item = Option<f64>>) -> Option<f64> {
-    amounts.flatten().reduce(|sum, amount| sum + amount).map(rounded)
+    amounts.flatten().reduce(|sum, amount| sum + amount).map(round_number)
 }

@@ -11,13 +11,13 @@ use std::ops::Range;
 
 use super::EnergySettings;
 use super::corrections::{Correction, CorrectionKind, CorrectionRequest, CorrectionView, RecountedQuarter};
-use super::counting::rounded;
+use crate::model::point::round_number;
 use crate::model::summary::checked::{EXCURSION_LEVELS_MAX, STEPS_MAX};
 use crate::model::summary::{Amounts, HOUR, QUARTER_HOUR, Sample, Summaries, quarter_of};
 use crate::model::view::PointView;
 use crate::model::{DAY, Error, check_id, invalid};
 
-/// How far the readings are fetched on each side of a correction. The next margin is tried if there are too few.
+/// The spans of readings to fetch on each side of a correction. The next span is tried if one has too few.
 const MARGINS: [i64; 6] = [HOUR, 6 * HOUR, DAY, 3 * DAY, 10 * DAY, 31 * DAY];
 
 /// A change of one meter's corrections that is being prepared.
@@ -274,7 +274,7 @@ impl CorrectionPlan {
         let after = count_quarters(with.iter().copied().filter(is_other))?;
         let is_changed = |pick: fn(&Amounts) -> f64| {
             let change = after.values().map(pick).sum::<f64>() - before.values().map(pick).sum::<f64>();
-            rounded(change.abs() - next_step) > 0.0
+            round_number(change.abs() - next_step) > 0.0
         };
         if is_changed(|amounts| amounts.plain) || is_changed(|amounts| amounts.checked) {
             return Ok(());

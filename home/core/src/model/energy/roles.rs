@@ -10,6 +10,7 @@ use crate::model::rule::PointDescriptions;
 use crate::model::settings::Settings;
 use crate::model::summary::units::conversion_factor;
 use crate::model::view::{DeviceView, PointView};
+use crate::model::virtual_point::WithVirtualPoints;
 use crate::model::{Error, check_text, invalid};
 
 /// The unit in which the meters of a house are added up.
@@ -78,7 +79,7 @@ pub struct EnergySetup {
     /// The price of a kWh from the grid.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) price: Option<f64>,
-    /// What the grid pays for a kWh.
+    /// The payment for a kWh that goes into the grid.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) export_price: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -146,6 +147,7 @@ impl Settings {
         points: &dyn PointDescriptions,
     ) -> Result<EnergySetup, Error> {
         setup.check_form()?;
+        let points = WithVirtualPoints::new(self, points);
 
         for (index, meter) in setup.meters.iter_mut().enumerate() {
             let field = format!("meters[{index}]");
@@ -160,9 +162,7 @@ impl Settings {
                 }
             };
 
-            let overrides = self.extended.point_overrides(&meter.device, &meter.point);
-            let custom_unit = overrides.and_then(|overrides| overrides.unit.as_ref());
-            meter.unit = custom_unit.or(description.unit.as_ref()).cloned();
+            meter.unit = self.unit_of(description).map(str::to_owned);
             if meter.role != MeterRole::Ignored && !is_energy(description.kind, meter.unit.as_deref()) {
                 return Err(invalid(&field, "use a number in a unit of energy, such as kWh or Wh"));
             }

@@ -4,13 +4,14 @@ use serde_json::{Value, json};
 
 use super::overview::OverviewCount;
 use super::plan::{CorrectionError, CorrectionPlan};
-use crate::model::DAY;
 use crate::model::point::Description;
+use crate::model::rule::PointDescriptions;
 use crate::model::settings::Settings;
 use crate::model::summary::consumption::ConsumptionQuery;
 use crate::model::summary::tests::{StoredSummaries, samples};
 use crate::model::summary::{HOUR, Sample};
 use crate::model::view::DeviceView;
+use crate::model::{DAY, Error, no_device};
 
 const MINUTE: i64 = 60_000;
 
@@ -338,4 +339,43 @@ fn a_chosen_net_meter_measures_both_directions_and_silences_guesses() {
     assert_eq!(house["total"], total);
     assert_eq!(roles(&house), ["cellar balance import", "grid total ignored"]);
     assert_eq!(house["meters"][1]["suggested"], "import");
+}
+
+#[test]
+fn a_forged_correction_beyond_the_limits_does_not_count() {
+    for end in [400 * DAY, 100_000_000_000 * DAY] {
+        let mut meter = Meter::with_readings("9 10 11 12", 12 * HOUR);
+        let forged = json!({
+            "device": "d", "point": "p", "made_at": end, "from": 0, "to": end, "kind": { "amount": { "amount": 1 } },
+        });
+        meter.settings.level3.energy = serde_json::from_value(json!({ "corrections": { "x": forged } })).unwrap();
+
+        meter.assert_amounts("day", &[1.0, 2.0]);
+    }
+}
+
+/// The only point that a module has described.
+struct OnlyPoint(Description);
+
+impl PointDescriptions for OnlyPoint {
+    fn description(&self, device: &str, _point: &str) -> Result<&Description, Error> {
+        (device == self.0.device)
+            .then_some(&self.0)
+            .ok_or_else(|| no_device(device))
+    }
+}
+
+#[test]
+fn a_virtual_meter_can_get_a_role_before_the_module_has_described_it() {
+    let points = OnlyPoint(describe("d", "p", "kWh", "increasing"));
+    let mut settings = Settings::default();
+    let sum = json!({ "compute": "sum", "inputs": [{ "device": "d", "point": "p" }] });
+    settings
+        .put_virtual_point("all", serde_json::from_value(sum).unwrap(), &points)
+        .unwrap();
+
+    let setup = json!({ "meters": [{ "device": "virtual:all", "point": "value", "role": "import" }] });
+    let saved = settings.set_energy_setup(serde_json::from_value(setup).unwrap(), &points);
+
+    assert_eq!(json!(saved.unwrap())["meters"][0]["unit"], "kWh");
 }

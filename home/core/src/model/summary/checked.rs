@@ -64,7 +64,7 @@ impl From<Step> for StoredStep {
     }
 }
 
-/// What a new level changes in the checked consumption.
+/// The effect of a new level on the checked consumption.
 #[derive(Debug, Default)]
 pub(crate) struct CheckedChange {
     /// The earlier steps that have turned out to be false, oldest first.
@@ -85,7 +85,7 @@ impl CheckedChange {
 #[derive(Debug)]
 pub(super) struct OpenJump {
     pub(super) at: i64,
-    /// How far the counter has moved from the level before the jump.
+    /// The difference between the counter and its level before the jump.
     pub(super) net_change: f64,
     /// The consumption that a withdrawal would take from the quarter hour in question.
     pub(super) at_stake: f64,

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Summaries;
 use super::periods::{Period, PeriodQuery, PeriodUnit, Periods};
-use crate::model::energy::counting::{Counting, MeterCount, rounded};
-use crate::model::point::{Description, PointKind};
+use crate::model::energy::counting::{Counting, MeterCount};
+use crate::model::point::{Description, PointKind, round_number};
 use crate::model::settings::Settings;
 use crate::model::{Error, invalid};
 
@@ -95,7 +95,7 @@ impl PreparedConsumption {
         };
         let [amounts, other_amounts] = [self.counting, other_counting].map(|counting| {
             let sums = self.meter.sum_periods(summaries, counting, &self.periods);
-            Vec::from_iter(sums.iter().map(|sum| sum.map(|sum| rounded(sum.total))))
+            Vec::from_iter(sums.iter().map(|sum| sum.map(|sum| round_number(sum.total))))
         });
 
         let periods = self.periods.list.into_iter().enumerate();

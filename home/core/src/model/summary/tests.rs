@@ -198,7 +198,7 @@ struct SimulatedMeter {
     readings: Vec<(i64, Sample)>,
     /// The true consumption in Wh, by the day of the next true reading.
     used: BTreeMap<i64, f64>,
-    /// How often it has had false readings, a reset, a lost total and a new unit.
+    /// The counts of its faults: false readings, resets, lost totals and new units.
     faults: [usize; 4],
 }
 
