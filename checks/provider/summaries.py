@@ -166,12 +166,12 @@ def corrections(scene: Scene) -> None:
         for reading in (1.2, 101, 150, 103, 104):
             household.report("oven/energy", reading)
         household.add("oven", ENERGY._replace(state=104_500, options={**ENERGY.options, "unit_of_measurement": "Wh"}))
-        for reading in (200_000, 500):
+        for reading in (200_000, 50, 100, 200, 300, 400, 500):
             household.report("oven/energy", reading)
         await_energy(home, 100.5)
 
         _, shown = home.remote(readings_path)
-        discard = {**meter, "discard": shown["readings"][-2][0]}
+        discard = {**meter, "discard": shown["readings"][-7][0]}
         home.gateway.call("PUT", "/api/energy/corrections/spike", discard, 201, home.module.key)
         await_energy(home, 5)
 

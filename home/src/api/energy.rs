@@ -145,6 +145,7 @@ impl From<CorrectionError> for Problem {
             CorrectionError::LatestReading => Self::new(409, "latest reading", error).with_field("discard"),
             CorrectionError::CountedOn => Self::new(409, "counted on", error).with_field("discard"),
             CorrectionError::OpenJump => Self::new(409, "open jump", error).with_field("amount"),
+            CorrectionError::StillAway => Self::new(409, "still away", error).with_field("discard"),
             CorrectionError::ChangedMeanwhile => Self::new(409, "changed meanwhile", error),
         }
     }

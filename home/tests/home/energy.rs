@@ -99,9 +99,10 @@ fn corrections_and_the_setup_reach_the_module_and_can_be_undone() {
     let local = &home.module.api;
     let remote = &provider.api(&home.module);
     describe_meter(&mut home.devices, "cellar", "kWh");
-    report(&mut home.devices, "cellar", "9 10 900 0.5");
+    report(&mut home.devices, "cellar", "9 10 900 0.1 0.2 0.3 0.4 0.45 0.5");
     remote.await_point("cellar", LEVEL_POINT, &json!({ "unit": "kWh" }));
-    await_match(&json!([9, 10, 900, 0.5]), || remote.history("cellar", LEVEL_POINT));
+    let all_readings = json!([9, 10, 900, 0.1, 0.2, 0.3, 0.4, 0.45, 0.5]);
+    await_match(&all_readings, || remote.history("cellar", LEVEL_POINT));
 
     let await_cost = |cost: f64| {
         for api in [local, remote] {
@@ -124,7 +125,10 @@ fn corrections_and_the_setup_reach_the_module_and_can_be_undone() {
     let hour = spike_at / HOUR * HOUR;
     let chart = format!("&from={}&to={}&step={}", hour - HOUR, hour + 2 * HOUR, 3 * HOUR);
     for api in [local, remote] {
-        assert_eq!(api.history("cellar", LEVEL_POINT), json!([9, 10, 0.5]));
+        assert_eq!(
+            api.history("cellar", LEVEL_POINT),
+            json!([9, 10, 0.1, 0.2, 0.3, 0.4, 0.45, 0.5])
+        );
         assert_eq!(
             api.get(&history_path("cellar", LEVEL_POINT, &chart))["buckets"][0][3],
             10.0

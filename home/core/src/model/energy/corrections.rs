@@ -83,7 +83,7 @@ pub(super) struct RecountedQuarter {
     pub(super) start: i64,
     /// The consumption without the discarded readings.
     pub(super) amounts: Amounts,
-    /// The consumption with them, if the quarter was open.
+    /// The consumption with them, if the quarter was open, or had a jump that could still turn out to be false.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) seen: Option<Amounts>,
 }

@@ -68,6 +68,11 @@ pub enum CorrectionError {
          hour has ended, or when the meter has reported five more values"
     )]
     OpenJump,
+    #[error(
+        "the meter has not returned from its jump yet: try again when it has, or when it has reported five more \
+         values, or correct the period"
+    )]
+    StillAway,
     #[error("the meter's corrections were changed at the same time: try again")]
     ChangedMeanwhile,
 }
@@ -236,6 +241,9 @@ impl CorrectionPlan {
                 self.require_effect(&subject, readings)?;
                 self.queue_neighbours(Some(&name), &reach);
                 self.after.insert(name.clone(), subject);
+                if reach_end.is_none() {
+                    self.require_settled(readings, later[0])?;
+                }
                 self.recount(&name, readings, &reach)?;
             }
             WaitingRecount::Known(name) => self.recount(&name, readings, &reach)?,
@@ -282,6 +290,21 @@ impl CorrectionPlan {
         Err(CorrectionError::CountedOn)
     }
 
+    /// Fails if a jump around a newly discarded reading can still be withdrawn. The summaries would withdraw other
+    /// amounts than the recount has, which would then be wrong for good. `next_at` is the time of the next value.
+    fn require_settled(&self, readings: &[(i64, Sample)], next_at: i64) -> Result<(), CorrectionError> {
+        let with = summarise(readings.iter()).first_open_jump();
+        let without = summarise(kept_readings(readings, &self.after).into_iter()).first_open_jump();
+
+        // A jump that begins after the reading, whether that counts or not, has nothing to do with it.
+        let is_later = |jump_at: Option<i64>| jump_at.is_none_or(|at| at > next_at);
+        let begins_with_next = with == Some(next_at) && without == with;
+        if begins_with_next || (is_later(with) && is_later(without)) {
+            return Ok(());
+        }
+        Err(CorrectionError::StillAway)
+    }
+
     /// Lets the corrections near a changed one wait for a recount, except for the one called `changed`.
     fn queue_neighbours(&mut self, changed: Option<&String>, reach: &Range<i64>) {
         let quarters = reach.start..quarter_of(reach.end) + QUARTER_HOUR;
@@ -320,13 +343,17 @@ impl CorrectionPlan {
             CorrectionKind::Discard { quarters, counted_until, .. } if has_reading(readings, *from) => {
                 *counted_until = readings.last().map_or(*from, |(at, _)| *at);
                 let without = count_quarters(kept)?;
-                let with = count_quarters(readings.iter())?;
+                let summaries = summarise(readings.iter());
+                let with = finite_quarters(&summaries)?;
 
                 // A provider can be a little behind its module, so a quarter stays open for an hour after its end.
                 let is_open = |start: i64| start == quarter_of(*counted_until) && now < start + QUARTER_HOUR + HOUR;
+                let first_open_jump = summaries.first_open_jump();
+                let can_be_withdrawn = |start: i64| first_open_jump.is_some_and(|at| quarter_of(at) <= start);
+
                 let recounted = with.range(reach.clone()).filter_map(|(&start, &original)| {
                     let amounts = without.get(&start).copied().unwrap_or_default();
-                    let seen = is_open(start).then_some(original);
+                    let seen = (is_open(start) || can_be_withdrawn(start)).then_some(original);
                     (amounts != original).then_some(RecountedQuarter { start, amounts, seen })
                 });
                 *quarters = recounted.collect();

@@ -105,7 +105,8 @@ fn describe(device: &str, point: &str, unit: &str, counter: &str) -> Description
 
 #[test]
 fn a_discarded_reading_stays_out_after_the_readings_are_gone_and_can_come_back() {
-    let mut meter = Meter::with_readings("9 10 900 900 0.5 1", 12 * HOUR);
+    let mut meter = Meter::with_readings("9 10 900 900 0.5", 12 * HOUR);
+    meter.report("0.6 0.7 0.8 0.9 1", 2 * HOUR + 24 * MINUTE);
     meter.assert_amounts("day", &[1.0, 890.0, 1.0]);
 
     meter.put("spike", json!({ "discard": 36 * HOUR })).unwrap();
@@ -150,10 +151,10 @@ fn a_false_reading_in_older_summaries_stays_until_it_is_discarded() {
 
 #[test]
 fn a_false_first_reading_can_be_discarded_but_not_the_latest() {
-    let mut meter = Meter::with_readings("0 549.7 549.8 9999", MINUTE);
+    let mut meter = Meter::with_readings("0 549.7 549.72 549.74 549.76 549.78 549.8 9999", MINUTE);
     meter.put("first", json!({ "discard": 0 })).unwrap();
 
-    let latest = json!({ "discard": 3 * MINUTE });
+    let latest = json!({ "discard": 7 * MINUTE });
     assert_eq!(meter.put("latest", latest.clone()), Err(CorrectionError::LatestReading));
     meter.report("549.9", MINUTE);
     meter.put("latest", latest.clone()).unwrap();
@@ -194,7 +195,7 @@ fn consumption_after_the_correction_of_today_comes_on_top() {
         .unwrap();
     meter.assert_amounts("day", &[2.0]);
 
-    meter.report("5001 7 5002", MINUTE);
+    meter.report("5001 7 5001.2 5001.4 5001.6 5002", MINUTE);
     meter.put("low", json!({ "discard": 4 * MINUTE })).unwrap();
     meter.report("5003 5004", HOUR);
     meter.assert_amounts("day", &[6.0]);
@@ -227,6 +228,30 @@ fn correcting_an_open_spike_loses_no_later_consumption() {
     meter.put("today", today).unwrap();
     meter.report("550.5 549.3", MINUTE);
     meter.assert_amounts("day", &[-0.4]);
+}
+
+#[test]
+fn a_discard_must_wait_until_the_meter_has_returned_from_its_jump() {
+    let mut meter = Meter::with_readings("549.7 549.8 549.9 550.1 550.2 550.3 99999 65535", MINUTE);
+    let first = json!({ "discard": 6 * MINUTE });
+    assert_eq!(meter.put("first", first.clone()), Err(CorrectionError::StillAway));
+
+    meter.report("550.5", MINUTE);
+    meter.put("first", first).unwrap();
+    meter.put("second", json!({ "discard": 7 * MINUTE })).unwrap();
+    meter.report("552", MINUTE);
+    meter.assert_amounts("day", &[2.3]);
+}
+
+#[test]
+fn a_discard_keeps_no_later_spike_of_its_quarter_hour() {
+    let mut meter = Meter::with_readings("549.7 549.8 549.9 1.5 550.1 550.2 550.3 65535", MINUTE);
+    meter.now += HOUR;
+    meter.report("65535", MINUTE);
+    meter.put("low", json!({ "discard": 3 * MINUTE })).unwrap();
+
+    meter.report("550.5 552", MINUTE);
+    assert_eq!(meter.amounts_from(0, "day", "checked"), [2.3]);
 }
 
 #[test]
@@ -378,4 +403,41 @@ fn a_virtual_meter_can_get_a_role_before_the_module_has_described_it() {
     let saved = settings.set_energy_setup(serde_json::from_value(setup).unwrap(), &points);
 
     assert_eq!(json!(saved.unwrap())["meters"][0]["unit"], "kWh");
+}
+
+#[test]
+fn no_discard_during_a_jump_changes_the_checked_amount_after_the_return() {
+    let false_values = ["0", "1.2", "7", "400", "700", "65535", "99999"];
+    let count = false_values.len();
+    let mut compared = 0;
+
+    for (number, minutes) in (0..count.pow(3)).zip([1, 7, 20, 90].into_iter().cycle()) {
+        let jump = [number % count, number / count % count, number / count / count].map(|index| false_values[index]);
+        let interval = minutes * MINUTE;
+        let amount_after_return = |discarded: Option<i64>| {
+            let mut meter = Meter::with_readings("549.7 549.8 549.9 550.1 550.2 550.3", interval);
+            meter.report(&jump.join(" "), interval);
+            if let Some(index) = discarded {
+                meter.put("false", json!({ "discard": index * interval })).ok()?;
+            }
+            meter.report("550.5 551 552", interval);
+            Some(meter.amounts_from(0, "day", "checked"))
+        };
+
+        // Some of these jumps look like a meter at work, and are not withdrawn at all.
+        if amount_after_return(None) != Some(vec![2.3]) {
+            continue;
+        }
+        compared += 1;
+
+        for index in [6, 7] {
+            let amounts = amount_after_return(Some(index));
+            let is_refused_or_right = amounts.as_ref().is_none_or(|amounts| amounts == &[2.3]);
+            assert!(
+                is_refused_or_right,
+                "{jump:?} every {minutes} minutes, without reading {index}: {amounts:?}"
+            );
+        }
+    }
+    assert!(compared > 100, "only {compared} jumps were withdrawn");
 }

@@ -226,6 +226,13 @@ impl Summaries {
         Some(alternatives)
     }
 
+    /// Returns the time of the earliest jump that can still be withdrawn.
+    pub(crate) fn first_open_jump(&self) -> Option<i64> {
+        // The quarter hour only decides what is at stake, which does not matter here.
+        let jumps = self.progress.meter.recent.open_jumps(0);
+        jumps.first().map(|jump| jump.at)
+    }
+
     fn hours(&self) -> impl DoubleEndedIterator<Item = &HourSummary> {
         self.days.values().flatten()
     }
