@@ -300,6 +300,29 @@ def other_heater(scene: Scene) -> None:
     home.awaits("stove/switch", "ON")
 
 
+def other_radiator(scene: Scene) -> None:
+    """so does a rule that leaves a mode and a set-point behind"""
+    page, home = begin(scene)
+    home.add("radiator", Entity("climate", "climate", None, HEATING))
+    home.report("radiator/climate/mode", "heat")
+    home.report(SET_POINT, 28)
+    page.see("28\u00a0°C", f"{card('radiator')} .value")
+
+    mode = {"device": "radiator", "point": "climate.climate", "value": "heat"}
+    set_point = {"device": "radiator", "point": "climate.climate.target", "value": 28}
+    boost = {"when": {"device": "hall", "point": "sensor.temperature", "below": 5}, "then": [mode, set_point]}
+    home.module.call("PUT", "/api/rules/boost", boost, 201)
+
+    page.click("Rules")
+    page.on_rule("boost", "Edit")
+    page.fill({"then[0].device": "Heater", "then[1].device": "Lamp"})
+    page.see("stays “Heat”", ".advice")
+    page.see("stays “28\u00a0°C”", ".advice")
+    page.look_twice("left-heating")
+    page.click(None, ".advice [aria-label=Less]")
+    home.awaits(SET_POINT, "27")
+
+
 def window_and_thermostat(scene: Scene) -> None:
     """a thermostat does not heat against an open window"""
     page, home = begin(scene)
@@ -509,5 +532,5 @@ def editing(scene: Scene) -> None:
 
 if __name__ == "__main__":
     automations = [washer, windows, fan, away, away_through_provider]
-    thermostats = [lost_probe, lost_probe_off_first, other_heater, window_and_thermostat]
+    thermostats = [lost_probe, lost_probe_off_first, other_heater, other_radiator, window_and_thermostat]
     main(*automations, *thermostats, dimmer, several_triggers, virtual_points, faulty_formula, editing)

@@ -79,7 +79,7 @@ function rivalsOf({ actions, restore, priority }, isOwn) {
 }
 
 /**
- * Returns the points that are on, and that the saved rules switch but the draft does not. Nothing will turn them off.
+ * Returns the points that the saved rules set but the draft does not, unless they are off. Nothing will change them.
  * @param {any[]} parts @param {Draft} draft
  */
 function abandonedBy(parts, { actions }) {
@@ -89,7 +89,8 @@ function abandonedBy(parts, { actions }) {
   const kept = pointsSetBy(actions.filter(action => action.kind !== 'notify').map(actionJson))
   // A rule with `restore` gives back what it holds.
   const former = pointsSetBy(parts.filter(part => !part.restore).flatMap(actionsOf))
-  return [...new Set(former)].filter(point => point.type === 'bool' && point.value === true && !kept.includes(point))
+  const isActive = ({ type, value }) => type !== 'action' && ![null, undefined, false, 'off'].includes(value)
+  return [...new Set(former)].filter(point => isActive(point) && !kept.includes(point))
 }
 
 // The point's buttons stand inside the rule's form, and must not submit it.
@@ -100,8 +101,8 @@ const LeftOn = {
   template: `
     <div class="card fields advice">
       <p role="status">
-        <b><bdi>{{ pointTitle(point.device, point.id) }}</bdi></b> stays “{{ valueText(point, true) }}”, because this
-        rule will no longer switch it. You can switch it here.
+        <b><bdi>{{ pointTitle(point.device, point.id) }}</bdi></b> stays “{{ valueText(point, point.value) }}”, because
+        this rule will no longer set it. You can change it here.
       </p>
       <ul @click.prevent><point :point="point" is-compact /></ul>
     </div>`,
