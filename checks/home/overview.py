@@ -249,6 +249,29 @@ def device_pages(scene: Scene) -> None:
     until(lambda: len(page.texts("[data-device]")), 39, "the cards without the group")
 
 
+def useless_choices(scene: Scene) -> None:
+    """a lamp's effects are offered once, and a preset that the device does not list is not offered"""
+    home, page = Household(Module(scene)), Page(scene, NARROW)
+    effects, presets = ["blink", "breathe"], ["manual", "schedule"]
+    lamp = Entity("light", "light", "OFF", {**functions("effect"), "effect_list": effects})
+    home.add("lamp", lamp, Entity("select", "effect", "blink", {"options": effects}))
+    heating = {**HEATING, **functions("preset_mode"), "preset_modes": presets}
+    home.add("radiator", Entity("climate", "climate", None, heating))
+    home.report("radiator/climate/preset_mode", "manual")
+    until(lambda: home.module.value("radiator", "climate.climate.preset"), "manual", "the preset")
+    page.enter(home.module)
+
+    page.visit("lamp")
+    page.click("Settings (1)")
+    page.click("blink", f"{point('light.light.effect')} option")
+    home.awaits("lamp/light/effect", "blink")
+    equal(page.texts(point("select.effect")), [], "the second control for the effects")
+
+    page.visit("radiator")
+    offered = f"{point('climate.climate.preset')} option:enabled"
+    until(lambda: page.texts(offered), ["Manual", "Schedule"], "the presets")
+
+
 def tuning(scene: Scene) -> None:
     """the owner sets and clears a point's name, type and unit, and gives a slow device more time"""
     home, page = Household(Module(scene)), Page(scene, NARROW)
@@ -305,4 +328,4 @@ def installing(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(first_screen, favourites, without_traits, taps, device_pages, tuning, installing)
+    main(first_screen, favourites, without_traits, taps, device_pages, useless_choices, tuning, installing)
