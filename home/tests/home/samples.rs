@@ -179,6 +179,25 @@ fn stored_summaries_and_properties_restore_whole() {
 }
 
 #[test]
+fn a_providers_summaries_of_version_2_open_whole() {
+    let folder = tempfile::tempdir().unwrap();
+    let dump = include_str!("../samples/provider-summaries-2.sql");
+    Connection::open(folder.path().join("provider.db"))
+        .unwrap()
+        .execute_batch(dump)
+        .unwrap();
+    let provider = Provider::open_with_flags(folder, &["--keep-summaries=100y"]);
+    let api = provider.operator.with_key(Some("e2b176d3d5dc793573598ecf35a84d43"));
+
+    // The readings were 100, 1.2, 101, 102 and 103 kWh, and then 103,500 and 104,000 Wh.
+    let day = "device=oven&point=sensor.energy&zone=UTC&from=1799020800000&to=1799107200000";
+    for (counting, amount) in [("plain", 104_000.0), ("checked", 4000.0)] {
+        let consumption = api.get(&format!("/api/consumption?{day}&counting={counting}"));
+        assert_eq!(column(&consumption["periods"], "amount"), json!([amount]));
+    }
+}
+
+#[test]
 fn a_data_folder_of_version_1_opens_whole() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("home.db");
