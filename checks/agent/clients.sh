@@ -164,10 +164,12 @@ parameters = { "path.id" = 2 }
 include-path = "/api/advice"
 checks.not_a_server_error.expected-statuses = ["4xx", "501"]
 END
+# A logout would end the token, and every later request would only be refused.
 (cd "$work" && schemathesis run "$server/api/openapi.json" -H "Authorization: Bearer $token" \
-    --phases coverage,fuzzing --max-examples 30 \
+    --exclude-path /api/logout --phases coverage,fuzzing --max-examples 30 \
     -c not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance) \
     >"$work/schemathesis.log" 2>&1 || { tail -n 60 "$work/schemathesis.log"; exit 1; }
+hearsay whoami >/dev/null || fail 'the token has ended, so schemathesis has not reached all routes'
 echo 'ok       schemathesis'
 curl -s -H "Authorization: Bearer $token" "$server/metrics" | promtool check metrics
 echo 'ok       promtool'
