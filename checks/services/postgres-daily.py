@@ -233,7 +233,11 @@ def hung_primary(scene: Scene) -> None:
         db.signal_server("h1", signal.SIGCONT)
 
     def is_standby() -> bool:
-        return db.accepts("h1", PASSWORD) and db.sql("h1", "SELECT pg_is_in_recovery()") == "t"
+        try:
+            return db.sql("h1", "SELECT pg_is_in_recovery()") == "t"
+        except Failure:
+            # The server restarts in order to step down, which can happen during this query.
+            return False
 
     until(is_standby, True, "the former primary has stepped down without its agent", 90)
     db.revive()
