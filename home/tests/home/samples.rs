@@ -187,7 +187,7 @@ fn a_providers_summaries_of_version_2_open_whole() {
         .execute_batch(dump)
         .unwrap();
     let provider = Provider::open_with_flags(folder, &["--keep-summaries=100y"]);
-    let api = provider.operator.with_key(Some("e2b176d3d5dc793573598ecf35a84d43"));
+    let api = provider.operator.with_key(Some("fef3d8ac2488dda76527788ce6368deb"));
 
     // The readings were 100, 1.2, 101, 102 and 103 kWh, and then 103,500 and 104,000 Wh.
     let day = "device=oven&point=sensor.energy&zone=UTC&from=1799020800000&to=1799107200000";
