@@ -54,7 +54,10 @@ def continued(scene: Scene) -> None:
     stores.provider.command_line[0] = new
     stores.restart(*ONLY_SUMMARIES)
     for home in stores.homes:
-        compare(home, stores.start, has_readings=False)
+        # The module is still that of 0.1.3, which knows only one way of counting.
+        compare(home, stores.start, has_readings=False, has_checked_counting=False)
+
+        home.module.command_line[0] = new
         upload(home, readings[6000:])
         await_pruning(home)
         compare(home, stores.start, has_readings=False)

@@ -79,11 +79,12 @@ def consumption_path(start: int, zone: str) -> str:
     return f"/api/consumption?device=plug&point={POWER}&zone={zone}&from={start}&to={start + DAYS * DAY}"
 
 
-def compare(home: Home, start: int, has_readings: bool) -> None:
+def compare(home: Home, start: int, has_readings: bool, has_checked_counting: bool = True) -> None:
     for zone in ("UTC", "Asia/Kathmandu"):
         periods = home.equal_page(consumption_path(start, zone))["periods"]
         expect(any(period["amount"] for period in periods), f"{home.name} has no consumption")
-        home.equal_page(consumption_path(start, zone) + "&counting=checked")
+        if has_checked_counting:
+            home.equal_page(consumption_path(start, zone) + "&counting=checked")
     unaligned = [(7, HOUR), (HOUR // 3, DAY), (0, HOUR // 6)]
     for offset, step in [(0, HOUR), (HOUR, 7 * HOUR), *(unaligned if has_readings else [])]:
         home.equal_page(home.history_path(POWER, **{"from": start + offset}, to=start + DAYS * DAY, step=step))
