@@ -49,29 +49,55 @@ async fn sorted_times(asker: &Agent, count: usize, payload: &[u8]) -> Vec<Durati
     times
 }
 
+/// Returns true if one of the agents has passed on a datagram between two others.
+async fn has_relayed(agents: &[Agent]) -> bool {
+    for agent in agents {
+        if agent.counters().await.unwrap()["datagrams_relayed"] > 0 {
+            return true;
+        }
+    }
+    false
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_lost_datagram_costs_a_request_a_few_round_trips() {
-    for seed in 1..=test_support::size(2, 20) {
+    let seed_count = test_support::size(2, 20);
+    let mut seeds_with_relaying = 0;
+
+    for seed in 1..=seed_count {
         let network = MemoryNetwork::seeded(seed);
         let agents: [_; 4] = start_cluster(&network, |builder| builder).await;
         serve(&agents[1], Duration::ZERO);
         network.set_loss(0.01);
 
         let before = datagrams_sent(&agents).await;
-        let times = sorted_times(&agents[0], 1_000, b"x").await;
+        let short = sorted_times(&agents[0], 1_000, b"x").await;
         let datagrams = datagrams_sent(&agents).await - before;
-        println!("{:?} {:?} {:?} {datagrams}", times[500], times[989], times[999]);
+        println!("{:?} {:?} {:?} {datagrams}", short[500], short[989], short[999]);
 
-        assert_eq!(times[500], MS(2), "the median is one round trip");
-        assert!(times[989] <= MS(10), "the 99th percentile is {:?}", times[989]);
-        assert!(datagrams < 5_200, "five for each request, and few more: {datagrams}");
+        let long = sorted_times(&agents[0], 300, &patterned_bytes(5_000)).await;
+        println!("long {:?} {:?} {:?}", long[150], long[296], long[299]);
+
+        // Several losses in a row look like a broken link. The two agents then talk through a third one for a few
+        // seconds, so that a datagram takes two hops.
+        let is_relayed = has_relayed(&agents).await;
+        let hops = if is_relayed { 2 } else { 1 };
+        seeds_with_relaying += u64::from(is_relayed);
+
+        assert!(
+            (MS(2)..=MS(2 * hops)).contains(&short[500]),
+            "the median is one round trip"
+        );
+        assert!(short[989] <= MS(10 * hops), "the 99th percentile is {:?}", short[989]);
+        assert!(datagrams < 5_200 * hops, "five for each request, and few more");
 
         // The upload takes two round trips, and the query and the response one more.
-        let times = sorted_times(&agents[0], 300, &patterned_bytes(5_000)).await;
-        println!("long {:?} {:?} {:?}", times[150], times[296], times[299]);
-        assert_eq!(times[150], MS(6));
-        assert!(times[296] <= MS(40), "the 99th percentile is {:?}", times[296]);
+        assert!((MS(6)..=MS(6 * hops)).contains(&long[150]));
+        assert!(long[296] <= MS(40 * hops), "the 99th percentile is {:?}", long[296]);
     }
+
+    println!("{seeds_with_relaying} of {seed_count} seeds with relaying");
+    assert!(seeds_with_relaying <= seed_count / 10, "relaying is the exception");
 }
 
 #[tokio::test(start_paused = true)]
