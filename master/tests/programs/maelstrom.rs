@@ -130,7 +130,10 @@ fn check_counts_the_edges_names_the_backends_and_refuses_a_plan_that_no_backend_
         assert!(verdicts.contains(verdict), "{verdicts}");
     }
 
-    assert!(!verdicts.contains("warning"), "{verdicts}");
+    // Without Python, `check` rightly warns that the plan's program is missing.
+    if require(&[need::PYTHON]) {
+        assert!(!verdicts.contains("warning"), "{verdicts}");
+    }
 
     let mistaken = new_fixture("mis", "program = [\"python3\", \"flod.py\", \"{fanout}\"]", 3, "");
     let warnings = assert_succeeds(&mut check(&mistaken));

@@ -420,6 +420,12 @@ fn a_phased_upgrade_is_listed_and_installed_when_it_is_named() {
     let host = AptHost::up();
     host.sandbox()
         .write("root/etc/machine-id", "0123456789abcdef0123456789abcdef\n");
+    // In a chroot, apt installs phased upgrades at once. This setting makes it behave as on a host there too.
+    host.sandbox().write(
+        "root/etc/apt/apt.conf.d/no-chroot",
+        "Dir::Bin::ischroot \"/bin/false\";\n",
+    );
+
     host.publish("stable", "tool=1", &[]);
     host.run_shell("apt-get install --yes tool");
     host.publish("stable", "tool=2", &["Phased-Update-Percentage: 0"]);
