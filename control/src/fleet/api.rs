@@ -86,7 +86,7 @@ impl Start {
 /// A change of the database. Rows replace those with the same key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-#[expect(
+#[allow(
     clippy::large_enum_variant,
     reason = "a box would break the programs that match on `UpdateHost`"
 )]
