@@ -133,11 +133,12 @@ impl Hook for BlockPeerHook {
 async fn an_origin_names_a_live_member_that_its_events_do_not_reach() {
     let (log, _guard) = CapturedLog::start();
 
+    // An origin waits for a member's confirmations about as long as it takes to detect a failure.
+    let mut impatient = agent_config("n1", &unused_address(), &[]);
+    impatient.protocol.suspicion_min = Some(Duration::from_secs(1));
+
     // n3 cannot talk to n1 directly, and n2 does not relay between them.
-    let (n1, _) = Builder::from(agent_config("n1", &unused_address(), &[]))
-        .start()
-        .await
-        .unwrap();
+    let (n1, _) = Builder::from(impatient).start().await.unwrap();
     let (n2, _) = Builder::from(agent_config("n2", &unused_address(), &[&n1]))
         .hook(NoRelayHook)
         .start()

@@ -55,7 +55,11 @@ async fn keys_from_memory_exclude_others_survive_a_reload_and_can_be_rotated() {
 
 #[tokio::test]
 async fn an_agent_on_its_own_thread_stays_alive_while_the_runtime_is_blocked() {
-    let protocol = Protocol { preset: Preset::Local, ..Protocol::default() };
+    let protocol = Protocol {
+        preset: Preset::Local,
+        suspicion_min: Some(S(1)),
+        ..Protocol::default()
+    };
     let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
     let new_builder = |name, own_thread| {
         Agent::builder()

@@ -4,8 +4,9 @@
 //! `answer` tests the commands `rounds` and `ladder`, and `extended` the newer keys of plans. The *gate* compares a
 //! plan's results with a stored table. `inputs` tests awkward input files, `script` the shell scripts in `experiments`,
 //! `sweeps` resumed and split plans, and `timelines` the timing of faults. `programs` runs users' programs in virtual
-//! time.
+//! time, and `aborts` makes them fail.
 
+mod aborts;
 mod answer;
 mod extended;
 mod gate;

@@ -45,7 +45,7 @@ fn prepare(head: &str, size: u32, rest: &str) -> Option<Workdir> {
 }
 
 /// Does the same as `prepare`, for a program whose class of nodes has these `methods`.
-fn prepare_own(methods: &str, size: u32, rest: &str) -> Option<Workdir> {
+pub(crate) fn prepare_own(methods: &str, size: u32, rest: &str) -> Option<Workdir> {
     let workdir = prepare("program = [\"python3\", \"own.py\"]", size, rest)?;
     workdir.write(
         "own.py",
@@ -240,49 +240,4 @@ fn an_ordinary_maelstrom_program_is_refused_with_a_pointer_to_the_extension() {
     let error = workdir.run("run p.toml --out r", 1);
     assert_contains(&error, "`python3 flood.py` cannot run in virtual time");
     assert_contains(&error, "docs/lab/virtual-time.md");
-}
-
-#[test]
-fn a_failing_program_is_ended_with_its_node_and_the_cause() {
-    for (reaction, cause) in [
-        (
-            "self.set_timer(0, lambda: self.on_message(src, body))",
-            "spins without advancing time",
-        ),
-        ("1 / 0", "ZeroDivisionError"),
-        ("self.deliver(body + 1)", "nobody broadcast"),
-        ("self.send('n7', body)", "n0 to n2"),
-        ("__import__('time').sleep(60)", "it hangs"),
-    ] {
-        let methods = format!(
-            "
-    def on_broadcast(self, value, payload_bytes):
-        self.send('n1', value)
-        self.send('n2', value)
-    def on_message(self, src, body):
-        if self.id == 'n2': {reaction}"
-        );
-        let Some(workdir) = prepare_own(&methods, 3, "") else {
-            return;
-        };
-
-        let error = workdir.run("run p.toml --out r", 1);
-        assert_contains(&error, "n003 at ");
-        assert_contains(&error, cause);
-    }
-}
-
-#[test]
-fn a_failure_names_the_log_by_its_path_in_the_result() {
-    let Some(workdir) = prepare_own("    def on_start(self): 1 / 0", 2, "") else {
-        return;
-    };
-    workdir.run("run p.toml --out r", 1);
-
-    // A result may be moved or published, so its records must not say where it was written.
-    assert_contains(
-        &workdir.read("r/latest/records.jsonl"),
-        "(see nodes/run-1.log in the result)",
-    );
-    assert_contains(&workdir.read("r/latest/nodes/run-1.log"), "ZeroDivisionError");
 }

@@ -1,11 +1,15 @@
-//! Tests outages (sleep, leave and crash) that an application requests from its own agent, instead of the plan ordering
-//! them. An application is a program that the laboratory runs beside each node.
+//! Tests applications, which are programs that the laboratory runs beside each node. They can work together, and can
+//! request outages (sleep, leave and crash) from their own agents, instead of the plan ordering them.
 
 use event_log::record::APPLICATION_FAULTS;
 
 use super::*;
 
-/// The application. Three nodes request an outage as soon as they start, before the run has begun.
+/// A plan that leaves time for applications to start on a busy machine, and for the work that its events cause.
+const WORK_PLAN: &str = "name = \"work\"\n[cluster]\nsizes = [3]\n[protocol]\npreset = \"local\"\n\
+                         [events]\ncount = 4\nquiet = \"1s\"\nlimit = \"20s\"\nidle = \"10s\"\n";
+
+/// An application. Three nodes request an outage as soon as they start, before the run has begun.
 const OUTAGE_SCRIPT: &str = r#"
 api() { curl --silent --show-error --fail --unix-socket "$HEARSAY_API" "http://agent/api/$@"; }
 case $LAB_NODE in
@@ -84,4 +88,56 @@ fn an_application_runs_in_its_image() {
         output_text(&output)
     );
     assert_outages(&fixture.read_log());
+}
+
+#[test]
+fn the_applications_of_a_cluster_do_their_work_together() {
+    if !require(&[need::PYTHON]) {
+        return;
+    }
+
+    let fixture = ExperimentFixture::new(
+        "app",
+        &format!("application = [\"python3\", \"worker.py\"]\n{WORK_PLAN}"),
+    );
+    let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/plans/worker.py");
+    fs::copy(program, fixture.folder.path().join("worker.py")).expect("it is there");
+    let output = fixture.master("local").output().expect("it starts");
+    assert!(output.status.success(), "{}", output_text(&output));
+
+    let log = fixture.read_log();
+    let notes = log.lines.iter().filter_map(|line| match &line.record.what {
+        RecordBody::Noted { text } => Some((line.node.as_str(), text.as_str())),
+        _ => None,
+    });
+    let notes: Vec<(&str, &str)> = notes.collect();
+
+    let workers: BTreeSet<&str> = notes
+        .iter()
+        .filter(|(_, text)| text.starts_with("work from"))
+        .map(|note| note.0)
+        .collect();
+    assert_eq!(workers.len(), 3, "{notes:?}");
+    // There are 78,498 primes below one million.
+    assert!(
+        notes
+            .iter()
+            .any(|(_, text)| *text == "78498 primes, counted by 3 workers"),
+        "{notes:?}"
+    );
+
+    // An application that fails at its start makes the experiment fail.
+    fs::write(fixture.folder.path().join("worker.py"), "import nothing_like_this").expect("written");
+    let output = fixture.master("local").output().expect("it starts");
+    assert!(
+        !output.status.success() && output_text(&output).contains("\"python3\": it ended early"),
+        "{}",
+        output_text(&output)
+    );
+    let log = fixture.read_log();
+    let warnings = support::warnings(&log);
+    assert!(
+        warnings.iter().any(|text| text.contains("ended early")),
+        "the report has the reason: {warnings:?}"
+    );
 }

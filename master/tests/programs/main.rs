@@ -54,10 +54,6 @@ const PLAN: &str = "name = \"short\"\n[cluster]\nsizes = [3, 5]\n[protocol]\npre
 const LONG_PLAN: &str = "name = \"long\"\n[cluster]\nsizes = [4]\n[protocol]\npreset = \"local\"\n\
                          [events]\ncount = 1000\nquiet = \"200ms\"\nlimit = \"20s\"\nidle = \"200ms\"\n";
 
-/// A plan that leaves time for applications to start on a busy machine, and for the work that its events cause.
-const WORK_PLAN: &str = "name = \"work\"\n[cluster]\nsizes = [3]\n[protocol]\npreset = \"local\"\n\
-                         [events]\ncount = 4\nquiet = \"1s\"\nlimit = \"20s\"\nidle = \"10s\"\n";
-
 /// A plan with constant loss and two runs. The node n004 is killed in the first run, and restarted for the second.
 const LOSSY_PLAN: &str = "name = \"lossy\"\n[cluster]\nsizes = [8]\n[protocol]\npreset = \"local\"\n\
                           [record]\ninputs = true\n\
@@ -324,58 +320,6 @@ fn local_processes_run_a_plan_to_its_end() {
     let out = fixture.folder.path().join("out/latest");
     assert!(
         out.join("nodes/n005.log").is_file() && out.join("plan.toml").is_file() && out.join("master.log").is_file()
-    );
-}
-
-#[test]
-fn the_applications_of_a_cluster_do_their_work_together() {
-    if !require(&[need::PYTHON]) {
-        return;
-    }
-
-    let fixture = ExperimentFixture::new(
-        "app",
-        &format!("application = [\"python3\", \"worker.py\"]\n{WORK_PLAN}"),
-    );
-    let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/plans/worker.py");
-    fs::copy(program, fixture.folder.path().join("worker.py")).expect("it is there");
-    let output = fixture.master("local").output().expect("it starts");
-    assert!(output.status.success(), "{}", output_text(&output));
-
-    let log = fixture.read_log();
-    let notes = log.lines.iter().filter_map(|line| match &line.record.what {
-        RecordBody::Noted { text } => Some((line.node.as_str(), text.as_str())),
-        _ => None,
-    });
-    let notes: Vec<(&str, &str)> = notes.collect();
-
-    let workers: BTreeSet<&str> = notes
-        .iter()
-        .filter(|(_, text)| text.starts_with("work from"))
-        .map(|note| note.0)
-        .collect();
-    assert_eq!(workers.len(), 3, "{notes:?}");
-    // There are 78,498 primes below one million.
-    assert!(
-        notes
-            .iter()
-            .any(|(_, text)| *text == "78498 primes, counted by 3 workers"),
-        "{notes:?}"
-    );
-
-    // An application that fails at its start makes the experiment fail.
-    fs::write(fixture.folder.path().join("worker.py"), "import nothing_like_this").expect("written");
-    let output = fixture.master("local").output().expect("it starts");
-    assert!(
-        !output.status.success() && output_text(&output).contains("\"python3\": it ended early"),
-        "{}",
-        output_text(&output)
-    );
-    let log = fixture.read_log();
-    let warnings = support::warnings(&log);
-    assert!(
-        warnings.iter().any(|text| text.contains("ended early")),
-        "the report has the reason: {warnings:?}"
     );
 }
 

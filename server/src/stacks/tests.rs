@@ -353,9 +353,16 @@ fn a_redis_replica_can_never_be_spared_if_writes_need_all_replicas() {
         .rfind(|(stack, _)| stack.manifest.name == "redis")
         .unwrap();
     let folder = tempfile::tempdir().unwrap();
-    let client = folder.path().join("redis-cli");
-    fs::write(&client, "#!/bin/sh\ncat >/dev/null\ncat \"$HEARSAY_CONFIG/response\"\n").unwrap();
-    fs::set_permissions(&client, Permissions::from_mode(0o755)).unwrap();
+
+    // The script pauses for the replicas' acknowledgements. The responses here are fixed, so `sleep` returns at once.
+    for (name, script) in [
+        ("redis-cli", "cat >/dev/null; cat \"$HEARSAY_CONFIG/response\""),
+        ("sleep", "true"),
+    ] {
+        let program = folder.path().join(name);
+        fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
+        fs::set_permissions(&program, Permissions::from_mode(0o755)).unwrap();
+    }
 
     // The service has two replicas. The primary calls both good, and lists the second with this lag.
     for (needed, lag, code) in [(1, 0, 0), (1, 5, 1), (2, 0, 78), (2, 5, 1)] {
@@ -370,6 +377,7 @@ fn a_redis_replica_can_never_be_spared_if_writes_need_all_replicas() {
         let stack = concat!(env!("CARGO_MANIFEST_DIR"), "/stacks/redis");
         let output = Command::new("bash")
             .arg(format!("{stack}/replica/safe.sh"))
+            .env("PATH", format!("{}:/usr/bin:/bin", folder.path().display()))
             .env("HEARSAY_STACK", stack)
             .envs(["CONFIG", "PACKAGE", "STORAGE", "ROOT"].map(|name| (format!("HEARSAY_{name}"), folder.path())))
             .output()

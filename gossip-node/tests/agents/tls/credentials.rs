@@ -256,7 +256,11 @@ async fn a_reload_can_name_other_files_but_cannot_turn_tls_off_or_use_bad_files(
 #[tokio::test]
 async fn established_connections_end_when_a_certificate_expires_and_a_renewal_brings_the_member_back() {
     let authority = Authority::new("ca");
-    let n1 = TlsMember::start(authority.new_member(), config("n1", &[])).await;
+
+    // A short suspicion lets n1 declare n2 dead soon after the expiry.
+    let mut impatient = config("n1", &[]);
+    impatient.protocol.suspicion_min = Some(Duration::from_secs(1));
+    let n1 = TlsMember::start(authority.new_member(), impatient).await;
 
     let files = authority.new_member();
     let expiry = SystemTime::now() + Duration::from_secs(5);

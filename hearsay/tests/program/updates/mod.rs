@@ -6,7 +6,6 @@
 mod api;
 pub(crate) mod backup;
 mod into;
-mod packages;
 mod releases;
 mod rollbacks;
 mod schedules;
@@ -21,7 +20,7 @@ use test_support::until;
 
 use crate::following::{spawn_hearsay, stop_process, wait_for_output};
 use crate::jobs::Demo;
-use crate::support::{CommandOutput, Signal, clean_command};
+use crate::support::{CommandOutput, Signal};
 
 /// The hooks of the test's archive: the scripts that install a version, check its health and roll it back. They keep
 /// each host's version in the file `HOST.version` in the test's folder.
@@ -125,26 +124,8 @@ impl Fleet {
 }
 
 /// Returns the exit code of a command and the last line of its standard output.
-fn code_and_last_line(ended: &CommandOutput) -> (Option<i32>, &str) {
+pub(crate) fn code_and_last_line(ended: &CommandOutput) -> (Option<i32>, &str) {
     (ended.code, ended.stdout.lines().last().unwrap_or_default())
-}
-
-#[test]
-fn the_example_shows_a_rollback() {
-    let program_folder = std::path::Path::new(env!("CARGO_BIN_EXE_hearsay"))
-        .parent()
-        .unwrap()
-        .display();
-    let mut example = clean_command(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/control/example/run.sh"));
-    let ended: CommandOutput = example
-        .env("PATH", format!("{program_folder}:/usr/bin:/bin"))
-        .output()
-        .unwrap()
-        .into();
-    assert!(
-        ended.code == Some(0) && ended.stdout.contains("All 6 hosts run 1.0 again"),
-        "{ended:?}"
-    );
 }
 
 #[test]

@@ -331,9 +331,16 @@ mod tests {
     #[test]
     fn a_silent_listener_is_given_up() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let error = PostgresConnection::open(&format!("postgres://u@{}/d", listener.local_addr().unwrap()))
+        let address = listener.local_addr().unwrap();
+
+        // Only the full size waits for the default timeout.
+        let (parameters, expected) = test_support::size(
+            ("?connect_timeout=1", "no answer within 1 s"),
+            ("", "no answer within 10 s"),
+        );
+        let error = PostgresConnection::open(&format!("postgres://u@{address}/d{parameters}"))
             .err()
             .unwrap();
-        assert!(error.to_string().starts_with("no answer within 10 s"), "{error}");
+        assert!(error.to_string().starts_with(expected), "{error}");
     }
 }

@@ -19,9 +19,9 @@ use serde_json::Value;
 use test_support::need::{APT, require};
 use test_support::until;
 
-use super::code_and_last_line;
 use crate::jobs::Demo;
 use crate::support::{CommandOutput, Sandbox, hearsay};
+use crate::updates::code_and_last_line;
 
 /// The script that creates such a folder, publishes packages in it, and runs commands against it.
 const APT_ROOT_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../checks/lib/apt-root");

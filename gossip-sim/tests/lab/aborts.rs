@@ -1,0 +1,57 @@
+//! Tests that a run in virtual time is aborted, with the node and the cause, when a user's program fails.
+//!
+//! The number after a command line is its expected exit code.
+
+use super::*;
+use crate::programs::prepare_own;
+
+/// Asserts that a run fails with `cause`, if the last of three nodes runs this line of Python for each message.
+#[track_caller]
+fn assert_aborts(reaction: &str, cause: &str) {
+    let methods = format!(
+        "
+    def on_broadcast(self, value, payload_bytes):
+        self.send('n1', value)
+        self.send('n2', value)
+    def on_message(self, src, body):
+        if self.id == 'n2': {reaction}"
+    );
+    let Some(workdir) = prepare_own(&methods, 3, "") else {
+        return;
+    };
+
+    let error = workdir.run("run p.toml --out r", 1);
+    assert_contains(&error, "n003 at ");
+    assert_contains(&error, cause);
+}
+
+#[test]
+fn a_failing_program_is_ended_with_its_node_and_the_cause() {
+    assert_aborts(
+        "self.set_timer(0, lambda: self.on_message(src, body))",
+        "spins without advancing time",
+    );
+    assert_aborts("1 / 0", "ZeroDivisionError");
+    assert_aborts("self.deliver(body + 1)", "nobody broadcast");
+    assert_aborts("self.send('n7', body)", "n0 to n2");
+}
+
+#[test]
+fn a_hanging_program_is_ended_with_its_node() {
+    assert_aborts("__import__('time').sleep(60)", "it hangs");
+}
+
+#[test]
+fn a_failure_names_the_log_by_its_path_in_the_result() {
+    let Some(workdir) = prepare_own("    def on_start(self): 1 / 0", 2, "") else {
+        return;
+    };
+    workdir.run("run p.toml --out r", 1);
+
+    // A result may be moved or published, so its records must not say where it was written.
+    assert_contains(
+        &workdir.read("r/latest/records.jsonl"),
+        "(see nodes/run-1.log in the result)",
+    );
+    assert_contains(&workdir.read("r/latest/nodes/run-1.log"), "ZeroDivisionError");
+}
