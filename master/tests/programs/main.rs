@@ -17,6 +17,7 @@ mod experiment;
 mod images;
 mod maelstrom;
 mod network;
+mod replays;
 mod standby;
 mod support;
 mod sweeps;
@@ -31,12 +32,10 @@ use std::time::Duration;
 
 use event_log::read::Log;
 use event_log::record::{EventKey, MASTER, RecordBody};
-use gossip_core::recording::Reader;
-use gossip_sim::inputs::recordings;
-use gossip_sim::inputs::replay::{End, play};
 use test_support::{need, require, within};
 
 use crate::images::{ImageGuard, import_image};
+use crate::replays::{regular_ends, replay_recordings};
 
 const MASTER_PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-master");
 
@@ -53,14 +52,6 @@ const PLAN: &str = "name = \"short\"\n[cluster]\nsizes = [3, 5]\n[protocol]\npre
 /// A plan with more events than the test waits for.
 const LONG_PLAN: &str = "name = \"long\"\n[cluster]\nsizes = [4]\n[protocol]\npreset = \"local\"\n\
                          [events]\ncount = 1000\nquiet = \"200ms\"\nlimit = \"20s\"\nidle = \"200ms\"\n";
-
-/// A plan with constant loss and two runs. The node n004 is killed in the first run, and restarted for the second.
-const LOSSY_PLAN: &str = "name = \"lossy\"\n[cluster]\nsizes = [8]\n[protocol]\npreset = \"local\"\n\
-                          [record]\ninputs = true\n\
-                          [events]\ncount = 3\nquiet = \"300ms\"\nlimit = \"20s\"\nidle = \"200ms\"\n\
-                          [[setting]]\nname = \"crash\"\n[[setting.fault]]\nloss = { probability = 0.2 }\n\
-                          [[setting.fault]]\ncrash = {}\nnodes = { named = [\"n004\"] }\nat = \"1s\"\n\
-                          [[setting]]\nname = \"loss\"\n[[setting.fault]]\nloss = { probability = 0.2 }\n";
 
 /// Returns the path of the agent's program `hearsay-node`, which lies beside the master under test.
 ///
@@ -260,50 +251,6 @@ fn assert_complete(log: &Log, sizes: &[u32], events: u32) {
             }
         }
     }
-}
-
-/// Replays the recorded inputs of every life (one run of a node, from start to exit), and compares the datagrams with
-/// the recorded ones. Returns how each recording ends, by file name.
-fn replay_recordings(fixture: &ExperimentFixture) -> BTreeMap<String, End> {
-    let files = recordings(&fixture.folder.path().join("out/latest")).expect("there are recordings");
-    let play = |path: &PathBuf| {
-        let bytes = fs::read(path).expect("it can be read");
-        let (birth, recording) = Reader::new(&bytes).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        // `birth` has the parameters with which the recorded node was created. The replay needs no encryption keys,
-        // and nothing watches its steps.
-        let played = play(&birth, recording, &[], &mut ()).expect("it is whole");
-        assert!(
-            played.datagrams > 5 && played.sent > 5 && played.events > 5,
-            "{played:?}"
-        );
-        (
-            path.file_name().expect("a file").to_string_lossy().into_owned(),
-            played.end,
-        )
-    };
-    files.iter().map(play).collect()
-}
-
-/// Returns what `replay_recordings` yields for `count` nodes that each ran once and exited regularly. A recording is
-/// named after its node and the number of the life.
-fn regular_ends(count: usize) -> BTreeMap<String, End> {
-    (1..=count)
-        .map(|number| (format!("n{number:03}.1.rec"), End::Regular))
-        .collect()
-}
-
-#[test]
-fn what_the_nodes_of_a_lossy_cluster_were_given_replays_to_the_same_datagrams() {
-    let fixture = ExperimentFixture::new("rec", LOSSY_PLAN);
-    let output = fixture.master("local").output().expect("it starts");
-    assert!(output.status.success(), "{}", output_text(&output));
-
-    let mut expected = regular_ends(8);
-    // This node was killed, and started again for the second run. Its first recording ends abruptly, but leaves no
-    // unreadable bytes.
-    expected.insert("n004.1.rec".to_owned(), End::CutOff { rest: 0 });
-    expected.insert("n004.2.rec".to_owned(), End::Regular);
-    assert_eq!(replay_recordings(&fixture), expected);
 }
 
 #[test]

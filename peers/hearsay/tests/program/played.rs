@@ -32,7 +32,7 @@ impl InProcessMember {
     }
 
     /// Runs the node until `is_done` holds. Panics with the description `what` if that takes longer than `TIMEOUT`.
-    pub(crate) fn run_until(&mut self, what: &str, mut is_done: impl FnMut(&Node<SocketAddr>) -> bool) {
+    pub(crate) fn run_until(&mut self, what: &str, is_done: impl Fn(&Node<SocketAddr>) -> bool) {
         let started = Instant::now();
         let mut buffer = [0; 2048];
         while !is_done(&self.node) {

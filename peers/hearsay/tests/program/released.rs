@@ -43,15 +43,11 @@ fn join_and_stop(command: &mut Command, peer: &Setup<'_, SocketAddr>, node: Sock
     member.run_until("the node joins", |peer| peer.member(&node).is_some());
     let joined = std::time::Instant::now();
     member.run_until("its metadata arrive", |_| joined.elapsed().as_millis() > 500);
-    let metadata = member.node.member(&node).unwrap().metadata.to_vec();
 
-    // The member keeps running, because the node would otherwise wait in vain for it to confirm the leave.
     agent.signal(Signal::TERM);
-    member.run_until("the node exits", |_| agent.0.try_wait().unwrap().is_some());
     assert!(agent.0.wait().unwrap().success());
-
     let log = fs::read_to_string(command.get_current_dir().unwrap().join("log")).unwrap();
-    (metadata, log)
+    (member.node.member(&node).unwrap().metadata.to_vec(), log)
 }
 
 #[test]
