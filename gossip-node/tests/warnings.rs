@@ -133,7 +133,8 @@ impl Hook for BlockPeerHook {
 async fn an_origin_names_a_live_member_that_its_events_do_not_reach() {
     let (log, _guard) = CapturedLog::start();
 
-    // An origin waits for a member's confirmations about as long as it takes to detect a failure.
+    // An origin waits for a member's confirmations about as long as it takes to detect a failure, so a short suspicion
+    // makes the warning come sooner.
     let mut impatient = agent_config("n1", &unused_address(), &[]);
     impatient.protocol.suspicion_min = Some(Duration::from_secs(1));
 
