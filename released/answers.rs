@@ -18,6 +18,10 @@ pub(crate) const RELEASE_0_1_3: Release = Release {
     folder: "7f75236",
     written_before: 1_798_773_000_000,
 };
+pub(crate) const RELEASE_0_1_4: Release = Release {
+    folder: "76bf420",
+    written_before: 1_799_150_400_000,
+};
 
 /// A release that has stored dumps of its databases, each with an `answers.json` beside it.
 #[derive(Clone, Copy, Debug)]

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 /// The folders with the data of the laboratory, one per release. The *laboratory* is the set of programs that run and
 /// analyse gossip experiments.
-pub(crate) const LABS: [&str; 4] = ["ac33f68", "5318529/lab", "a4a1164/lab", "7f75236/lab"];
+pub(crate) const LABS: [&str; 5] = ["ac33f68", "5318529/lab", "a4a1164/lab", "7f75236/lab", "76bf420/lab"];
 
 /// The folders of `LABS` that also have a node's snapshot and a *chaos plan*, the nodes and faults of a simulated test
 /// that `gossip-sim replay` runs. Later releases have not changed these formats.
@@ -69,27 +69,23 @@ pub(crate) fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in:\n{text}");
 }
 
-/// Returns the rest of each line that begins with `first_word`, in the `surface*.txt` of all releases.
-pub(crate) fn surface(first_word: &str) -> BTreeSet<String> {
-    let releases = entries(&root()).into_iter().filter(|path| path.is_dir());
-    let more = |release: &Path| fs::read_to_string(release.join("surface-more.txt")).unwrap_or_default();
-    let text: String = releases
-        .map(|it| fs::read_to_string(it.join("surface.txt")).unwrap() + &more(&it))
-        .collect();
+/// Returns the rest of each line that begins with `first_word`, in the list of what the last release documented.
+pub(crate) fn documented(first_word: &str) -> BTreeSet<String> {
+    let text = fs::read_to_string(root().join("76bf420/documented.txt")).unwrap();
     let lines = text
         .lines()
         .filter_map(|line| line.split_once(' '))
         .filter(|(word, _)| *word == first_word);
     let lines: BTreeSet<String> = lines.map(|(_, rest)| rest.to_owned()).collect();
-    assert!(!lines.is_empty(), "no release has {first_word}");
+    assert!(!lines.is_empty(), "the release documented no {first_word}");
     lines
 }
 
-/// Checks that the help of a program offers each released command, flag and variable, except the `removed` commands.
-pub(crate) fn assert_surface(program: &str, removed: &[&str]) {
+/// Checks that the help of a program offers each documented command, flag and variable, except the `removed` commands.
+pub(crate) fn assert_documented_is_offered(program: &str, removed: &[&str]) {
     let name = Path::new(program).file_name().unwrap().to_str().unwrap();
     let mut helps = BTreeMap::new();
-    let mut missing = surface(name);
+    let mut missing = documented(name);
     missing.retain(|line| {
         let (command, flag) = line.split_at(line.find("--").unwrap_or(line.len()));
         let command = command.trim();
@@ -116,7 +112,7 @@ pub(crate) fn assert_surface(program: &str, removed: &[&str]) {
         line.split_once(' ')
             .is_some_and(|(owner, it)| owner == name && !is_named(it))
     };
-    missing.extend(surface("env").into_iter().filter(is_gone));
+    missing.extend(documented("env").into_iter().filter(is_gone));
     assert!(
         missing.is_empty(),
         "{name} no longer offers {missing:#?}: see docs/compatibility.md"

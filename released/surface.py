@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Prints a release's surface.txt: the commands, flags and variables of some programs, and all routes and gRPC methods.
+"""Prints the commands, flags and variables of some programs, and all routes and gRPC methods.
 
 Run it in the root of the release's checkout: released/surface.py PROGRAM...
 """

@@ -1,4 +1,4 @@
-# Runs the scripts that developers run: .ci/run for each change, each area of .ci/long every night.
+# Runs the scripts that developers run: .ci/run for each change; each area of .ci/long, Miri and fuzzing every night.
 name: CI
 on:
   push:
@@ -19,7 +19,7 @@ jobs:
         shell: bash
         run: |
           case $GITHUB_EVENT_NAME in
-            schedule | workflow_dispatch) .ci/long --list | grep -o '^[a-z]\+' | uniq | sed 's|^|.ci/long |' ;;
+            schedule | workflow_dispatch) .ci/long --list | grep -oP '^[a-z]+(?=/)' | uniq | sed 's|^|.ci/long |' ;;
             *) echo .ci/run ;;
           esac | jq --raw-input --null-input --raw-output '"commands=\([inputs])"' >>"$GITHUB_OUTPUT"
   check:
@@ -37,7 +37,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The area `compat` builds released commits.
+          # The area `upgrade` builds released commits.
           fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
         with:
@@ -47,8 +47,8 @@ jobs:
           path: |
             target/cargo
             target/tools/bin
-            target/compat/releases-*
-          key: ${{ matrix.command }}-${{ hashFiles('Cargo.lock', 'checks/compat/*') }}
+            target/releases
+          key: ${{ matrix.command }}-${{ hashFiles('Cargo.lock', 'checks/upgrade/build.sh', 'checks/upgrade/releases.sh') }}
       - run: .github/debian.sh ${{ matrix.command }}
       - name: Return the files to the user who saves the cache
         if: always()
@@ -79,6 +79,7 @@ jobs:
   # Miri checks the core and its dependencies. The core has no unsafe code itself, but its dependencies have. Also runs the fuzz
   # targets for some minutes with the instrumentation that only nightly has.
   miri:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
     timeout-minutes: 60
     env:

@@ -16,15 +16,7 @@ use crate::stats::Interval;
 ///
 /// # Errors
 /// Returns a message that describes the problem, with its file and line.
-pub fn write(folder: &Path, out: &Path) -> Result<Vec<PathBuf>, String> {
-    write_with(folder, out, Titles::Shown)
-}
-
-/// Same as [`write()`], with or without titles.
-///
-/// # Errors
-/// Returns a message that describes the problem, with its file and line.
-pub fn write_with(folder: &Path, out: &Path, titles: Titles) -> Result<Vec<PathBuf>, String> {
+pub fn write(folder: &Path, out: &Path, titles: Titles) -> Result<Vec<PathBuf>, String> {
     let containers = read_container_curves(&folder.join("containers.csv"))?;
     let path = folder.join("rounds.csv");
     let rounds = parse_rounds(&path.display().to_string(), &input::read_file(&path)?)?;

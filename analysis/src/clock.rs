@@ -15,7 +15,7 @@ pub(crate) const TIMESTAMP_MAX: Nanos = Nanos::MAX / 4;
 
 /// All clock offsets that a log records for its nodes.
 #[derive(Debug, Clone, Default)]
-pub struct Offsets {
+pub(crate) struct Offsets {
     /// Number of lines seen so far.
     line_count: usize,
     /// The offsets of each node, by its name, as pairs of the line's position in the log and the offset in nanoseconds.
@@ -25,17 +25,9 @@ pub struct Offsets {
 }
 
 impl Offsets {
-    /// Collects the offsets from `lines`.
-    #[must_use]
-    pub fn of(lines: &[Line]) -> Self {
-        let mut offsets = Self::default();
-        lines.iter().for_each(|line| offsets.add(line));
-        offsets
-    }
-
     /// Takes the next line of a log, and stores its offset if it has one. Every line must be passed, so that the
     /// positions are right.
-    pub fn add(&mut self, line: &Line) {
+    pub(crate) fn add(&mut self, line: &Line) {
         if let RecordBody::ClockOffset { name, offset_ns, error_ns } = &line.record.what {
             self.by_node
                 .entry(name.clone())
@@ -52,7 +44,7 @@ impl Offsets {
     /// The node's latest offset up to that line applies, or its first offset if the log has none that early. A node
     /// without any offset shares the master's clock.
     #[must_use]
-    pub fn correct(&self, position: usize, node: &str, at_ns: u64) -> Nanos {
+    pub(crate) fn correct(&self, position: usize, node: &str, at_ns: u64) -> Nanos {
         let offset = self.by_node.get(node).map_or(0, |offsets| {
             let earlier_count = offsets.partition_point(|(line, _)| *line <= position);
             offsets[earlier_count.saturating_sub(1)].1
@@ -65,7 +57,7 @@ impl Offsets {
 
     /// Counts the nodes that have a clock of their own, that is, whose offset or error bound is not zero.
     #[must_use]
-    pub fn foreign(&self) -> usize {
+    pub(crate) fn foreign(&self) -> usize {
         let shares_clock = |name: &String, offsets: &Vec<(usize, i64)>| {
             self.error_bounds_ns.get(name) == Some(&0) && offsets.iter().all(|(_, offset)| *offset == 0)
         };
@@ -78,7 +70,7 @@ impl Offsets {
     /// Returns the largest possible error between the timestamps of two nodes, which is the sum of the two largest
     /// error bounds.
     #[must_use]
-    pub fn pair_error_ns(&self) -> u64 {
+    pub(crate) fn pair_error_ns(&self) -> u64 {
         let mut errors: Vec<u64> = self.error_bounds_ns.values().copied().collect();
         errors.sort_unstable_by(|a, b| b.cmp(a));
         errors.iter().take(2).sum()
@@ -90,6 +82,12 @@ mod tests {
     use event_log::record::{MASTER, Record};
 
     use super::*;
+
+    fn offsets_of(lines: &[Line]) -> Offsets {
+        let mut offsets = Offsets::default();
+        lines.iter().for_each(|line| offsets.add(line));
+        offsets
+    }
 
     fn offset_line(name: &str, offset_ns: i64, error_ns: u64) -> Line {
         let what = RecordBody::ClockOffset { name: name.to_owned(), offset_ns, error_ns };
@@ -114,7 +112,7 @@ mod tests {
             offset_line("a", -20, 5),
             stopped,
         ];
-        let offsets = Offsets::of(&lines);
+        let offsets = offsets_of(&lines);
 
         assert_eq!(offsets.correct(0, "a", 100), 110);
         assert_eq!(offsets.correct(2, "a", 100), 110);
@@ -128,7 +126,7 @@ mod tests {
 
     #[test]
     fn nonsense_stamps_cannot_make_differences_overflow() {
-        let offsets = Offsets::of(&[offset_line("a", i64::MIN, 0), offset_line("b", i64::MAX, 0)]);
+        let offsets = offsets_of(&[offset_line("a", i64::MIN, 0), offset_line("b", i64::MAX, 0)]);
         let early = offsets.correct(5, "a", 0);
         let late = offsets.correct(5, "b", u64::MAX);
         assert!(late.checked_sub(early).is_some_and(|difference| difference > 0));
@@ -142,10 +140,10 @@ mod tests {
             offset_line("c", 0, 5),
             offset_line("b", 0, 1),
         ];
-        assert_eq!(Offsets::of(&lines).pair_error_ns(), 12);
-        assert_eq!(Offsets::of(&lines).foreign(), 3);
+        assert_eq!(offsets_of(&lines).pair_error_ns(), 12);
+        assert_eq!(offsets_of(&lines).foreign(), 3);
         assert_eq!(
-            Offsets::of(&[offset_line("a", 0, 0), offset_line("b", 5, 0)]).foreign(),
+            offsets_of(&[offset_line("a", 0, 0), offset_line("b", 5, 0)]).foreign(),
             1,
             "a shares the master's clock"
         );

@@ -11,7 +11,6 @@ use event_log::plan::RunKey;
 
 use crate::curves::Curve;
 use crate::label;
-use crate::load::LogExtras;
 use crate::metrics::cost::TrafficCost;
 use crate::metrics::timely::TimelyDeliveries;
 use crate::stats::{Interval, mean_sd, median, quantile};
@@ -56,9 +55,9 @@ pub(crate) struct FinishedClusters {
 }
 
 impl ClusterGroup {
-    /// Returns the groups of `study`, ordered by setting and then by size. `extras` holds the data of the log that
-    /// `study` lacks. `timely` has an entry for each run, which counts the deliveries that were due, in time and late.
-    pub(crate) fn from_study(study: &Study, extras: &LogExtras, timely: &[TimelyDeliveries]) -> Vec<Self> {
+    /// Returns the groups of `study`, ordered by setting and then by size.
+    pub(crate) fn from_study(study: &Study) -> Vec<Self> {
+        let timely = &study.timely;
         let mut groups = Vec::new();
         for (setting_index, setting) in study.settings.iter().enumerate() {
             for (size, run_indices) in runs_by_size(&study.experiment, &setting.runs) {
@@ -70,8 +69,8 @@ impl ClusterGroup {
                 groups.push(Self {
                     key: RunKey { size, setting: setting.name.clone() },
                     label: label::setting(&study.experiment.manifest.plan, &setting.name),
-                    program: extras.describe_program(&setting.name),
-                    cost: TrafficCost::from_runs(study, extras, run_indices),
+                    program: study.experiment.describe_program(&setting.name),
+                    cost: TrafficCost::from_runs(study, run_indices),
                     runs: run_indices.to_vec(),
                     setting: setting_index,
                     lost_to_sleepers: deliveries

@@ -11,24 +11,23 @@ use event_log::plan::{RunKey, Setting};
 
 use crate::curves::Curve;
 use crate::label;
-use crate::load::{Experiment, LogExtras, Run};
+use crate::load::{Experiment, Run};
 use crate::metrics::times::{SHARE_NAMES, SHARES};
 use crate::metrics::traffic::{NodeTraffic, per_node};
 use crate::plot::slug;
-use crate::slower::Side;
 use crate::stats::{Interval, rng};
 use crate::twosample::{
     Area, Distance, Test, Unit, area_between, distance, energy, holm, kolmogorov_smirnov, lag_one, mean_of, median_of,
 };
 
 /// The number of permutations behind the p-value of each test. The area between the mean curves uses a fifth of them.
-pub const PERMUTATIONS: usize = 9_999;
+pub(crate) const PERMUTATIONS: usize = 9_999;
 
 /// The number of bootstrap replicates behind each interval.
 const BOOTSTRAP_REPLICATES: usize = 4_000;
 
 /// The significance level of the tests: the accepted probability of a false alarm.
-pub const LEVEL: f64 = 0.05;
+pub(crate) const LEVEL: f64 = 0.05;
 
 /// The comparison of two results, or of two sets of results.
 #[derive(Debug, Clone)]
@@ -102,27 +101,6 @@ impl Comparison {
     /// Panics if a side has no result.
     #[must_use]
     pub fn of(sides: [&[Experiment]; 2]) -> Self {
-        let extras: Vec<LogExtras> = sides
-            .into_iter()
-            .flatten()
-            .map(|result| LogExtras::without_extensions(&result.manifest))
-            .collect();
-        Self::with_extras(sides, &extras.iter().collect::<Vec<_>>())
-    }
-
-    /// Compares two sides as [`of`](Self::of) does, and adds notes on settings that have their own program or protocol.
-    ///
-    /// # Panics
-    /// Panics if a side has no result.
-    #[must_use]
-    pub fn of_sides(a: &Side, b: &Side) -> Self {
-        let extras: Vec<&LogExtras> = a.results().chain(b.results()).map(|(_, extras)| extras).collect();
-        Self::with_extras([a.experiments(), b.experiments()], &extras)
-    }
-
-    /// Compares the two sides. `extras` has an entry for each result, those of the first side first. An entry holds
-    /// what an `Experiment` lacks, such as the program and protocol of each setting.
-    fn with_extras(sides: [&[Experiment]; 2], extras: &[&LogExtras]) -> Self {
         let first_manifests = sides.map(|side| &side.first().expect("a side has a result").manifest);
         let mut names = if first_manifests[0].backend == first_manifests[1].backend {
             first_manifests.map(|manifest| manifest.name.clone())
@@ -131,7 +109,7 @@ impl Comparison {
         };
 
         let all_results = || sides.into_iter().flatten();
-        let mut notes = configuration_notes(&all_results().zip(extras.iter().copied()).collect::<Vec<_>>());
+        let mut notes = configuration_notes(&all_results().collect::<Vec<_>>());
         let mut commits: Vec<&str> = all_results().map(|result| result.manifest.commit.as_str()).collect();
         commits.sort_unstable();
         commits.dedup();
@@ -193,35 +171,41 @@ impl Comparison {
 
 /// Returns notes that warn the reader if the results' nodes were configured differently, used a behaviour that has
 /// since been removed, or ran another program than Hearsay.
-fn configuration_notes(results: &[(&Experiment, &LogExtras)]) -> Vec<String> {
-    // The released part of a plan is the part that the public type `Plan` can hold.
-    let removed = |extras: &LogExtras| event_log::compat::manifest::removed(extras.plan.as_released());
+fn configuration_notes(results: &[&Experiment]) -> Vec<String> {
     // Returns true if the plans that run Hearsay in this setting differ in protocol, traffic or removed behaviour.
     let differs = |name: &str| {
         let configurations: Vec<_> = results
             .iter()
-            .map(|(_, extras)| extras)
-            .filter(|extras| {
-                extras.plan.as_released().setting(name).is_some() && extras.describe_program(name).is_none()
+            .filter(|experiment| {
+                experiment.plan().setting(name).is_some() && experiment.describe_program(name).is_none()
             })
-            .map(|extras| (extras.plan.protocol(name), extras.plan.traffic(name), removed(extras)))
+            .map(|experiment| {
+                (
+                    experiment.plan().protocol_of(name),
+                    experiment.plan().traffic_of(name),
+                    experiment.plan().removed_behaviour(),
+                )
+            })
             .collect();
         configurations.windows(2).any(|pair| pair[0] != pair[1])
     };
 
     let mut notes = Vec::new();
-    let (_, first_extras) = results[0];
-    let settings = &first_extras.plan.plan.settings;
+    let settings = &results[0].plan().settings;
     if settings.iter().any(|setting| differs(&setting.name)) {
         notes.push("The plans configure the protocol differently, which may explain a difference.".to_owned());
     }
 
-    for (Experiment { manifest, .. }, extras) in results {
+    for experiment in results {
+        let manifest = &experiment.manifest;
         notes.extend(
-            removed(extras).map(|behaviour| format!("{} was made with {behaviour}, which was removed.", manifest.name)),
+            experiment
+                .plan()
+                .removed_behaviour()
+                .map(|behaviour| format!("{} was made with {behaviour}, which was removed.", manifest.name)),
         );
         notes.extend(manifest.plan.settings.iter().filter_map(|Setting { name, .. }| {
-            let program = extras.describe_program(name)?;
+            let program = experiment.describe_program(name)?;
             Some(format!("{}: the nodes of \"{name}\" ran {program}.", manifest.name))
         }));
     }

@@ -21,7 +21,7 @@ use crate::stats::quantile;
 /// The nodes of a cluster, grouped by whether an event had to reach them. A `StayId` identifies a node from one start
 /// to its end.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Audience {
+pub(crate) struct Audience {
     /// Nodes that were in the cluster and awake throughout, the origin included.
     pub awake: Vec<StayId>,
     /// Nodes that were in the cluster throughout but slept at some time. They are expected to catch up.
@@ -34,7 +34,7 @@ pub struct Audience {
 /// Returns the time at which the master, which conducts the experiment, stopped waiting for `event`. If the log does
 /// not record that time, returns the end of the run.
 #[must_use]
-pub fn waited_until(run: &Run, event: &Event) -> Nanos {
+pub(crate) fn waited_until(run: &Run, event: &Event) -> Nanos {
     event
         .settled
         .as_ref()
@@ -55,7 +55,7 @@ pub(crate) fn delivery_deadline(experiment: &Experiment, run: &Run, event: &Even
 
 /// Sorts the nodes of the cluster by whether `event` had to reach them.
 #[must_use]
-pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
+pub(crate) fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
     let until = delivery_deadline(experiment, run, event);
     let naps = run
         .naps()
@@ -173,7 +173,7 @@ impl Curve {
     /// Builds the curve of the applications that run on the nodes. An application counts as informed when it first
     /// records a note between the start of `event` and the start of the next event.
     #[must_use]
-    pub fn of_notes(experiment: &Experiment, run: &Run, event: &Event) -> Self {
+    pub(crate) fn of_notes(experiment: &Experiment, run: &Run, event: &Event) -> Self {
         let next_start = run
             .events
             .iter()
@@ -218,7 +218,7 @@ impl Curve {
     /// Returns the time at which the share `q` of the expected nodes was informed, which is the time of receipt number
     /// ⌈q·expected⌉. Returns `f64::INFINITY` if fewer nodes were ever informed.
     #[must_use]
-    pub fn time_to(&self, q: f64) -> f64 {
+    pub(crate) fn time_to(&self, q: f64) -> f64 {
         // The tolerance keeps 0.9·10 from becoming node 10, because 0.9 has no exact binary form.
         let rank = ((q * self.expected as f64 - 1e-9).ceil() as usize).max(1);
         self.reached_ms.get(rank - 1).copied().unwrap_or(f64::INFINITY)
@@ -226,13 +226,13 @@ impl Curve {
 
     /// Returns the share of the expected nodes that were informed at `ms`.
     #[must_use]
-    pub fn share_at(&self, ms: f64) -> f64 {
+    pub(crate) fn share_at(&self, ms: f64) -> f64 {
         self.reached_ms.partition_point(|time| *time <= ms) as f64 / self.expected.max(1) as f64
     }
 
     /// Returns the number of nodes, expected or not, that were informed at `ms`.
     #[must_use]
-    pub fn informed_at(&self, ms: f64) -> usize {
+    pub(crate) fn informed_at(&self, ms: f64) -> usize {
         self.all_ms.partition_point(|time| *time <= ms)
     }
 }
@@ -286,7 +286,7 @@ impl Band {
 /// The end is the latest time at which an expected node received an event, plus a margin of 4 %. That time is capped at
 /// three times the median of the events' last receipts, so that one late event does not compress all others.
 #[must_use]
-pub fn axis_end(curves: &[Curve]) -> (f64, usize) {
+pub(crate) fn axis_end(curves: &[Curve]) -> (f64, usize) {
     let mut last_receipts: Vec<f64> = curves
         .iter()
         .filter_map(|curve| curve.reached_ms.last().copied())

@@ -7,14 +7,11 @@ use std::path::Path;
 
 use crate::curves::audience;
 use crate::load::Gone;
-use crate::metrics::departures::DepartedNode;
-use crate::metrics::timely::TimelyDeliveries;
 use crate::metrics::times::SHARE_NAMES;
 use crate::study::Study;
 
 /// The way in which CSV files write names and other text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub enum Names {
     /// Text that a spreadsheet would run as a formula, such as `+retries`, gets an apostrophe before it.
     #[default]
@@ -40,15 +37,7 @@ impl Names {
 ///
 /// # Errors
 /// Fails if the file cannot be written.
-pub fn curves(study: &Study, path: &Path) -> Result<(), csv::Error> {
-    curves_with(study, path, Names::Escaped)
-}
-
-/// Same as [`curves`], with escaped or plain names.
-///
-/// # Errors
-/// Fails if the file cannot be written.
-pub fn curves_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error> {
+pub fn curves(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error> {
     let mut out = csv::Writer::from_path(path)?;
     out.write_record(["run", "size", "setting", "event", "time_s", "informed"])?;
 
@@ -77,25 +66,8 @@ pub fn curves_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::
 ///
 /// # Errors
 /// Fails if the file cannot be written.
-pub fn times(study: &Study, path: &Path) -> Result<(), csv::Error> {
-    times_with(study, path, Names::Escaped)
-}
-
-/// Same as [`times`], with escaped or plain names.
-///
-/// # Errors
-/// Fails if the file cannot be written.
-pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error> {
-    write_times(study, &TimelyDeliveries::of_all_runs(&study.experiment), path, names)
-}
-
-/// Same as [`times_with`], for a caller that already has `timely`, the deliveries in time of each run.
-pub(crate) fn write_times(
-    study: &Study,
-    timely: &[TimelyDeliveries],
-    path: &Path,
-    names: Names,
-) -> Result<(), csv::Error> {
+pub fn times(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error> {
+    let timely = &study.timely;
     let mut out = csv::Writer::from_path(path)?;
     let mut header: Vec<String> = [
         "run",
@@ -156,12 +128,8 @@ pub(crate) fn write_times(
 
 /// Writes `departures.csv`. Each leave or crash has one row at time 0, and one row for each surviving node that learns
 /// of it. `departed` holds the departures of each run.
-pub(crate) fn write_departures(
-    study: &Study,
-    departed: &[Vec<DepartedNode>],
-    path: &Path,
-    names: Names,
-) -> Result<(), csv::Error> {
+pub(crate) fn departures(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error> {
+    let departed = &study.departed;
     let mut out = csv::Writer::from_path(path)?;
     out.write_record([
         "run",

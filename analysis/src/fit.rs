@@ -28,7 +28,7 @@ pub enum Law {
 impl Law {
     /// Returns the term that the law is linear in, log2 N or log2 log2 N, for N = `nodes`.
     #[must_use]
-    pub fn variable(self, nodes: f64) -> f64 {
+    pub(crate) fn variable(self, nodes: f64) -> f64 {
         match self {
             Self::Log => nodes.log2(),
             Self::LogLog => nodes.log2().log2(),
@@ -114,7 +114,7 @@ pub struct Comparison {
 
 /// The number of bootstrap replicates for the coefficients, and also the number of data sets that are drawn from each
 /// law to estimate the power.
-pub const REPLICATES: usize = 1000;
+pub(crate) const REPLICATES: usize = 1000;
 
 /// The minimum number of events that a size needs to take part in the fit.
 const EVENTS_MIN: usize = 3;
@@ -183,7 +183,7 @@ pub fn compare(sizes: &[SizeTimes], seed: u64, label: &str) -> Result<Comparison
 
 /// The conclusion from comparing the two laws.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Conclusion {
+pub(crate) enum Conclusion {
     /// There are only two sizes, and both laws pass exactly through them.
     TwoSizes,
     /// Data like these would prefer the wrong law too often.
@@ -195,14 +195,14 @@ pub enum Conclusion {
 }
 
 /// A caveat that holds for every comparison.
-pub const CAVEAT: &str = "Even where the data decide between these two curves, they do not decide about the law as such: over a few \
-    doublings of N a third law, or a log N spread with a log log N end phase, can lie closer to either curve than the curves lie to each \
-    other. More events sharpen the medians; only larger N separate the laws.";
+pub(crate) const CAVEAT: &str = "Even where the data decide between these two curves, they do not decide about the law \
+    as such: over a few doublings of N a third law, or a log N spread with a log log N end phase, can lie closer to \
+    either curve than the curves lie to each other. More events sharpen the medians; only larger N separate the laws.";
 
 impl Comparison {
     /// Concludes which law the data prefer, or why they cannot decide.
     #[must_use]
-    pub fn conclusion(&self) -> Conclusion {
+    pub(crate) fn conclusion(&self) -> Conclusion {
         if self.points.len() == 2 {
             Conclusion::TwoSizes
         } else if self.log_mistaken.max(self.loglog_mistaken) > 0.05 {

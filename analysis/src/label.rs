@@ -15,7 +15,7 @@ pub(crate) fn setting(plan: &Plan, name: &str) -> String {
     let Some(network) = plan
         .setting(name)
         .filter(|_| name == DEFAULT_SETTING)
-        .map(|setting| plan.network(setting))
+        .map(|setting| plan.network_of(&setting.name))
     else {
         return name.to_owned();
     };

@@ -4,8 +4,8 @@
 //! This crate only reads logs: it talks neither to the nodes nor to the master that conducts the experiment, and reads
 //! no clock. [`load`] turns the lines of a log into a model of what happened, and [`curves`] and [`metrics`] measure
 //! that model. [`fit`] and [`theory`] relate the measured times to the number of nodes N. [`plot`] and [`report`] show
-//! the results. All random numbers are seeded by the log, so a log always gives the same report. [`result`] runs all
-//! these steps for a result folder, and [`answer`] draws the figures of `experiments/FINDINGS.md`.
+//! the results. All random numbers are seeded by the log, so a log always gives the same report. [`answer`]
+//! draws the figures of `experiments/FINDINGS.md`.
 //!
 //! [`compare`] compares two logs, with the statistics in [`twosample`]. [`slower`] and [`unfinished`] turn such a
 //! comparison into checks that pass or fail. [`goodness`] compares any number of logs with a theoretical model, and
@@ -38,7 +38,6 @@ pub mod parts;
 pub mod peers;
 pub mod plot;
 pub mod report;
-pub mod result;
 mod simulated;
 pub mod slower;
 pub mod stats;

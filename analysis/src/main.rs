@@ -10,12 +10,12 @@ use analysis::compare::Comparison;
 use analysis::export::Names;
 use analysis::goodness::{self, Goodness};
 use analysis::laws;
-use analysis::load::{Experiment, load, load_plain};
+use analysis::load::{Experiment, folder_of, load, load_plain};
 use analysis::peers::Peers;
 use analysis::plot::Titles;
-use analysis::report::{Options, comparison};
-use analysis::result::{Analysis, folder_of};
+use analysis::report::{self, Options, comparison, terminal};
 use analysis::slower::{Side, Tolerance, Verdict, judge};
+use analysis::study::Study;
 use analysis::unfinished::{self, Unfinished};
 use clap::{Args, Parser, Subcommand};
 
@@ -66,10 +66,8 @@ struct CsvArguments {
 
 impl CsvArguments {
     fn report_options(self, titles: Titles) -> Options {
-        let mut options = Options::default();
-        options.titles = titles;
-        options.names = if self.plain_names { Names::Plain } else { Names::Escaped };
-        options
+        let names = if self.plain_names { Names::Plain } else { Names::Escaped };
+        Options { titles, names }
     }
 }
 
@@ -204,16 +202,13 @@ fn report_failure(message: &str, code: u8) -> ExitCode {
 }
 
 /// Prints the summary of a report, a note on each retired option that its plan used, and the path of its HTML page.
-fn print_summary(analysis: &Analysis, page: &Path) -> std::io::Result<()> {
+fn print_summary(study: &Study, page: &Path) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
-    let study = analysis.study();
-    write!(out, "{}", analysis.terminal())?;
-    // The manifest keeps the retired options at the end of the plan's question.
-    let (_, retired_options) = event_log::compat::manifest::split_question(&study.experiment.manifest.plan);
-    for setting in retired_options {
+    write!(out, "{}", terminal::render(study))?;
+    for setting in &study.experiment.plan().retired {
         writeln!(
             out,
-            "This result was made with {setting}, which is retired: see docs/compatibility.md."
+            "This result was made with {setting}, which is retired: see docs/upgrading.md."
         )?;
     }
     writeln!(out, "report: {}", page.display())
@@ -221,20 +216,18 @@ fn print_summary(analysis: &Analysis, page: &Path) -> std::io::Result<()> {
 
 /// Writes the report of one result into `out`, or into the result's own folder, and prints its summary.
 fn write_report(result: &Path, out: Option<&Path>, options: Options) -> Result<(), String> {
-    let analysis = Analysis::read(result).map_err(|error| error.to_string())?;
+    let study = Study::read(result).map_err(|error| error.to_string())?;
     let folder = out.map_or_else(|| folder_of(result), Path::to_path_buf);
-    let page = analysis
-        .write_with_options(&folder, options)
-        .map_err(|error| error.to_string())?;
+    let page = report::write(&study, &folder, options).map_err(|error| error.to_string())?;
 
     // The report has already been written, so a closed standard output is not a failure.
-    let _ = print_summary(&analysis, &page);
+    let _ = print_summary(&study, &page);
     Ok(())
 }
 
 /// Draws the figures of `FINDINGS.md`, and prints their paths.
 fn run_answer(tables: &Path, out: &Path, titles: Titles) -> Result<(), String> {
-    for path in analysis::answer::write_with(tables, out, titles)? {
+    for path in analysis::answer::write(tables, out, titles)? {
         let _ = writeln!(std::io::stdout(), "{}", path.display());
     }
     Ok(())
@@ -307,9 +300,7 @@ fn run_peers(ours: &[PathBuf], theirs: &[PathBuf], name: &str, out: &Path, optio
     let theirs = load_experiments(theirs)?;
 
     let compared = Peers::of(["hearsay".to_owned(), name.to_owned()], [&ours, &theirs]);
-    let page = compared
-        .write_with_options(out, options)
-        .map_err(|error| error.to_string())?;
+    let page = compared.write(out, options).map_err(|error| error.to_string())?;
     let _ = writeln!(std::io::stdout().lock(), "report: {}", page.display());
     Ok(())
 }
@@ -331,7 +322,7 @@ fn run_compare(arguments: &CompareArguments) -> Result<Vec<String>, String> {
         .fail_if_slower
         .map_or(Ok(Vec::new()), |tolerance| judge(&first, &second, tolerance))?;
     let unfinished = Unfinished::all(&first, &second);
-    let compared = Comparison::of_sides(&first, &second);
+    let compared = Comparison::of([first.experiments(), second.experiments()]);
 
     let last_result = arguments.b.last().expect("one is required");
     let folder = arguments
@@ -339,7 +330,7 @@ fn run_compare(arguments: &CompareArguments) -> Result<Vec<String>, String> {
         .clone()
         .unwrap_or_else(|| folder_of(last_result).join("comparison"));
     let options = arguments.csv_files.report_options(arguments.figures.titles());
-    let page = comparison::write_with_options(&compared, &verdicts, &unfinished, &folder, options);
+    let page = comparison::write(&compared, &verdicts, &unfinished, &folder, options);
     let page = page.map_err(|error| error.to_string())?;
 
     let lines: Vec<String> = if verdicts.is_empty() {

@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use event_log::folder::RECORDS;
-use event_log::read::extended_manifest_of;
+use event_log::read::manifest_of;
 
-use crate::result::folder_of;
+use crate::load::folder_of;
 use crate::simulated;
 
 /// Joins the parts at `given` into a new result in the folder `out`, and returns the new result's folder. Each path is
@@ -48,7 +48,7 @@ fn find_parts(path: &Path) -> Result<Vec<PathBuf>, String> {
     for entry in fs::read_dir(path).map_err(describe_error)? {
         let folder = entry.map_err(describe_error)?.path();
         // A part whose log has no manifest yet is skipped here, and the merge then reports it as missing.
-        let is_part = extended_manifest_of(&folder.join(RECORDS)).is_ok_and(|manifest| manifest.part.is_some());
+        let is_part = manifest_of(&folder.join(RECORDS)).is_ok_and(|manifest| manifest.part.is_some());
         // `latest` is a link to the newest result, which would otherwise be counted twice.
         if is_part && !folder.ends_with("latest") {
             parts.push(folder);

@@ -141,15 +141,7 @@ impl Peers {
     ///
     /// # Errors
     /// [`ReportError`].
-    pub fn write(&self, folder: &Path) -> Result<PathBuf, ReportError> {
-        self.write_with_options(folder, Options::default())
-    }
-
-    /// Writes the report as [`write`](Self::write) does, with the given options for its figures and CSV files.
-    ///
-    /// # Errors
-    /// [`ReportError`].
-    pub fn write_with_options(&self, folder: &Path, options: Options) -> Result<PathBuf, ReportError> {
+    pub fn write(&self, folder: &Path, options: Options) -> Result<PathBuf, ReportError> {
         self.build_page()?.write(self.title(), folder, "peers", options)
     }
 

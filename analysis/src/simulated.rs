@@ -13,7 +13,7 @@ use event_log::plan::{Backend, RunKey};
 
 use crate::clusters::{CLUSTERS_MIN, prediction_interval};
 use crate::input;
-use crate::load::LogExtras;
+use crate::load::Experiment;
 use crate::stats::{Interval, percentile_interval};
 
 /// Name of the file in a result folder.
@@ -83,16 +83,13 @@ impl fmt::Display for NoBandReason {
     }
 }
 
-/// Reads the bands of the result in `folder`. `extras` tells which settings ran another program than Hearsay.
-pub(crate) fn read_bands(
-    folder: &Path,
-    manifest: &Manifest,
-    extras: &LogExtras,
-) -> Result<SimulatedBands, NoBandReason> {
+/// Reads the bands of `experiment` from its result `folder`.
+pub(crate) fn read_bands(folder: &Path, experiment: &Experiment) -> Result<SimulatedBands, NoBandReason> {
+    let manifest = &experiment.manifest;
     let settings = &manifest.plan.settings;
     if settings
         .iter()
-        .all(|setting| extras.describe_program(&setting.name).is_some())
+        .all(|setting| experiment.describe_program(&setting.name).is_some())
     {
         return Err(NoBandReason::Program);
     }

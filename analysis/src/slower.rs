@@ -14,7 +14,7 @@ use event_log::plan::RunKey;
 use event_log::read::ReadError;
 
 use crate::clusters::{CLUSTERS_MIN, geometric_mean_ratio};
-use crate::load::{Experiment, LogExtras, Outcome, load_extended};
+use crate::load::{Experiment, Outcome, load};
 use crate::metrics::timely::TimelyDeliveries;
 use crate::stats::{Interval, median};
 use crate::unfinished::Unfinished;
@@ -42,8 +42,6 @@ impl FromStr for Tolerance {
 #[derive(Debug, Clone)]
 pub struct Side {
     experiments: Vec<Experiment>,
-    /// For each of `experiments`, the parts of its log that an `Experiment` does not hold.
-    extras: Vec<LogExtras>,
 }
 
 impl Side {
@@ -52,8 +50,8 @@ impl Side {
     /// # Errors
     /// Returns a [`ReadError`] if a result cannot be read.
     pub fn read(paths: &[PathBuf]) -> Result<Self, ReadError> {
-        let (experiments, extras) = paths.iter().map(|path| load_extended(path)).collect::<Result<_, _>>()?;
-        Ok(Self { experiments, extras })
+        let experiments = paths.iter().map(|path| load(path)).collect::<Result<_, _>>()?;
+        Ok(Self { experiments })
     }
 
     /// Returns the results.
@@ -62,25 +60,20 @@ impl Side {
         &self.experiments
     }
 
-    /// Returns each result together with the parts of its log that an `Experiment` does not hold.
-    pub(crate) fn results(&self) -> impl Iterator<Item = (&Experiment, &LogExtras)> {
-        self.experiments.iter().zip(&self.extras)
-    }
-
     /// Returns the seed and the median time (milliseconds) of each cluster whose run is complete, by size and setting.
     /// Every planned size and setting has an entry, even if it has no such cluster.
     fn cluster_medians(&self) -> BTreeMap<&RunKey, Vec<(u64, f64)>> {
-        let planned = self.extras.iter().flat_map(|extras| &extras.planned_runs);
+        let planned = self.experiments.iter().flat_map(|experiment| &experiment.planned_runs);
         let mut clusters: BTreeMap<_, _> = planned.map(|run| (&run.key, Vec::new())).collect();
 
-        for (experiment, extras) in self.results() {
+        for experiment in &self.experiments {
             for run in experiment.runs.iter().filter(|run| run.outcome == Outcome::Complete) {
                 // An event that did not reach all nodes in time has an infinite time.
                 let median_ms = median(&TimelyDeliveries::from_run(experiment, run).all_know_ms());
                 clusters
                     .entry(&run.key)
                     .or_default()
-                    .extend(median_ms.map(|ms| (extras.cluster_seed(experiment, run.index), ms)));
+                    .extend(median_ms.map(|ms| (experiment.cluster_seed(run.index), ms)));
             }
         }
 

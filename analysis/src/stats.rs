@@ -49,7 +49,7 @@ pub fn quantile(sample: &mut [f64], q: f64) -> Option<f64> {
 
 /// Same as [`quantile`] for a sorted sample.
 #[must_use]
-pub fn quantile_sorted(sorted: &[f64], q: f64) -> Option<f64> {
+pub(crate) fn quantile_sorted(sorted: &[f64], q: f64) -> Option<f64> {
     let last = sorted.len().checked_sub(1)?;
     let position = q.clamp(0.0, 1.0) * last as f64;
     let low = position.floor() as usize;
@@ -75,7 +75,7 @@ pub fn median(sample: &[f64]) -> Option<f64> {
 /// Returns the arithmetic mean and the standard deviation (divisor n − 1). `None` if there are fewer than two
 /// values.
 #[must_use]
-pub fn mean_sd(sample: &[f64]) -> Option<(f64, f64)> {
+pub(crate) fn mean_sd(sample: &[f64]) -> Option<(f64, f64)> {
     if sample.len() < 2 {
         return None;
     }
@@ -90,7 +90,7 @@ pub fn mean_sd(sample: &[f64]) -> Option<(f64, f64)> {
 ///
 /// # Panics
 /// Panics if `sample` is empty.
-pub fn bootstrap_medians(sample: &[f64], replicates: usize, rng: &mut impl Rng) -> Vec<f64> {
+pub(crate) fn bootstrap_medians(sample: &[f64], replicates: usize, rng: &mut impl Rng) -> Vec<f64> {
     let mut resample = vec![0.0; sample.len()];
     let mut medians: Vec<f64> = (0..replicates)
         .map(|_| {
@@ -105,7 +105,7 @@ pub fn bootstrap_medians(sample: &[f64], replicates: usize, rng: &mut impl Rng) 
 
 /// Returns the middle 95 % of sorted bootstrap replicates (percentile interval). `None` without replicates.
 #[must_use]
-pub fn percentile_interval(sorted: &[f64]) -> Option<Interval> {
+pub(crate) fn percentile_interval(sorted: &[f64]) -> Option<Interval> {
     Some(Interval {
         low: quantile_sorted(sorted, 0.025)?,
         high: quantile_sorted(sorted, 0.975)?,
@@ -134,7 +134,7 @@ impl Line {
 /// Fits a line to points (x, y, variance of y) by weighted least squares. `None` if the points do not determine a
 /// line: fewer than two different `x`, or a variance that is not positive and finite.
 #[must_use]
-pub fn weighted_line(points: &[(f64, f64, f64)]) -> Option<Line> {
+pub(crate) fn weighted_line(points: &[(f64, f64, f64)]) -> Option<Line> {
     if !points
         .iter()
         .all(|(x, y, v)| x.is_finite() && y.is_finite() && *v > 0.0 && v.is_finite())
@@ -163,7 +163,7 @@ pub fn weighted_line(points: &[(f64, f64, f64)]) -> Option<Line> {
 /// Returns Akaike's criterion of a model with `parameters` fitted to data of known variance: χ² + 2·parameters. A
 /// constant that all models of the same data share is left out.
 #[must_use]
-pub fn aic(chi2: f64, parameters: usize) -> f64 {
+pub(crate) fn aic(chi2: f64, parameters: usize) -> f64 {
     chi2 + 2.0 * parameters as f64
 }
 
@@ -171,14 +171,14 @@ pub fn aic(chi2: f64, parameters: usize) -> f64 {
 /// binomial z, which assumes that all trials have the same probability. With unequal probabilities the true variance is
 /// smaller, so the result is too close to 0. Returns `None` if the outcome is certain.
 #[must_use]
-pub fn binomial_z(count: u64, trials: u64, expected: f64) -> Option<f64> {
+pub(crate) fn binomial_z(count: u64, trials: u64, expected: f64) -> Option<f64> {
     let variance = expected * (1.0 - expected / trials as f64);
     (trials > 0 && variance > 0.0).then(|| (count as f64 - expected) / variance.sqrt())
 }
 
 /// Returns Wilson's 95 % interval for a probability, from `count` successes in `trials`. `None` without trials.
 #[must_use]
-pub fn wilson(count: u64, trials: u64) -> Option<Interval> {
+pub(crate) fn wilson(count: u64, trials: u64) -> Option<Interval> {
     /// The 97.5 % quantile of the standard normal distribution.
     const Z: f64 = 1.959_963_985;
 
@@ -201,7 +201,7 @@ pub fn wilson(count: u64, trials: u64) -> Option<Interval> {
 /// their distribution functions and the asymptotic p-value, with Stephens's correction for small samples. `None` if
 /// a sample is empty.
 #[must_use]
-pub fn kolmogorov_smirnov(a: &[f64], b: &[f64]) -> Option<(f64, f64)> {
+pub(crate) fn kolmogorov_smirnov(a: &[f64], b: &[f64]) -> Option<(f64, f64)> {
     if a.is_empty() || b.is_empty() {
         return None;
     }

@@ -5,15 +5,24 @@
 //! prediction of a model.
 
 use std::net::SocketAddr;
+use std::path::Path;
 
-use event_log::plan::Setting;
+use event_log::plan::{RunKey, Setting};
+use event_log::read::ReadError;
 
+use crate::clusters::ClusterGroup;
+use crate::fanouts::{self, SimulatedFanout};
 use crate::fit::{Comparison, SizeTimes, compare};
 use crate::label;
-use crate::load::{Experiment, LogExtras, Run};
+use crate::load::{Experiment, Run, folder_of, load};
 use crate::metrics::RunMetrics;
+use crate::metrics::departures::DepartedNode;
+use crate::metrics::exposure::FaultExposure;
+use crate::metrics::quantities::Observations;
+use crate::metrics::timely::TimelyDeliveries;
 use crate::metrics::times::{SHARE_NAMES, SHARES};
 use crate::plot::slug;
+use crate::simulated::{self, Band, NoBandReason, SimulatedBands};
 use crate::stats::{kolmogorov_smirnov, median, rng};
 use crate::theory;
 use crate::theory::phases::Model;
@@ -27,6 +36,20 @@ pub struct Study {
     pub metrics: Vec<RunMetrics>,
     /// Each setting that has a run with events, in the order of the plan.
     pub settings: Vec<SettingStudy>,
+    /// The ranges of the simulated clusters' times (the *bands*), or the reason why there are none.
+    pub(crate) simulated: Result<SimulatedBands, NoBandReason>,
+    /// For each run, the deliveries that were made within the plan's time limit.
+    pub(crate) timely: Vec<TimelyDeliveries>,
+    /// For each run, its leaves and crashes. A list is empty if the run's nodes do not record the states of members.
+    pub(crate) departed: Vec<Vec<DepartedNode>>,
+    /// For each run and each of its faults, how many events spread while the fault was in effect.
+    pub(crate) exposure: Vec<Vec<FaultExposure>>,
+    /// The measured clusters, grouped by setting and size.
+    pub(crate) groups: Vec<ClusterGroup>,
+    /// For each setting and size, the observations of the quantities that papers print.
+    pub(crate) observations: Vec<Observations>,
+    /// The times of larger simulated clusters with several fan-outs, or a warning if their file is unusable.
+    pub(crate) fanouts: Result<Vec<SimulatedFanout>, String>,
 }
 
 /// The measurements of one setting over all cluster sizes.
@@ -63,7 +86,7 @@ pub struct Prediction {
 pub struct PredictedSize {
     /// Number of nodes.
     pub size: u32,
-    /// Medians of the simulated times in the order of [`SHARES`], milliseconds.
+    /// Medians of the simulated times in the order of `SHARES`, milliseconds.
     pub medians_ms: [f64; 4],
     /// Kolmogorov-Smirnov distance between measured and simulated times, and its p-value, in the same order.
     pub tests: [(f64, f64); 4],
@@ -80,22 +103,98 @@ fn simulated_event_count(size: u32) -> usize {
 }
 
 impl Study {
-    /// Measures all runs of `experiment`. An `Experiment` does not hold all parts of a plan: it lacks a setting's own
-    /// protocol or program, for example. Use [`Analysis`](crate::result::Analysis) to take them into account.
-    #[must_use]
-    pub fn of(experiment: Experiment) -> Self {
-        let extras = LogExtras::without_extensions(&experiment.manifest);
-        Self::with_extras(experiment, &extras)
+    /// Reads and measures the result at `path`, which is a result folder or its log, with the times of simulated
+    /// clusters beside it.
+    ///
+    /// # Errors
+    /// Returns a [`ReadError`] if the log cannot be read. An unusable file of simulated times only causes a warning.
+    pub fn read(path: &Path) -> Result<Self, ReadError> {
+        let experiment = load(path)?;
+        let folder = folder_of(path);
+        Ok(Self {
+            simulated: simulated::read_bands(&folder, &experiment),
+            fanouts: fanouts::read(&folder),
+            ..Self::of(experiment)
+        })
     }
 
-    /// Same as [`of`](Self::of), but also uses `extras`, the parts of the log that an `Experiment` does not hold.
-    pub(crate) fn with_extras(experiment: Experiment, extras: &LogExtras) -> Self {
-        let metrics: Vec<RunMetrics> = experiment
-            .runs
+    /// Measures all runs of `experiment`.
+    #[must_use]
+    pub fn of(experiment: Experiment) -> Self {
+        let runs = &experiment.runs;
+        let metrics: Vec<RunMetrics> = runs.iter().map(|run| RunMetrics::of(&experiment, run)).collect();
+        let timely = TimelyDeliveries::of_all_runs(&experiment);
+        let mut departed: Vec<Vec<DepartedNode>> = runs
             .iter()
-            .map(|run| RunMetrics::with_extras(&experiment, extras, run))
+            .map(|run| DepartedNode::all_in_run(&experiment, run))
+            .collect();
+        let mut exposure: Vec<Vec<FaultExposure>> = (0..runs.len())
+            .map(|index| FaultExposure::all_in_run(&experiment, &runs[index], &timely[index], &departed[index]))
             .collect();
 
+        // If the nodes do not record the states of members, it is unknown when they noticed a leave or crash.
+        // `unnoticed` is the number of events that met such a fault before all surviving nodes knew of it.
+        for (index, run) in runs.iter().enumerate() {
+            if !experiment.has_membership(&run.key.setting) {
+                departed[index].clear();
+                exposure[index].iter_mut().for_each(|fault| fault.unnoticed = None);
+            }
+        }
+
+        let mut study = Self {
+            settings: SettingStudy::all(&experiment, &metrics),
+            observations: Observations::all(&experiment, &timely, &departed),
+            simulated: Err(NoBandReason::from_manifest(&experiment.manifest)),
+            fanouts: Ok(Vec::new()),
+            groups: Vec::new(),
+            experiment,
+            metrics,
+            timely,
+            departed,
+            exposure,
+        };
+        study.groups = ClusterGroup::from_study(&study);
+        study
+    }
+
+    /// Returns the simulated band of a size and setting. A setting that ran another program than Hearsay has none.
+    pub(crate) fn band(&self, key: &RunKey) -> Option<&Band> {
+        self.simulated
+            .as_ref()
+            .ok()?
+            .get(key)
+            .filter(|_| self.experiment.describe_program(&key.setting).is_none())
+    }
+
+    /// Returns the times of larger simulated clusters, which most results do not have.
+    pub(crate) fn simulated_fanouts(&self) -> &[SimulatedFanout] {
+        self.fanouts.as_deref().unwrap_or_default()
+    }
+
+    /// Returns true if an event did not reach all its nodes in time.
+    pub(crate) fn has_unfinished_events(&self) -> bool {
+        self.timely.iter().any(|run| run.in_time < run.due)
+    }
+
+    /// Returns true if any nodes with events ran another program than Hearsay.
+    pub(crate) fn has_programs(&self) -> bool {
+        self.groups.iter().any(|group| group.program.is_some())
+    }
+
+    /// Returns true if the settings are alternatives to be compared, so that the first one is not the reference for the
+    /// others. That is the case if there are several settings, and the plan has other programs, protocols for single
+    /// settings, or a sweep.
+    pub(crate) fn compares_settings(&self) -> bool {
+        let plan = self.experiment.plan();
+        let has_rivals = self.has_programs() || plan.settings.iter().any(|setting| setting.protocol.is_some());
+        // `group.setting` is an index, so a value above 0 shows that there is a second setting.
+        (has_rivals || plan.swept_key.is_some()) && self.groups.iter().any(|group| group.setting > 0)
+    }
+}
+
+impl SettingStudy {
+    /// Measures each setting that has a run with events.
+    fn all(experiment: &Experiment, metrics: &[RunMetrics]) -> Vec<Self> {
         let mut names: Vec<String> = experiment
             .manifest
             .plan
@@ -109,7 +208,7 @@ impl Study {
             }
         }
 
-        let mut settings: Vec<SettingStudy> = Vec::new();
+        let mut settings: Vec<Self> = Vec::new();
         for name in &names {
             // Different names can give the same slug, so a later setting gets a number appended.
             let is_taken = |candidate: &String| settings.iter().any(|setting| setting.slug == *candidate);
@@ -117,22 +216,14 @@ impl Study {
             let slug = std::iter::once(slug(name))
                 .chain(numbered)
                 .find(|candidate| !is_taken(candidate));
-            settings.extend(slug.and_then(|slug| SettingStudy::measure(&experiment, extras, &metrics, name, slug)));
+            settings.extend(slug.and_then(|slug| Self::measure(experiment, metrics, name, slug)));
         }
 
-        Self { experiment, metrics, settings }
+        settings
     }
-}
 
-impl SettingStudy {
     /// Measures the setting called `name` over all its sizes. Returns `None` if it has no run with events.
-    fn measure(
-        experiment: &Experiment,
-        extras: &LogExtras,
-        metrics: &[RunMetrics],
-        name: &str,
-        slug: String,
-    ) -> Option<Self> {
+    fn measure(experiment: &Experiment, metrics: &[RunMetrics], name: &str, slug: String) -> Option<Self> {
         let runs = &experiment.runs;
         let mut run_indices: Vec<usize> = (0..runs.len())
             .filter(|index| {
@@ -160,7 +251,7 @@ impl SettingStudy {
 
         let label = label::setting(&experiment.manifest.plan, name);
         let prediction = match experiment.manifest.plan.setting(name) {
-            Some(setting) => extras
+            Some(setting) => experiment
                 .plan_for_model(setting)
                 .map_err(|what| {
                     format!("No prediction is drawn for setting \"{label}\": the model does not know {what}.")

@@ -131,7 +131,7 @@ struct PermutationOutcome {
 
 /// Returns the number of ways to choose `chosen` of `units` for the first sample.
 #[must_use]
-pub fn ways(units: usize, chosen: usize) -> f64 {
+pub(crate) fn ways(units: usize, chosen: usize) -> f64 {
     (0..chosen)
         .map(|k| (units - k) as f64 / (chosen - k) as f64)
         .product::<f64>()
@@ -153,7 +153,12 @@ fn next_permutation(labels: &mut [bool]) -> bool {
 
 /// Returns the Kolmogorov-Smirnov distance of two samples and its p-value from permutations. `None` if one is
 /// empty.
-pub fn kolmogorov_smirnov(a: &[Vec<f64>], b: &[Vec<f64>], permutations: usize, rng: &mut impl Rng) -> Option<Test> {
+pub(crate) fn kolmogorov_smirnov(
+    a: &[Vec<f64>],
+    b: &[Vec<f64>],
+    permutations: usize,
+    rng: &mut impl Rng,
+) -> Option<Test> {
     let pool = PooledUnits::from_samples(a, b)?;
     let values = a.iter().chain(b).flatten().copied();
     let mut events: Vec<(f64, usize)> = values.zip(pool.event_units.iter().copied()).collect();
@@ -271,7 +276,12 @@ pub struct Area {
 }
 
 /// Returns the area between the mean curves, and how large it is by chance. `None` if a sample is empty.
-pub fn area_between(a: &[Vec<Curve>], b: &[Vec<Curve>], permutations: usize, rng: &mut impl Rng) -> Option<Area> {
+pub(crate) fn area_between(
+    a: &[Vec<Curve>],
+    b: &[Vec<Curve>],
+    permutations: usize,
+    rng: &mut impl Rng,
+) -> Option<Area> {
     let pool = PooledUnits::from_samples(a, b)?;
     let sizes = pool.unit_sizes();
 
@@ -420,12 +430,12 @@ fn resample<T: Copy>(sample: &[Vec<T>], rng: &mut impl Rng) -> Vec<T> {
 }
 
 /// Returns the median, for [`distance`].
-pub fn median_of(sample: &mut [f64]) -> f64 {
+pub(crate) fn median_of(sample: &mut [f64]) -> f64 {
     quantile(sample, 0.5).unwrap_or(f64::NAN)
 }
 
 /// Returns the mean, for [`distance`].
-pub fn mean_of(sample: &mut [f64]) -> f64 {
+pub(crate) fn mean_of(sample: &mut [f64]) -> f64 {
     sample.iter().sum::<f64>() / sample.len() as f64
 }
 
@@ -447,7 +457,7 @@ pub fn lag_one(values: &[f64]) -> Option<f64> {
 /// Adjusts the p-values of several tests, so that the probability of any false alarm among them does not exceed the
 /// significance level (Holm 1979).
 #[must_use]
-pub fn holm(p: &[f64]) -> Vec<f64> {
+pub(crate) fn holm(p: &[f64]) -> Vec<f64> {
     let mut order: Vec<usize> = (0..p.len()).collect();
     order.sort_by(|x, y| p[*x].total_cmp(&p[*y]));
 

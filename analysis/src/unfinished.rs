@@ -43,8 +43,8 @@ impl Unfinished {
     pub fn all(baseline: &Side, candidate: &Side) -> Vec<Self> {
         let mut counts_by_key: BTreeMap<&RunKey, [EventCounts; 2]> = BTreeMap::new();
         for (side_index, side) in [baseline, candidate].into_iter().enumerate() {
-            for (experiment, extras) in side.results() {
-                for run in &extras.planned_runs {
+            for experiment in side.experiments() {
+                for run in &experiment.planned_runs {
                     counts_by_key.entry(&run.key).or_default()[side_index].planned +=
                         experiment.manifest.plan.events.count as usize;
                 }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use analysis::load::load;
 use analysis::metrics::RunMetrics;
-use analysis::report::{Block, sections, write};
+use analysis::report::{Block, Options, sections, write};
 use analysis::study::Study;
 use event_log::plan::{Plan, RunKey, node_name};
 use event_log::record::{EventKey, FaultCounts, MemberState, RecordBody, Via};
@@ -444,7 +444,7 @@ fn an_event_that_misses_a_node_is_named_and_not_dropped() {
     assert_reported(&words, "not reached");
     assert_reported(&words, "19 of 20 deliveries were made, 1 were missed");
 
-    write(&study, &folder).expect("a report");
+    write(&study, &folder, Options::default()).expect("a report");
     let times = fs::read_to_string(folder.join("times.csv")).expect("times");
     assert!(
         times
@@ -461,17 +461,17 @@ fn a_run_that_holds_nothing_and_one_that_never_began_get_a_report_that_says_so()
     assert_reported(&report_texts(&nothing), "has no end in the log");
     assert_reported(&report_texts(&nothing), "has 0 events in the log, the plan asks for 2");
     assert_reported(&report_texts(&nothing), "There are no events in the log");
-    write(&nothing, &folder).expect("a report");
+    write(&nothing, &folder, Options::default()).expect("a report");
 
     let mut script = Script::default();
     script.record_master(0, START, RecordBody::NodeAdded { name: node_name(0), addr: addr(0) });
     let (never, folder) = write_and_analyse("answers-never", &script);
     assert_reported(&report_texts(&never), "never began: its cluster was not complete");
-    write(&never, &folder).expect("a report");
+    write(&never, &folder, Options::default()).expect("a report");
 
     let (none, folder) = write_and_analyse("answers-none", &Script::default());
     assert_reported(&report_texts(&none), "The log has 0 runs, the plan has 1");
-    write(&none, &folder).expect("a report");
+    write(&none, &folder, Options::default()).expect("a report");
 }
 
 #[test]
@@ -541,5 +541,5 @@ fn the_greatest_numbers_that_a_log_can_have_make_no_report_fail() {
     script.lines.last_mut().expect("there are lines").record.number = u64::MAX;
 
     let (study, folder) = write_and_analyse("answers-greatest", &script);
-    write(&study, &folder).expect("a report");
+    write(&study, &folder, Options::default()).expect("a report");
 }

@@ -3,6 +3,8 @@
 //! `LABS` names the stored samples of results, each by the commit of its release. `run` starts a program in a folder
 //! and checks its exit code, which is the last argument.
 
+#[path = "released/release_0_1_4.rs"]
+mod release_0_1_4;
 #[path = "../../released/support.rs"]
 mod released;
 
@@ -16,7 +18,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-analysis");
 #[test]
 fn commands_and_flags_are_still_offered() {
     // The help must offer every released command, flag and variable. The list of removed commands is empty.
-    released::assert_surface(PROGRAM, &[]);
+    released::assert_documented_is_offered(PROGRAM, &[]);
 }
 
 /// Returns the tables that a release's analysis wrote for a result.
@@ -78,6 +80,8 @@ fn results_give_the_same_tables_and_name_their_retired_settings() {
                     "| strategy | Eager"
                 };
                 assert_contains(&report, strategy);
+            } else if lab == "76bf420/lab" {
+                assert_contains(&report, "| log schema | 1.6 |");
             } else {
                 assert_contains(&report, "PushPull");
             }

@@ -6,9 +6,10 @@ use std::net::SocketAddr;
 
 use benches::{address, datagram, sealed, settled_node};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
+use gossip_core::raw::{Command, Input};
 use gossip_core::wire::sealed::{Seal, SenderKey};
 use gossip_core::wire::{Message, SEALED_HEADER_LEN, Sender, TAG_LEN};
-use gossip_core::{ClusterTag, Command, Input, Key, Keyring};
+use gossip_core::{ClusterTag, Key, Keyring};
 
 const KEY: Key = Key::new(1, [7; 32]);
 

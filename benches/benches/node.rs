@@ -7,7 +7,7 @@
 
 use benches::{SIZES, address, datagram, drain, settled_node, update};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use gossip_core::Input;
+use gossip_core::raw::Input;
 use gossip_core::wire::{Message, Sender};
 use std::hint::black_box;
 

@@ -2,8 +2,8 @@
 """Measures the control plane, and prints tables in Markdown. All hosts are processes on this machine.
 
 parts:
-  peers     `true` on 20 hosts with hearsay, release 7f75236, Ansible, Salt and ClusterShell, in turn
-  release   `true` on 1 and on 20 hosts with hearsay and release 7f75236, in turn
+  peers     `true` on 20 hosts with hearsay, release 0.1.4, Ansible, Salt and ClusterShell, in turn
+  release   `true` on 1 and on 20 hosts with hearsay and release 0.1.4, in turn
   growth    server CPU, and bytes that the command line receives, per task: 50 and 500 hosts, 5 and 50 stages
   load      `job ls` while twenty jobs on 100 hosts are followed
 
@@ -33,7 +33,7 @@ from lib.demo import Demo
 from lib.harness import Failure, Process, cpu_seconds, equal, expect, prepare_process, relay, run
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-RELEASE = "7f75236"
+RELEASE = "76bf4200"
 PARTS = ["peers", "release", "growth", "load"]
 HOSTS = 20
 # What the tasks of a job print, and their command.

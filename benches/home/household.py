@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
 """Measures a module with 200 rules and 50 computed points, and a year's chart beside a day's.
 
-The peer is release 0.1.3 (7f75236) with the same rules, but without computed points, which it lacks.
+The peer is release 0.1.4 (76bf4200) with the same rules, but without the computed points.
 HEARSAY_RELEASED names that release's program, which is otherwise built from git. A missed goal is no error.
 """
 # programs: hearsay-home
@@ -34,7 +34,7 @@ from home.mqtt_client import publication
 from home.scene import DAY, HOUR, RELAY, Module, add_past, plug, sensor
 from lib.harness import Scene, equal, expect, main, run, until
 
-RELEASE = "7f75236"
+RELEASE = "76bf4200"
 RULES, COMPUTED_POINTS, PLUGS, RUNS = 200, 50, 50, 5
 # Each has over 50,000 readings in all runs together, so that it includes the work on summaries.
 LOADS = {f"{RATE} messages a second": (7 * RATE, RATE), "full speed": (50_000, None)}

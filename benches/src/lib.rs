@@ -7,11 +7,12 @@ pub mod watch;
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use gossip_core::raw::{Input, Setup};
 use gossip_core::wire::sealed::{Seal, SenderKey};
 use gossip_core::wire::{
     Encoder, Item, Message, Rumor, RumorAttributes, SEALED_HEADER_LEN, Sender, TAG_LEN, Update, decode,
 };
-use gossip_core::{Claim, ClusterTag, Config, Input, Instant, Key, MemberState, Node, Setup};
+use gossip_core::{Claim, ClusterTag, Config, Instant, Key, MemberState, Node};
 
 /// The cluster sizes at which a node's steps are measured. A step must cost the same at each size.
 pub const SIZES: [u32; 4] = [16, 128, 1_000, 10_000];

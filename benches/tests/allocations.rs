@@ -11,11 +11,10 @@ use std::cell::Cell;
 use std::net::SocketAddr;
 
 use benches::{address, datagram, drain, introduce, rumor, sealed, settled_node, update};
+use gossip_core::raw::{Command, Input, MemberTable, Setup};
 use gossip_core::wire::sealed::{Seal, SenderKey};
 use gossip_core::wire::{Encoder, Message, SEALED_HEADER_LEN, Sender, decode, decode_body};
-use gossip_core::{
-    ClusterTag, Command, Config, Event, Input, Instant, Key, Keyring, MemberState, MemberTable, Node, Setup,
-};
+use gossip_core::{ClusterTag, Config, Event, Instant, Key, Keyring, MemberState, Node};
 
 /// An allocator that counts allocations and live bytes per thread, and passes each call on to the system's allocator.
 struct CountingAllocator;

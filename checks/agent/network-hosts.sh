@@ -66,13 +66,13 @@ make_hosts() {
 
 nat() { on "$1" iptables -t nat -A "$2" -p udp "${@:3}"; }
 
-# Starts the agent of a host: [agent=old] start HOST FLAG...
+# Starts the agent of a host: start HOST FLAG...
 start() {
     # shellcheck disable=SC2016 # The inner shell expands them.
     local enter='hostname "$1" && mount --bind "$2" /etc/hosts && mount --bind "$3" /etc/resolv.conf && exec "${@:4}"'
     ip netns exec "$prefix-$1" unshare --mount --uts bash -c "$enter" - "$1" "$run/$1.hosts" "$work/resolv.conf" \
         setpriv --reuid 65534 --regid 65534 --clear-groups \
-        "$work/${agent:-hearsay}" agent --api "$run/$1.sock" "${keys[@]}" "${@:2}" >>"$run/$1.log" 2>&1 &
+        "$work/hearsay" agent --api "$run/$1.sock" "${keys[@]}" "${@:2}" >>"$run/$1.log" 2>&1 &
     pids[$1]=$!
 }
 

@@ -1,17 +1,16 @@
 #!/usr/bin/env bash
 # Agents behind address translation, with several interfaces and with DNS, each plain and encrypted.
-# Usage: [HEARSAY_RELEASED=PROGRAM_OF_5318529] networks.sh PROGRAM [SCENARIO...]
+# Usage: networks.sh PROGRAM [SCENARIO...]
 # programs: hearsay
 # needs: namespaces apt:dnsmasq=dnsmasq-base apt:iptables apt:conntrack apt:curl
 # minutes: 5
 program=$(realpath "$1")
-released=${HEARSAY_RELEASED:+$(realpath "$HEARSAY_RELEASED")}
 shift
-unset HEARSAY_RELEASED HEARSAY_LOG
+unset HEARSAY_LOG
 # shellcheck source=checks/agent/network-hosts.sh
 . "$(dirname "${BASH_SOURCE[0]}")/network-hosts.sh"
 
-scenarios=(debian late interfaces ipv6 mapped shared docker virtual balanced dns causes ${released:+released})
+scenarios=(debian late interfaces ipv6 mapped shared docker virtual balanced dns causes)
 
 # The name of each host is 127.0.1.1 for itself.
 scenario_debian() {
@@ -202,27 +201,6 @@ scenario_causes() {
     refused h1 fd00:1::2 'another address family'
 }
 
-scenario_released() {
-    make_hosts 1 1 1 2 1
-    agent=old start h1
-    start h2 --join h1
-    agent=old start h3 --join h2
-    for h in h1 h2 h3; do await_text '[h1:alive h2:alive h3:alive]' members $h; done
-    [[ $(events h1) != *restarted* ]] || fail 'a newcomer seemed restarted'
-    stop h2 h3
-    nat router POSTROUTING -s 10.2.0.0/24 -j MASQUERADE --random
-    nat router PREROUTING -d 10.1.0.254 --dport 9404 -j DNAT --to 10.2.0.4:7400
-    nat h5 OUTPUT -d 10.96.0.1 -j DNAT --to 10.1.0.1
-    start h4 --advertise 10.1.0.254:9404
-    start h5
-    # An old agent does not respond to what it cannot decrypt, so its release is only one of the possible causes.
-    local cause='runs an older release'
-    [ "${#keys[@]}" = 0 ] || cause='docs/compatibility.md tells'
-    refused h4 h1 "$cause"
-    refused h5 10.96.0.1 "$cause"
-    [[ $(at h1 members; at h5 members) != *10.96.0.1* ]] || fail 'the virtual address became a member'
-}
-
 [ $# -gt 0 ] || set -- "${scenarios[@]}"
 for scenario; do
     [[ " ${scenarios[*]} " == *" $scenario "* ]] || fail "unknown scenario '$scenario'; there are: ${scenarios[*]}"
@@ -231,7 +209,6 @@ done
 umask 022
 chmod 755 "$work"
 install "$program" "$work/hearsay"
-[ -z "$released" ] || install "$released" "$work/old"
 for file in keys other-keys; do "$program" keygen 1 | install -m 600 -o 65534 /dev/stdin "$work/$file"; done
 install -m 600 "$work/keys" "$work/root-keys"
 printf 'nameserver 10.1.0.254\nsearch test\noptions timeout:1 attempts:1\n' >"$work/resolv.conf"

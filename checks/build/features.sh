@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Each crate compiles without features, and with each of its features alone.
 # needs: apt:jq
+# reads: package:* clippy.toml */clippy.toml
 # minutes: 15
 # shellcheck source=checks/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"

@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Type-checks for other systems. Nothing is linked or run.
 # The standard library of a target that rustup has not installed is checked from its source, from conda-forge.
+# reads: package:hearsay-cli tests:gossip-node/tests/portable tests:gossip-node/examples/
+# reads: clippy.toml */clippy.toml
 # minutes: 10
 # shellcheck source=checks/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"

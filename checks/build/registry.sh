@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The crates can be packaged for the registry.
 # needs: apt:jq
+# reads: manifests package:* hearsay/README.md gossip-node/README.md
 # minutes: 1
 # shellcheck source=checks/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"

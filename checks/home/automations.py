@@ -14,6 +14,7 @@ import sqlite3
 import time
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta, timezone
+from pathlib import Path
 from typing import Any
 
 from home.browser import Page
@@ -41,12 +42,8 @@ ZONE, LOCAL = "Asia/Tokyo", timezone(timedelta(hours=9))
 LAMP, HEATER = "lamp/light", "heater/switch"
 LAMP_POINT, HEATER_POINT = {"device": "lamp", "point": "light.light"}, {"device": "heater", "point": "switch.switch"}
 
-# The page gets the session of a home whose module or provider knows only settings level 2, until
-# `isUpgraded` is set.
-LEVEL_2 = """const parse = JSON.parse
-    Response.prototype.json = async function () {
-        return parse(await this.text(), (key, value) => key === 'level' && !window.isUpgraded ? 2 : value)
-    }"""
+# Rules that switch back by a second rule, as the form of release 0.1.3 has saved them.
+STORED_PAIRS = Path(__file__).with_name("rule_pairs.json")
 
 
 class Receiver:
@@ -111,10 +108,8 @@ def furnish(module: Module) -> Household:
     return home
 
 
-def begin(scene: Scene, is_level_2: bool = False) -> tuple[Phone, Household]:
+def begin(scene: Scene) -> tuple[Phone, Household]:
     page, home = Phone(scene), furnish(Module(scene))
-    if is_level_2:
-        page.devtools("Page.addScriptToEvaluateOnNewDocument", source=LEVEL_2)
     page.enter(home.module)
     return page, home
 
@@ -403,30 +398,15 @@ def night_schedule(scene: Scene) -> None:
 
 
 def switching_back(scene: Scene) -> None:
-    """at settings level 2 a second rule switches back, and such pairs stay editable at level 3"""
-    page, home = begin(scene, is_level_2=True)
+    """stored pairs, in which a second rule switches back, stay editable"""
+    page, home = Phone(scene), furnish(Module(scene))
     home.module.call("PUT", "/api/place", {"zone": ZONE, "latitude": 35.7, "longitude": 139.7})
-    for name, device in [("lamp", "Lamp"), ("valve", "Mains")]:
-        page.wish("Schedule", {"when.at": "1000PM", "then.device": device, "name": name})
-        page.click(None, "[name=back]")
-        page.fill({"back.at": "0600AM"})
-        page.save_rule(name, "on Tue, Wed, Thu, Fri, Sat")
-    equal(triggers(home)["lamp-end"], {"after": "06:00", "before": "22:00", "days": DAYS[1:6]}, "the lamp's end")
-    equal(triggers(home)["valve-end"], {"at": "06:00", "days": DAYS[1:6]}, "the valve's end")
-    page.wish("Sunset", {"then.device": "Lamp"})
-    page.click(None, "[name=back]")
-    page.save_rule("sunset", "between 23:00 and 12:00, turn off Lamp.")
-    page.wish("Motion light", {"when.device": "Hall", "then.device": "Lamp", "name": "Спальня"})
-    page.refused("Save rule", "name", "Only the letters A to Z")
-    page.fill({"name": "Hall"})
-    page.save_rule("hall", "shows No motion for 5 minutes, turn off Lamp.")
-    page.wish("Thermostat", {"when.device": "Hall", "when.below": 19, "then.device": "Heater", "back.above": 21})
-    page.save_rule("thermostat", "is above 21 °C, turn off Heater.")
-    before = home.module.get("/api/rules")
-    equal({field for it in before for field in it}, {"name", "when", "if", "then", "keep"}, "the fields at level 2")
+    before = json.loads(STORED_PAIRS.read_text())
+    for stored in before:
+        home.module.call("PUT", f"/api/rules/{stored['name']}", stored, 201)
 
-    page.run("window.isUpgraded = true")
-    page.find("a", "Virtual points")
+    page.enter(home.module)
+    page.go("Rules")
     for name in ("lamp", "valve", "sunset", "hall", "thermostat"):
         page.on_rule(name, "Edit")
         page.find("[name=back]:checked")

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Neither experiments nor an installation of hearsay compile the home, which reuses SQLite and tokio of the latter.
+# reads: manifests
 # minutes: 1
 # shellcheck source=checks/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"

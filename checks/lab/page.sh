@@ -2,6 +2,7 @@
 # The live page of a run on Docker and a report, in Chromium.
 # programs: lab
 # needs: docker apt:chromedriver=chromium-driver
+# reads: package:gossip-page
 # minutes: 2
 export CHECK_PICTURES=${CHECK_PICTURES:+$(realpath -m "$CHECK_PICTURES")}
 # shellcheck source=checks/lib/common.sh

@@ -59,18 +59,28 @@ commit_seeds() {
     echo "$first..$((first + $1))"
 }
 
+# Makes Cargo run each executable under the watchdog, so that a test that hangs fails by its name.
+watch_tests() {
+    local host
+    provide apt:python3
+    host=$(rustc --print host-tuple | tr 'a-z.-' 'A-Z__')
+    # Cargo would split an absolute path at its spaces.
+    export "CARGO_TARGET_${host}_RUNNER=checks/lib/watchdog.py"
+}
+
 # Runs the executables of `cargo test --workspace` whose first source file is below a path. A selection of packages
 # would compile their dependencies again with other features. The tests have their full sizes, unless
 # HEARSAY_TEST_SIZE says otherwise: run_tests PATH [ARGUMENT...]
 run_tests() {
     local executable manifest
     local -x HEARSAY_TEST_SIZE=${HEARSAY_TEST_SIZE:-full}
-    provide apt:jq
+    provide apt:jq apt:python3
     cargo test --workspace --locked --quiet --no-run --message-format json-render-diagnostics |
         jq -r --arg path "$repository/$1" 'select(.profile.test and (.target.src_path | startswith($path)))
             | "\(.executable)\t\(.manifest_path)"' >"$work/executables"
     while IFS=$'\t' read -r executable manifest; do
-        (cd "${manifest%/*}" && "$executable" "${@:2}" </dev/null) || fail "tests of $executable"
+        (cd "${manifest%/*}" && "$repository/checks/lib/watchdog.py" "$executable" "${@:2}" </dev/null) ||
+            fail "tests of $executable"
     done <"$work/executables" | tee "$work/tests"
     grep -q '^test result: ok\. [1-9]' "$work/tests" || fail "no test has run: $*"
 }

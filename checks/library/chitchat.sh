@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # The state beside chitchat.
+# reads: benches/chitchat package:gossip-node clippy.toml
 # minutes: 4
 # shellcheck source=checks/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"

@@ -2,6 +2,7 @@
 # Fuzzing, bounded.
 # The fixed seed makes the result repeatable. For a long search run `gossip-core/fuzz/run.sh all 3600`.
 # needs: apt:c++=g++
+# reads: gossip-*/fuzz gossip-*/tests/fuzz package:gossip-node
 # minutes: 5
 # shellcheck source=checks/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"

@@ -15,14 +15,6 @@ dpkg-deb --fsys-tarfile "$package" | tar -xO ./usr/share/doc/hearsay/copyright >
 for part in vue-license '= tokio ' '= ring '; do grep -qF "$part" copyright || fail "the package lacks '$part'"; done
 ! grep -A 20 ^INCOMPLETE copyright || fail 'the licence notices are incomplete'
 make_hosts '' h1
-
-# The package of 5318529 is this program with that release's version and maintainer scripts.
-dpkg-deb --raw-extract "$package" old
-rm old/DEBIAN/pre* old/DEBIAN/post*
-install -m 755 "$repository"/released/5318529/package/{postinst,prerm,postrm} old/DEBIAN
-sed -i 's/^Version: .*/Version: 0.1.0/' old/DEBIAN/control
-dpkg-deb -Znone --build old old.deb >/dev/null
-scp old.deb h1:/root/old.deb
 scp "$package" h1:/root/new.deb
 
 # shellcheck disable=SC2029 # This ssh is a function of hosts.sh, and takes a script.
@@ -110,32 +102,9 @@ on_host 'rm /etc/hearsay/api.pem'
 step 'A purge leaves nothing'
 purge
 
-step 'Upgrade from 5318529: an agent'
-apt install /root/old.deb
+step 'A disabled agent stays disabled in an upgrade'
 apt install /root/new.deb
-expect agent agent
-purge
-
-step 'Upgrade from 5318529: a disabled agent'
-apt install /root/old.deb
 on_host 'systemctl disable --now hearsay-agent'
-apt install /root/new.deb
+apt install --reinstall /root/new.deb
 expect '' ''
-purge
-
-step 'Upgrade from 5318529: server and host'
-apt install /root/old.deb
-become_server_and_host
-before=$(pid host)
-apt install /root/new.deb
-expect 'host server' 'host server'
-[ "$(pid host)" != "$before" ] || fail 'the host was not restarted'
-run_job
-purge
-
-step 'Installation after 5318529 was removed'
-apt install /root/old.deb
-apt remove hearsay
-apt install /root/new.deb
-expect agent agent
 echo 'the maintainer scripts passed'

@@ -3,6 +3,7 @@
 # One host has the program that `cargo install --git` builds from the last commit, and one the Debian package.
 # programs: hearsay
 # needs: docker
+# reads: uncommitted
 # minutes: 8
 program=$(realpath "$1")
 # shellcheck source=checks/lib/common.sh

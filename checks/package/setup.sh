@@ -3,6 +3,7 @@
 # Usage: setup.sh PROGRAM [systemd|compose]
 # programs: hearsay
 # needs: docker
+# reads: package:hearsay-cli
 # minutes: 5
 # shellcheck disable=SC2029 # The commands for hosts are put together here.
 [[ -x ${1:-} && ${2:-} =~ ^(systemd|compose|)$ ]] || { echo "usage: $0 PROGRAM [systemd|compose]" >&2; exit 2; }

@@ -1,12 +1,9 @@
 #!/usr/bin/env bash
 # `hearsay update --apt` on three containers with systemd.
-# If HEARSAY_RELEASED names the program of a release, the parts `released` and `own` begin with that agent.
-# HEARSAY_RELEASED_LACKS_PATCHES=1 says that it is older than 0.1.3.
 # CHECK_OTHER_APT names a folder with an unpacked apt, which the hosts then use instead of their own.
 # programs: hearsay
 # needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static apt:apt-ftparchive=apt-utils
 # minutes: 6
-released=${HEARSAY_RELEASED:+$(realpath "$HEARSAY_RELEASED")}
 # shellcheck source=checks/patching/packages.sh
 . "$(dirname "${BASH_SOURCE[0]}")/packages.sh"
 
@@ -111,44 +108,8 @@ recovers() {
     all_connected
 }
 
-# Gives all hosts a program as their agent.
-use_agent() {
-    strip -o agent "$1"
-    for host in "${hosts[@]}"; do docker cp agent "$name-$host:/usr/bin/hearsay.new"; done
-    each run 'mv /usr/bin/hearsay.new /usr/bin/hearsay && systemctl restart hearsay-host'
-    all_connected
-}
-
-check_released() {
-    local update
-    library "$app-lib" 1
-    service 1 '' "$app-lib 1.0"
-    publish_all
-    install_first
-    library "$app-lib" 2
-    library "$app-extra" 1
-    service 2 '' "$app-lib 2.0" "$app-extra 1.0"
-    publish_all
-    use_agent "${released:-$program}"
-    request 2
-    if [ -n "$released" ] && [ "${HEARSAY_RELEASED_LACKS_PATCHES:-}" = 1 ]; then
-        await_text "too old for \`inherit\` on h1, h2, h3" hearsay update "${request[@]}" --inherit --dry-run
-        await_text "too old for \`patch\` on h1, h2, h3" hearsay patch apply --on all
-        await_text "too old for \`search for patches\` on h1, h2, h3" hearsay patch ls --on all
-    fi
-    succeeds "${request[@]}"
-    update=$id
-    use_agent "$program"
-    find public -mindepth 1 -delete
-    roll_back "$update"
-    all_run 1
-    everywhere '1.0-1, absent' on "echo \$(installed $app-lib), \$(installed $app-extra)"
-    each run "$audit"
-}
-
 check_own() {
-    strip -o first "${released:-$program}"
-    pack_own 1 first
+    pack_own 1 "$program"
     pack_own 2 /bin/false
     pack_own 3 "$program"
     printf '%s\n' '#!/bin/sh' 'systemd-notify --ready' 'exec sleep 600' >deaf
@@ -196,6 +157,5 @@ if [ -n "${CHECK_OTHER_APT:-}" ]; then
 fi
 package_checks held 'a held package is refused before anything stops' \
     phased 'a phased upgrade is listed, and installed only when it is named' \
-    released 'an update that an earlier agent has installed is rolled back' \
     debian "rolling back Debian's PostgreSQL client breaks neither gawk nor a Perl module" \
     own 'a Hearsay that cannot start or connect is rolled back; a purge keeps the data of services'

@@ -4,6 +4,7 @@
 # needs: docker deb:initdb=postgresql deb:nats-server conda:valkey-server deb:rclone deb:docker-registry apt:openssl
 # needs: apt:containerd apt:runc apt:iptables apt:ip=iproute2 apt:/usr/lib/cni/bridge=containernetworking-plugins
 # needs: apt:/usr/bin/python3=python3 conda:kubernetes-server=1.34,kubernetes-client=1.34,etcd,coredns
+# reads: package:hearsay-home
 # minutes: 9
 
 import os

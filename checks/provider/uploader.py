@@ -26,7 +26,7 @@ class Uploader:
         client.subscribe(f"hearsay/{name}/down")
         keys = {hashlib.sha256(self.key.encode()).hexdigest(): {"name": "owner", "role": "owner"}}
         live = {"boot": "b", "n": 1, "ticks": 0, "version": 1, "connected": True, "writable": True, "full": True}
-        live |= {"catalog": 0, "settings": {"version": 1, "labels": {}, "rules": {}, "keys": keys}}
+        live |= {"level": 3, "catalog": 0, "settings": {"version": 1, "labels": {}, "rules": {}, "keys": keys}}
         response = self.exchange("live", msgpack.packb(live))
         expect("error" not in response, f"{name} joins: {response}")
 

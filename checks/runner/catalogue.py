@@ -9,9 +9,9 @@ from pathlib import Path
 # Folders of checks/ that are no areas.
 NOT_AREAS = {"lib", "runner", "support"}
 BACKUPS = ("~", ".bak", ".orig", ".rej", ".swp")
-FIELDS = ("# programs", "# needs", "# minutes")
+FIELDS = ("# programs", "# needs", "# reads", "# minutes")
 # It also matches misspelt fields, which must not be taken for comments.
-FIELD = re.compile(r"^(#[ \t]*(?:program|need|minute)s?[ \t]*):(.*)$", re.MULTILINE | re.IGNORECASE)
+FIELD = re.compile(r"^(#[ \t]*(?:program|need|read|minute)s?[ \t]*):(.*)$", re.MULTILINE | re.IGNORECASE)
 
 
 class UsageError(Exception):
@@ -25,6 +25,7 @@ class Check:
     summary: str
     programs: tuple[str, ...]
     needs: tuple[str, ...]
+    reads: tuple[str, ...]
     minutes: int
 
     @property
@@ -47,11 +48,11 @@ def read(path: Path, area: str) -> Check | None:
         if name not in fields:
             raise UsageError(f"{path} has the unknown field '{name}:'; write one of: {', '.join(FIELDS)}")
         fields[name] += value.split()
-    programs, needs, minutes = fields.values()
+    programs, needs, reads, minutes = fields.values()
     if len(minutes) != 1 or not minutes[0].isdecimal():
         raise UsageError(f"{path} is executable, so it needs a header with `# minutes: N`; see checks/README.md")
     summary = text.partition("\n")[2].partition("\n")[0].strip('#" ')
-    return Check(f"{area}/{path.stem}", path, summary, tuple(programs), tuple(needs), int(minutes[0]))
+    return Check(f"{area}/{path.stem}", path, summary, tuple(programs), tuple(needs), tuple(reads), int(minutes[0]))
 
 
 def find(folder: Path, prefix: str = "") -> list[Check]:

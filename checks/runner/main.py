@@ -11,12 +11,14 @@ import threading
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from runner import catalogue, labels, process
 from runner.catalogue import Check, UsageError
+from runner.inputs import Inputs
 from runner.process import Interruption, Outcome
-from runner.results import Result, Store, table, version_of
+from runner.results import Record, Result, Store, describe_changes, table, why_due
 
 LIBRARY = Path(__file__).resolve().parents[1] / "lib"
 
@@ -39,15 +41,23 @@ def judge(name: str, outcome: Outcome, is_strict: bool) -> Result:
     return Result(name, "passed", outcome.seconds)
 
 
+def store_of(repository: Path) -> Store:
+    return Store(repository / os.environ.get("CARGO_TARGET_DIR", "target") / "checks")
+
+
 class Run:
-    def __init__(self, options: argparse.Namespace, arguments: Sequence[str], programs_folder: Path) -> None:
+    def __init__(
+        self, options: argparse.Namespace, checks: Sequence[Check], arguments: Sequence[str], programs_folder: Path
+    ) -> None:
         self.repository: Path = options.repository
         self.arguments, self.programs_folder = arguments, programs_folder
         self.programs: dict[str, Path | None] = dict(options.program)
         # Only a whole check of this tree's own programs counts for --resume.
         self.is_recorded = not arguments and not options.program
-        target = self.repository / os.environ.get("CARGO_TARGET_DIR", "target")
-        self.store = Store(target / "checks", version_of(self.repository))
+        self.store = store_of(self.repository)
+        # A program is built once for all checks, so their inputs are those from before the first build.
+        inputs = Inputs(self.repository)
+        self.inputs = {check.name: inputs.of(check) for check in checks if self.is_recorded}
         self.interruption = Interruption()
         self.builds: list[Result] = []
         self.jobs: int = options.jobs
@@ -82,27 +92,57 @@ class Run:
         if len(paths) < len(check.programs):
             return Result(check.name, "not run", detail="its program was not built")
         if self.is_recorded:
-            self.store.forget(check.name)
+            # This stays if the runner is killed.
+            self.store.save(Record(Result(check.name, "not run", detail="interrupted"), {}))
         result = self.execute(check.name, [LIBRARY / "start", *check.needs, "--", check.path, *paths, *self.arguments])
-        if version_of(self.repository) != self.store.version:
-            return replace(result, detail=result.detail or "the sources changed during the run")
-        if self.is_recorded:
-            self.store.save(result)
         if self.arguments:
             return replace(result, detail=result.detail or f"with the arguments {' '.join(self.arguments)}")
+        return self.record(check, result) if self.is_recorded else result
+
+    def record(self, check: Check, result: Result) -> Result:
+        inputs = self.inputs[check.name]
+        if result.status == "passed" and (changes := self.changes_since_start(check)):
+            # It is unknown which version the check has seen, so the pass holds for neither.
+            detail = f"{changes} during the run"
+            self.store.save(Record(Result(check.name, "not run", detail=detail), {}))
+            return replace(result, detail=detail)
+        self.store.save(Record(result, inputs))
         return result
 
+    def changes_since_start(self, check: Check) -> str:
+        try:
+            return describe_changes(self.inputs[check.name], Inputs(self.repository).of(check))
+        except UsageError:
+            return "what it reads changed"
+
     def resume(self, check: Check) -> Result:
-        earlier = self.store.passed(check.name) if self.is_recorded else None
-        return replace(earlier, detail="in an earlier run") if earlier else self.check(check)
+        record = self.store.load(check.name) if self.is_recorded else None
+        if record and not why_due(record, lambda: self.inputs[check.name]):
+            return replace(record.result, detail="in an earlier run")
+        return self.check(check)
 
 
-def show(checks: Sequence[Check]) -> None:
+def show(repository: Path, checks: Sequence[Check]) -> None:
+    store = store_of(repository)
+    inputs = Inputs(repository)
     width = max(len(check.name) for check in checks)
+    indent = " " * (width + 10)
+    due: list[Check] = []
+
     for check in checks:
         print(f"{check.name:{width}} {check.minutes:3} min  {check.summary}")
         if check.programs or check.needs:
-            print(f"{'':{width + 10}}needs: {' '.join(check.programs + check.needs)}")
+            print(f"{indent}needs: {' '.join(check.programs + check.needs)}")
+        if reason := why_due(store.load(check.name), partial(inputs.of, check)):
+            due.append(check)
+        print(f"{indent}due: {reason}" if reason else f"{indent}passed")
+    print(f"\n{len(due)} of {len(checks)} due, {sum(check.minutes for check in due)} min")
+
+
+def show_inputs(repository: Path, checks: Sequence[Check]) -> None:
+    inputs = Inputs(repository)
+    for check in checks:
+        print("\n".join(f"{check.name}: {name}" for name in sorted(inputs.of(check))))
 
 
 def given_program(text: str) -> tuple[str, Path]:
@@ -113,11 +153,15 @@ def given_program(text: str) -> tuple[str, Path]:
 
 
 def parse(words: Sequence[str]) -> argparse.Namespace:
-    usage = "%(prog)s [--list | --resume] [--jobs N] [--program NAME=PATH] [AREA | AREA/CHECK]... [-- ARGUMENT...]"
+    usage = (
+        "%(prog)s [--list | --inputs | --resume] [--jobs N] [--program NAME=PATH] [AREA | AREA/CHECK]... "
+        "[-- ARGUMENT...]"
+    )
     parser = argparse.ArgumentParser(".ci/long", usage, __doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", metavar="AREA | AREA/CHECK", help="default: all areas")
-    parser.add_argument("--list", action="store_true", help="print the checks with their minutes and needs")
-    parser.add_argument("--resume", action="store_true", help="leave out what has passed with the same sources")
+    parser.add_argument("--list", action="store_true", help="print the checks with their needs, and why each is due")
+    parser.add_argument("--inputs", action="store_true", help="print all that the result of each check depends on")
+    parser.add_argument("--resume", action="store_true", help="run only the checks that are due")
     parser.add_argument("--jobs", type=int, default=1, metavar="N", help="run N at a time, with output only in logs")
     parser.add_argument(
         "--program", action="append", default=[], type=given_program, metavar="NAME=PATH", help="use a built program"
@@ -136,13 +180,16 @@ def main(words: list[str]) -> int:
     if options.jobs < 1 or (options.jobs > 1 and any(check.area.startswith("benches/") for check in checks)):
         raise UsageError("--jobs must be at least 1, and benchmarks need the machine for themselves")
     if options.list:
-        show(checks)
+        show(options.repository, checks)
+        return 0
+    if options.inputs:
+        show_inputs(options.repository, checks)
         return 0
     for leftover in labels.clean_abandoned():
         print(f"removed what a killed run left behind: {leftover}")
     programs = labels.create()
     try:
-        run = Run(options, words[end + 1 :], programs.folder)
+        run = Run(options, checks, words[end + 1 :], programs.folder)
         with ThreadPoolExecutor(options.jobs) as pool:
             each = run.resume if options.resume else run.check
             results = list(pool.map(each, checks) if options.jobs > 1 else map(each, checks))
@@ -150,7 +197,7 @@ def main(words: list[str]) -> int:
         programs.clean()
     results = run.builds + results
     print(f"\n{table(results)}")
-    print(f"sources: {run.store.version or 'not in git'}; logs: {run.store.folder}")
+    print(f"logs: {run.store.folder}")
     if run.interruption.signal:
         return 128 + run.interruption.signal
     return int(any(result.status in ("failed", "not run") for result in results))

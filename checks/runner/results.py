@@ -1,15 +1,16 @@
 """Results of checks: their files, from which a run resumes, and their table."""
 
-import hashlib
 import json
-import subprocess
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Literal
 
+from runner.tree import Digests
+
 Status = Literal["passed", "failed", "skipped", "not run"]
+CHANGES_SHOWN = 3
 
 
 @dataclass(frozen=True)
@@ -20,47 +21,53 @@ class Result:
     detail: str = ""
 
 
-def version_of(repository: Path) -> str | None:
-    """Returns the commit, with a hash of the changes if there are any. Sources without git have no version."""
+@dataclass(frozen=True)
+class Record:
+    """The last result of a check, with the inputs that it had."""
 
-    def git(*arguments: str) -> bytes:
-        return subprocess.check_output(["git", *arguments], cwd=repository, stderr=subprocess.DEVNULL)
+    result: Result
+    inputs: Digests
 
-    try:
-        commit, changes = git("rev-parse", "--short=12", "HEAD").decode().strip(), git("diff", "--binary", "HEAD")
-        for name in git("ls-files", "-z", "--others", "--exclude-standard").split(b"\0")[:-1]:
-            path = repository / name.decode(errors="surrogateescape")
-            changes += name + (path.read_bytes() if path.is_file() else b"")
-    except (OSError, subprocess.CalledProcessError):
-        return None
-    return f"{commit}+{hashlib.sha256(changes).hexdigest()[:8]}" if changes else commit
+
+def describe_changes(before: Digests, after: Digests) -> str:
+    """Returns an empty text if nothing has changed."""
+    changed = sorted(name for name in before.keys() | after.keys() if before.get(name) != after.get(name))
+    if not changed:
+        return ""
+    rest = f" and {len(changed) - CHANGES_SHOWN} more" if len(changed) > CHANGES_SHOWN else ""
+    return f"{', '.join(changed[:CHANGES_SHOWN])}{rest} changed"
+
+
+def why_due(record: Record | None, inputs: Callable[[], Digests]) -> str:
+    """Returns an empty text if a check's last pass still holds. Only a pass needs the inputs, and thus Cargo."""
+    if not record:
+        return "never passed"
+    if record.result.status != "passed":
+        return ": ".join(filter(None, (record.result.status, record.result.detail)))
+    return describe_changes(record.inputs, inputs())
 
 
 class Store:
     """One file for each check, so that runs side by side can share the folder."""
 
-    def __init__(self, folder: Path, version: str | None) -> None:
-        self.folder, self.version = folder, version
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
 
     def path(self, name: str, suffix: str) -> Path:
         path = self.folder / f"{name}.{suffix}"
         path.parent.mkdir(parents=True, exist_ok=True)
         return path
 
-    def forget(self, name: str) -> None:
-        self.path(name, "json").unlink(missing_ok=True)
+    def save(self, record: Record) -> None:
+        stored = {"result": asdict(record.result), "inputs": record.inputs}
+        self.path(record.result.name, "json").write_text(json.dumps(stored))
 
-    def save(self, result: Result) -> None:
-        self.path(result.name, "json").write_text(json.dumps({"version": self.version, "result": asdict(result)}))
-
-    def passed(self, name: str) -> Result | None:
-        """Returns the check's last result if it passed with these sources."""
+    def load(self, name: str) -> Record | None:
         try:
-            stored = json.loads(self.path(name, "json").read_text())
-        except (OSError, ValueError):
+            stored = json.loads((self.folder / f"{name}.json").read_text())
+            return Record(Result(**stored["result"]), stored["inputs"])
+        except (OSError, ValueError, KeyError):
             return None
-        result = Result(**stored["result"])
-        return result if self.version and stored["version"] == self.version and result.status == "passed" else None
 
 
 def duration(seconds: float) -> str:

@@ -264,24 +264,6 @@ def backup(scene: Scene) -> None:
     equal(service.redis("h1")("GET", "k999"), "999", "a restored key")
 
 
-def upgrade(scene: Scene) -> None:
-    """A service of version 1 gets the new stack, and then another primary, with all its keys and users."""
-    released = os.environ.get("HEARSAY_RELEASED")
-    service = stacks.redis(scene, "--stack", "redis=1", program=Path(released) if released else None)
-    fill(service, "k")
-    service.redis("h1")("ACL", "SETUSER", "app", "on", ">secret", "+@all")
-    service.upgrade(scene.program)
-    service.run("promote", "h2", state="", says="hearsay service set cache --stack redis")
-    with Writer(Redis(PASSWORD)) as writer:
-        equal(starts(service.run("set", "--stack", "redis")), ["h2", "h3", "h1"], "the order of the change")
-        service.run("promote", "h2", says="no write was lost")
-        writer.take_pause()
-        writer.verify([0, 1, 2])
-    expect(accepts(service, "h2", "app", "secret"), "the user is lost")
-    service.run("revert", "1")
-    have(service, 1001)
-
-
 if __name__ == "__main__":
     checks = [passwords, missed_password, refused_writes, settings_and_users, death, hung_primary, lost_hosts]
-    main(*checks, kept_down, silent_replica, backup, upgrade)
+    main(*checks, kept_down, silent_replica, backup)

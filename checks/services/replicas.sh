@@ -1,10 +1,8 @@
 #!/usr/bin/env bash
 # In a demo, no primary of Debian's Redis erases newer data.
-# If HEARSAY_RELEASED names the program of the release a4a1164, that one adds each service.
 # programs: hearsay
 # needs: namespaces apt:jq apt:redis-cli=redis-tools
 # minutes: 5
-released=${HEARSAY_RELEASED:+$(realpath "$HEARSAY_RELEASED")}
 # shellcheck source=checks/services/members.sh
 . "$(dirname "${BASH_SOURCE[0]}")/members.sh"
 
@@ -42,20 +40,16 @@ holds() {
     rm -r trial
 }
 
-as_released() { program=${released:-$program} "$@"; }
-upgrade() { [ -z "$released" ] || { end_agents "$@" && quietly hearsay demo up 3 && all_connected; }; }
 create() {
-    as_released quietly hearsay demo up 3
-    as_released works "${add[@]}" --on all
+    quietly hearsay demo up 3
+    works "${add[@]}" --on all
     fill 1 k old
     have '1000 old' 2 3
 }
-set_up() { create && upgrade server h1 h2 h3; }
 
 check_ordinary() {
     create
     works stop c
-    upgrade server h1 h2 h3
     works start c
     crash 1
     works start c
@@ -82,7 +76,7 @@ check_ordinary() {
 }
 
 check_empty() {
-    set_up
+    create
     crash 1
     rm -r demo/h1/services
     refuses 'replica on h[23] has data' start c
@@ -106,7 +100,7 @@ check_empty() {
 promote() { crash 1 && cli 2 replicaof no one >/dev/null && fill 2 more new; }
 
 check_promoted() {
-    set_up
+    create
     promote
     refuses 'replica on h2 has newer' set c maxmemory=200mb
     refuses 'replica on h2 has newer' restart c
@@ -122,7 +116,7 @@ check_promoted() {
 }
 
 check_older() {
-    set_up
+    create
     cp -r "$primary" saved
     fill 1 k new
     crash 1
@@ -136,7 +130,7 @@ check_older() {
 }
 
 check_roles() {
-    set_up
+    create
     works rm c
     refuses 'former replica on h2 has data' "${add[@]}" --role primary=h2 --role replica=h1,h3
     restore demo/h2/services/c/primary/storage "$replica"/*
@@ -145,7 +139,7 @@ check_roles() {
 }
 
 check_snapshot() {
-    set_up
+    create
     cli 1 save >/dev/null
     cp "$primary/dump.rdb" .
     fill 1 more new
@@ -176,20 +170,6 @@ check_probe() {
     rm redis/redis-cli
 }
 
-check_old_agents() {
-    create
-    upgrade server
-    works restart c
-    promote
-    refuses 'h2: this replica was promoted' set c maxmemory=200mb
-    restore "$primary" "$replica/dump.rdb"
-    refuses 'would ignore' start c
-    restore "$primary"
-    works stop c
-    works start c --force
-    holds "$replica/set-aside-2" 2000
-}
-
 isolate
 cp "$original" "$program"
 mkdir redis && ln -s "$(command -v redis-check-rdb)" redis/redis-server
@@ -200,5 +180,4 @@ checks ordinary 'crashes, lagging replicas, a rollback and FLUSHALL cause no ref
     older 'a primary with as many keys, but older ones, is refused' \
     roles 'a service that is added again with other roles keeps its data' \
     snapshot 'a restored snapshot is loaded or refused' \
-    probe 'a health check that reconnects writes no key' \
-    ${released:+old_agents 'agents of the release lose no data either'}
+    probe 'a health check that reconnects writes no key'

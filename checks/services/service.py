@@ -127,8 +127,7 @@ class Service:
 
     def redis(self, host: str, *login: str) -> Connection:
         member = next(it for it in self.status()["members"] if it["host"] == host)
-        # The server of a4a1164 names no offsets.
-        return Connection(self.port + member.get("offset", member["id"] - 1), *(login or [PASSWORD]))
+        return Connection(self.port + member["offset"], *(login or [PASSWORD]))
 
 
 def redis(scene: Scene, *flags: str, program: Path | None = None) -> Service:

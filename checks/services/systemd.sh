@@ -63,8 +63,7 @@ check_restart() {
     local storage=/var/lib/hearsay/agent/services/kept/primary/storage unit=hearsay-service-kept-primary
     each run 'echo REDIS_PASSWORD=secret >/etc/hearsay/kept.env'
     operate SUCCESSFUL add kept --stack redis --on all --set port=16379 --env-file /etc/hearsay/kept.env --soak 0s
-    # The agent also guards a unit that an earlier release has written.
-    run h1 "rm -rf /etc/systemd/system/$unit.service.d && systemctl daemon-reload && cp -a $storage /older"
+    run h1 "cp -a $storage /older"
     is OK keys h1 'set a 1'
     await 1 on h1 "systemctl show -P ExecStartPre $unit | grep -c guard"
     run h1 "systemctl kill --signal KILL $unit"

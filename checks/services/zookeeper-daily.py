@@ -161,11 +161,9 @@ def backup(scene: Scene) -> None:
         equal(store.read(offset), set(range(100)), "the restored data")
 
 
-def upgrade(scene: Scene) -> None:
-    """A service of version 1 gets the new stack and another release of ZooKeeper, and then goes to five and back."""
-    released = os.environ.get("HEARSAY_RELEASED")
-    service = stacks.zookeeper(scene, "--stack", "zookeeper=1", program=Path(released) if released else None)
-    service.upgrade(scene.program)
+def package(scene: Scene) -> None:
+    """A service gets another release of ZooKeeper, and then goes to five servers and back."""
+    service = stacks.zookeeper(scene)
     # Apache's release has the same layout. The jar names the libraries that it needs.
     library = scene.folder / "package/apache-zookeeper-bin/lib"
     library.mkdir(parents=True)
@@ -173,8 +171,7 @@ def upgrade(scene: Scene) -> None:
     shutil.copy("/usr/share/java/slf4j-simple.jar", library)
     run("tar", "-cf", scene.folder / "zookeeper.tar", "-C", scene.folder / "package", ".")
     with Writer(ZooKeeper()) as writer:
-        service.run("grow", "--role", "server=h4", state="", says="hearsay service set zk --stack zookeeper")
-        service.run("set", "--stack", "zookeeper", "--package", scene.folder / "zookeeper.tar")
+        service.run("set", "--package", scene.folder / "zookeeper.tar")
         expect("apache-zookeeper-bin" in Path(f"/proc/{service.process('h1')}/cmdline").read_text(), "the package")
         service.run("grow", "--role", "server=h4,h5")
         verify(service, writer)
@@ -184,4 +181,4 @@ def upgrade(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(order, lost_servers, kept_down, silent_server, silent_second_leaver, moved_server, backup, upgrade)
+    main(order, lost_servers, kept_down, silent_server, silent_second_leaver, moved_server, backup, package)

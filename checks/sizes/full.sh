@@ -6,4 +6,5 @@
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
 
 provide apt:chromium apt:curl apt:ip=iproute2 deb:serf pip:serfclient
+watch_tests
 HEARSAY_TEST_SIZE=full cargo test --workspace --locked --no-fail-fast "${@:2}"

@@ -50,6 +50,8 @@ echo '127.0.0.1 localhost' >"$root/etc/hosts"
 
 step 'the tests'
 # The runner would count their notices as skips of this check.
-unshare --mount --net --pid --fork --kill-child --mount-proc bash -euc 'test_as_user "$@"; exit' - "${@:2}" 2>&1 |
+# The watchdog stays outside, since the minimal Debian has no Python.
+checks/lib/watchdog.py unshare --mount --net --pid --fork --kill-child --mount-proc \
+    bash -euc 'test_as_user "$@"; exit' - "${@:2}" 2>&1 |
     tee "$work/log" | sed -u 's/^SKIPPED: /skipped as expected: /'
 [ $# -gt 1 ] || grep -q '^SKIPPED: .* needs chromium' "$work/log" || fail 'no test says that it lacks a browser'

@@ -13,9 +13,7 @@ pub mod fleet;
 pub mod host;
 pub mod installer;
 pub mod model;
-#[doc(hidden)]
 pub mod schedules;
 pub mod services;
 pub mod session;
-#[doc(hidden)]
 pub mod template;

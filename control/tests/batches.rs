@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use control::engine::{self, Answer, Effect, Enrolment, Input, Problem, Refusal, Submission};
 use control::fleet::batches::{Change, Request, SavedBatch, Start};
-use control::fleet::{self, Fleet};
+use control::fleet::{self, Decisions, Fleet, Save};
 use control::model::batch::{BatchId, Progress};
 use control::model::job::State;
 use control::model::time::{Now, Time};
@@ -63,14 +63,18 @@ impl Server {
     /// Carries out all decisions of the fleet, and returns the last answer. If the fleet asks for the items of a list,
     /// it gets none, as if the database had lost them.
     fn flush(&mut self) -> Result<Answer, Refusal> {
-        while let Some(wanted) = self.fleet.poll_wanted() {
-            self.fleet.supply(self.now(), &wanted, Vec::new());
-        }
+        let Decisions { saves, effects } = loop {
+            match self.fleet.drain() {
+                Ok(decisions) => break decisions,
+                Err(wanted) => self
+                    .fleet
+                    .handle_input(self.now(), fleet::Input::Items(wanted, Vec::new())),
+            }
+        };
 
         let mut last_answer = Ok(Answer::Done);
-        while let Some(effect) = self.fleet.poll_effect() {
+        for effect in effects {
             match effect {
-                Effect::Save(engine::Change::Event(event)) => self.events.push(format!("{:?}", event.what)),
                 Effect::Send { host, message: ToHost::Order(order) } => {
                     let action: Value = serde_json::from_str(&order.action).unwrap();
                     let command = action["exec"]["command"].as_array().unwrap();
@@ -84,13 +88,17 @@ impl Server {
             }
         }
 
-        while let Some(change) = self.fleet.poll_change() {
-            match change {
-                fleet::Change::Batch(Change::Add(saved, _)) => drop(self.batches.insert(saved.batch.id, *saved)),
-                fleet::Change::Batch(Change::Progress(id, progress)) => {
+        for save in saves {
+            match save {
+                Save::Fleet(fleet::Change::Batch(Change::Add(saved, _))) => {
+                    drop(self.batches.insert(saved.batch.id, *saved));
+                }
+                Save::Fleet(fleet::Change::Batch(Change::Progress(id, progress))) => {
                     self.batches.get_mut(&id).unwrap().progress = progress;
                 }
-                fleet::Change::Event(event) => self.events.push(event.what),
+                Save::Engine(engine::Change::Event(event)) | Save::Fleet(fleet::Change::Event(event)) => {
+                    self.events.push(event.what);
+                }
                 _ => {}
             }
         }
@@ -99,7 +107,7 @@ impl Server {
     }
 
     fn handle(&mut self, input: Input) -> Result<Answer, Refusal> {
-        self.fleet.handle(self.now(), input);
+        self.fleet.handle_input(self.now(), input);
         self.flush()
     }
 
@@ -111,7 +119,8 @@ impl Server {
     /// Sends a request about a batch, and returns the answer.
     fn request_batch(&mut self, request: Request) -> Result<Answer, Refusal> {
         let request_id = 1;
-        self.fleet.request_batch(self.now(), request_id, request);
+        self.fleet
+            .handle_input(self.now(), fleet::Input::Batch(request_id, request));
         self.flush()
     }
 
@@ -495,13 +504,22 @@ fn no_two_running_items_share_a_slot() {
 }
 
 #[test]
-fn options_that_an_agent_lacks_are_refused_at_the_start() {
+fn a_batch_that_an_agent_cannot_run_is_refused_at_the_start() {
     let mut server = Server::new(&[1]);
-    for options in [json!({"user": "olga"}), json!({"stdout_only": true})] {
+    for (facts, expected) in [
+        (json!({"agent": "0.1.0"}), "the agent of h1 is older than 0.1.4"),
+        (
+            json!({"ssh": "a@h1"}),
+            "`stdout_only` needs an agent on the host itself",
+        ),
+    ] {
+        let json = facts.to_string();
+        server.handle(Input::Facts { host: "h1".to_owned(), json }).unwrap();
+
         let mut start = batch_request('a', 1, 0);
-        start.batch.options = serde_json::from_value(options).unwrap();
+        start.batch.options.stdout_only = true;
         let refusal = server.request_batch(Request::Start(Box::new(start))).unwrap_err();
-        assert!(refusal.detail.contains("too old"));
+        assert!(refusal.detail.starts_with(expected), "{refusal}");
     }
     assert!(server.batches.is_empty());
 }

@@ -82,7 +82,7 @@ pub fn describe(name: String, plan: &Plan, backend: Backend, build: Build, start
         name,
         plan_sha256: plan.sha256(),
         seed: plan.seed,
-        plan: plan.clone(),
+        plan: Plan { folder: None, ..plan.clone() },
         backend,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         commit: build.commit,
@@ -96,6 +96,9 @@ pub fn describe(name: String, plan: &Plan, backend: Backend, build: Build, start
         // The simulator fills in the hash of its records and its cost when it has finished.
         trace_hash: None,
         simulation: None,
+        part: None,
+        awaited: None,
+        node_program: None,
     }
 }
 

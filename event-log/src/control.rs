@@ -7,20 +7,18 @@
 //! experiment's log) until the master collects them, so that the measurement does not disturb the cluster. The node
 //! deletes a record only when the master has acknowledged it, so a lost connection loses no records.
 //!
-//! `extended` has the messages that schema 1.4 added, and `complete` joins all messages in one enum for each direction.
 //! `datagram` has the orders that reach a node on its gossip port instead.
 
-#[doc(hidden)]
-pub mod complete;
 pub mod datagram;
-pub mod extended;
 
 use std::net::SocketAddr;
 
 use netem::spec::{Delay, DropNext, Loss, Sleep, Span};
+use netem::{Burst, Effect, Fault};
 use serde::{Deserialize, Serialize};
 
 use crate::Version;
+use crate::plan::{NodeNetwork, Topology, Traffic};
 use crate::record::Record;
 use crate::token::{Challenge, Proof};
 
@@ -96,6 +94,104 @@ pub enum Order {
     },
     /// Orders the node to exit without announcing a leave, because the experiment is over.
     Stop,
+    /// Starts a loss in bursts, as [`Order::Impair`] starts other faults.
+    LoseInBursts {
+        /// The index of the fault within its setting.
+        fault: u32,
+        /// Share and direction of the lost datagrams.
+        loss: Loss,
+        /// Mean length of a burst.
+        burst: Burst,
+    },
+    /// Asks for [`Report::Backlog`].
+    Backlog,
+    /// Starts any fault that affects datagrams.
+    StartFault {
+        /// The index of the fault within its setting.
+        fault: u32,
+        /// The fault.
+        model: Fault<SocketAddr>,
+    },
+    /// Starts simulated application traffic, which continues until the node exits.
+    StartTraffic {
+        /// The requests and responses.
+        traffic: Traffic,
+        /// The seed of the times and receivers of the requests.
+        seed: u64,
+        /// The addresses of all nodes, by index.
+        nodes: Vec<SocketAddr>,
+    },
+    /// Describes the cluster to a node that runs a Maelstrom program instead of Hearsay. For such a node it replaces
+    /// `Join`.
+    Init {
+        /// The addresses of all nodes, by index.
+        nodes: Vec<SocketAddr>,
+        /// The graph of neighbours.
+        topology: Topology,
+        /// True if the run has a bandwidth limit that cannot see the size which a message declares.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        refuses_declared_sizes: bool,
+    },
+    /// Makes the node emulate a network until it exits.
+    EmulateNetwork {
+        /// The addresses of all nodes, by index.
+        nodes: Vec<SocketAddr>,
+        /// The network as this node sees it.
+        network: NodeNetwork,
+    },
+}
+
+impl Order {
+    /// Returns an order that starts the fault `model`, whose index is `fault`. It is a basic order wherever one can
+    /// express the fault, because `serf-node` understands no others.
+    #[must_use]
+    pub fn for_fault(fault: u32, model: &Fault<SocketAddr>) -> Self {
+        let impairment = match (model.effect, model.peers.clone(), model.duration) {
+            (Effect::Loss(loss, None), None, None) => Impairment::Loss(loss),
+            (Effect::Delay(delay), None, None) => Impairment::Delay(delay),
+            (Effect::DropNext(next), None, None) => Impairment::DropNext(next),
+            (Effect::Sleep, None, Some(duration)) => Impairment::Sleep(Sleep { duration }),
+            (Effect::Block(None), Some(peers), Some(duration)) => Impairment::Block { peers, duration },
+            (Effect::Loss(loss, Some(burst)), None, None) => return Self::LoseInBursts { fault, loss, burst },
+            _ => return Self::StartFault { fault, model: model.clone() },
+        };
+
+        Self::Impair { fault, impairment }
+    }
+
+    /// Returns true if a node understands this order. `takes_all_orders` and `schema_minor` are what the node stated in
+    /// its Hello. Every node understands the *basic* orders.
+    #[must_use]
+    pub fn is_understood_by(&self, takes_all_orders: bool, schema_minor: u32) -> bool {
+        match self {
+            Self::Challenge { .. }
+            | Self::Proof { .. }
+            | Self::Welcome
+            | Self::Reject { .. }
+            | Self::Join { .. }
+            | Self::StartEvent { .. }
+            | Self::Impair { .. }
+            | Self::Heal
+            | Self::Leave
+            | Self::Collect { .. }
+            | Self::View { .. }
+            | Self::ReadClock { .. }
+            | Self::HoldClock { .. }
+            | Self::Stop => true,
+            Self::LoseInBursts { .. } | Self::Backlog => takes_all_orders,
+            Self::StartFault { model, .. } if matches!(model.effect, Effect::Pause | Effect::ExponentialDelay(..)) => {
+                takes_all_orders && schema_minor >= 6
+            }
+            Self::Init {
+                topology: Topology::Tree3 | Topology::Tree4 | Topology::Random(_),
+                ..
+            }
+            | Self::EmulateNetwork { .. } => takes_all_orders && schema_minor >= 6,
+            Self::StartFault { .. } | Self::StartTraffic { .. } | Self::Init { .. } => {
+                takes_all_orders && schema_minor >= 5
+            }
+        }
+    }
 }
 
 /// A fault that the node injects itself, in the layer around its socket (the socket shim).
@@ -138,6 +234,9 @@ pub enum Report {
         boot_id: String,
         /// A number that distinguishes the lives of a restarted node. A life lasts from one start to the exit or crash.
         life: u64,
+        /// True if the node understands all orders of its schema, and false if it understands only the basic ones.
+        #[serde(rename = "extended", default, skip_serializing_if = "std::ops::Not::not")]
+        takes_all_orders: bool,
     },
     /// Proves that the node knows the token. This is the response to [`Order::Challenge`].
     Proof {
@@ -175,4 +274,85 @@ pub enum Report {
         /// The order and the reason.
         reason: String,
     },
+    /// Answer to [`Order::Backlog`].
+    Backlog {
+        /// Number of membership updates that the node still spreads.
+        updates: u64,
+    },
+    /// The application beside the node asks for an outage of that node. The master then orders the outage like a fault
+    /// of the plan, so that it has the node's last records and expects the node's exit.
+    Request {
+        /// The outage.
+        outage: Outage,
+    },
+}
+
+/// A fault that takes a whole node out of the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Outage {
+    /// The node sends and receives nothing for this time.
+    Sleep(Span),
+    /// The node leaves gracefully and exits.
+    Leave,
+    /// The node exits at once.
+    Crash,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_order_keeps_its_line_and_only_a_basic_one_suits_every_node() {
+        for (line, is_basic) in [
+            (r#"{"order":"welcome"}"#, true),
+            (r#"{"order":"join","seeds":["10.0.0.1:7400"]}"#, true),
+            (r#"{"order":"start_event","index":1,"payload_bytes":64}"#, true),
+            (r#"{"order":"hold_clock","duration":"3s"}"#, true),
+            (r#"{"order":"backlog"}"#, false),
+        ] {
+            let order: Order = serde_json::from_str(line).unwrap();
+
+            assert_eq!(serde_json::to_string(&order).unwrap(), line);
+            let takes_all_orders = false;
+            assert_eq!(
+                order.is_understood_by(takes_all_orders, crate::SCHEMA.minor),
+                is_basic,
+                "{line}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_report_keeps_its_line() {
+        let hello = concat!(
+            r#"{"report":"hello","schema":{"major":1,"minor":6},"name":"n001","addr":"10.0.0.1:7400","#,
+            r#""pid":7,"boot_id":"","life":1"#
+        );
+        for line in [
+            r#"{"report":"collected","next":3}"#,
+            r#"{"report":"clock","sent_ns":1,"clock_ns":2}"#,
+            r#"{"report":"backlog","updates":7}"#,
+            r#"{"report":"request","outage":{"sleep":"3s"}}"#,
+            &format!("{hello}}}"),
+            &format!(r#"{hello},"extended":true}}"#),
+        ] {
+            let report: Report = serde_json::from_str(line).unwrap();
+            assert_eq!(serde_json::to_string(&report).unwrap(), line);
+        }
+    }
+
+    #[test]
+    fn an_order_of_schema_1_5_needs_both_the_flag_and_the_version() {
+        let order = Order::Init {
+            nodes: Vec::new(),
+            topology: Topology::Total,
+            refuses_declared_sizes: false,
+        };
+
+        assert!(order.is_understood_by(true, 5));
+        assert!(!order.is_understood_by(true, 4));
+        assert!(!order.is_understood_by(false, 5));
+    }
 }

@@ -15,8 +15,6 @@
 
 pub mod circumstances;
 pub mod clock;
-#[doc(hidden)]
-pub mod compat;
 pub mod control;
 pub mod file;
 pub mod folder;
@@ -24,12 +22,10 @@ pub mod folder;
 pub mod lines;
 pub mod manifest;
 pub mod plan;
-#[doc(hidden)]
 #[allow(missing_docs, reason = "only sibling crates use it")]
 pub mod program;
 pub mod read;
 pub mod record;
-#[doc(hidden)]
 pub mod sheet;
 pub mod sweep;
 pub mod token;
@@ -37,9 +33,6 @@ pub mod trace;
 pub mod write;
 
 pub use gossip_core::protocol;
-#[cfg(feature = "keyring")]
-#[allow(deprecated)]
-pub use gossip_node::keyring;
 
 /// The version, `major.minor`, of everything in this crate that is stored or sent. A reader refuses an unknown major
 /// version and ignores unknown fields.

@@ -2,24 +2,27 @@
 //! records were made: the plan, the seed, the build and the machine. The *master* is the program that runs an
 //! experiment on real nodes.
 
+mod stored;
+
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::Version;
-use crate::plan::{Backend, ExtendedPlan, Extensions, Part, Plan, Run};
+use crate::plan::{Backend, Part, Plan, Run};
 
 /// Everything that is needed to understand a log and to repeat the run.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[serde(try_from = "stored::StoredManifest")]
 pub struct Manifest {
-    /// Version of the log's schema. It is the first field, so that a reader can check it before the rest.
+    /// Version of the log's schema.
     pub schema: Version,
     /// Name of the result folder.
     pub name: String,
     /// The plan with every default written out.
     pub plan: Plan,
-    /// SHA-256 of the plan in canonical JSON, hexadecimal.
+    /// SHA-256 of the value `plan` in the log's first line, hexadecimal.
     pub plan_sha256: String,
     /// The seed from which all randomness is derived. It comes from the plan or from the command line.
     pub seed: u64,
@@ -42,37 +45,30 @@ pub struct Manifest {
     /// SHA-256 of the records, hexadecimal, as `tail -n +2 records.jsonl | sha256sum` prints it. It depends only on
     /// plan, seed and version, because the manifest is not included. Only simulated results have one: no two runs
     /// of a real cluster are equal.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace_hash: Option<String>,
     /// Cost of the simulation, once it is complete.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub simulation: Option<Simulation>,
-}
-
-/// The whole first line of a log: a [`Manifest`], and the keys that it has no field for.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-#[non_exhaustive]
-pub struct ExtendedManifest {
-    /// The keys that every version of the schema has.
-    #[serde(flatten)]
-    pub manifest: Manifest,
-    /// The keys of the plan that `Plan` has no field for. Logs from before schema 1.4 get the defaults.
-    pub extensions: Extensions,
     /// The share of the plan's runs that this log contains, if it does not contain all of them.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub part: Option<Part>,
     /// A description of the nodes if the master only waited for them (`--await-nodes`) and another tool started them,
     /// such as `awaited containers on 3 machines`. [`Manifest::backend`] is then only the most similar backend.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub awaited: Option<String>,
     /// The program that the nodes ran (`--node-binary`), if it was not Hearsay's own.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub node_program: Option<NodeProgram>,
+}
+
+impl Manifest {
+    /// Returns the runs that belong in this log: all runs of the plan, or only those of `part`.
+    #[must_use]
+    pub fn runs(&self) -> Vec<Run> {
+        let mut runs = self.plan.runs();
+        runs.retain(|run| self.part.is_none_or(|part| part.takes(run.index)));
+        runs
+    }
 }
 
 /// A program that took the place of `hearsay-node`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct NodeProgram {
     /// Name of its file.
     pub name: String,
@@ -91,40 +87,6 @@ impl NodeProgram {
             name,
             sha256: crate::trace::hexadecimal(&Sha256::digest(std::fs::read(path)?)),
         })
-    }
-}
-
-impl ExtendedManifest {
-    /// Combines the components of a log's first line.
-    #[must_use]
-    pub fn new(manifest: Manifest, extensions: Extensions, part: Option<Part>) -> Self {
-        Self {
-            manifest,
-            extensions,
-            part,
-            awaited: None,
-            node_program: None,
-        }
-    }
-
-    /// Returns the whole plan.
-    #[must_use]
-    pub fn plan(&self) -> ExtendedPlan {
-        ExtendedPlan::new(self.manifest.plan.clone(), self.extensions.clone())
-    }
-
-    /// Returns the runs that belong in this log: all runs of the plan, or only those of `part`.
-    #[must_use]
-    pub fn runs(&self) -> Vec<Run> {
-        let mut runs = self.plan().runs();
-        runs.retain(|run| self.part.is_none_or(|part| part.takes(run.index)));
-        runs
-    }
-}
-
-impl From<Manifest> for ExtendedManifest {
-    fn from(manifest: Manifest) -> Self {
-        Self::new(manifest, Extensions::default(), None)
     }
 }
 

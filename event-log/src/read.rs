@@ -1,16 +1,17 @@
 //! Reads the log of an experiment: a file of JSON Lines with the manifest (the plan and the circumstances) in its first
 //! line and one record in every other line. A log whose writer was killed in the middle of a line can still be read.
 
-use std::io::{BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 use serde::Deserialize;
+use serde_json::value::RawValue;
+use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
-use crate::manifest::{ExtendedManifest, Manifest};
-use crate::plan::{Extensions, Part};
+use crate::manifest::Manifest;
 use crate::record::Line;
-use crate::{SCHEMA, Version, compat, file};
+use crate::{SCHEMA, Version, file};
 
 /// The maximum length of a line, in bytes. It is far more than any record or manifest needs. A file with a longer line
 /// is not a log, and the limit keeps such a file from being read into memory.
@@ -134,51 +135,34 @@ pub struct Summary {
 pub fn manifest_of(path: &Path) -> Result<Manifest, ReadError> {
     let file = path.display().to_string();
     let input = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
-    let mut lines = LogLines {
-        file: &file,
-        input: BufReader::new(input),
-        buffer: Vec::new(),
-    };
-    lines.read_manifest()
+    manifest_from(&file, BufReader::new(input))
 }
 
-/// Reads only the first line of the log at `path`, with all its keys.
+/// Reads only the manifest of the log in `input`. `file` is used only in error texts.
 ///
 /// # Errors
 /// [`ReadError`].
-pub fn extended_manifest_of(path: &Path) -> Result<ExtendedManifest, ReadError> {
-    let file = path.display().to_string();
-    let input = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
-    extended_manifest_from(&file, BufReader::new(input))
+pub fn manifest_from(file: &str, input: impl BufRead) -> Result<Manifest, ReadError> {
+    LogLines { file, input, buffer: Vec::new() }.read_manifest()
 }
 
-/// Reads the first line of the log in `input`, with all its keys. `file` is used only in error texts.
+/// Returns the SHA-256 of the plan exactly as the log stores it. [`Plan::sha256`](crate::plan::Plan::sha256) gives
+/// another hash if a key has been renamed since the log was written.
 ///
 /// # Errors
-/// [`ReadError`].
-pub fn extended_manifest_from(file: &str, input: impl BufRead) -> Result<ExtendedManifest, ReadError> {
-    /// The keys of the first line that `Manifest` has no field for.
+/// Fails if the log cannot be read, or does not begin with a manifest.
+pub fn stored_plan_sha256(log: &Path) -> io::Result<String> {
     #[derive(Deserialize)]
-    struct ExtendedKeys {
-        #[serde(default)]
-        extensions: Extensions,
-        /// The share of the plan's runs that the log contains, if it does not contain all of them.
-        part: Option<Part>,
-        /// A description of the nodes, if another tool than the laboratory's master started them.
-        awaited: Option<String>,
-        node_program: Option<crate::manifest::NodeProgram>,
+    struct PlanOnly {
+        plan: Box<RawValue>,
     }
 
-    let mut lines = LogLines { file, input, buffer: Vec::new() };
-    let manifest = lines.read_manifest()?;
-    // The buffer still holds the first line, which is parsed a second time for the remaining keys.
-    let ExtendedKeys { extensions, part, awaited, node_program } =
-        serde_json::from_slice(&lines.buffer).map_err(|error| ReadError::Line {
-            file: file.to_owned(),
-            line: 1,
-            message: format!("not a log's manifest: {error}"),
-        })?;
-    Ok(ExtendedManifest { manifest, extensions, part, awaited, node_program })
+    let mut line = String::new();
+    BufReader::new(file::open(log)?)
+        .take(LINE_LENGTH_MAX as u64)
+        .read_line(&mut line)?;
+    let PlanOnly { plan } = serde_json::from_str(&line)?;
+    Ok(crate::trace::hexadecimal(&Sha256::digest(plan.get())))
 }
 
 /// Passes the lines of the log at `path` to `visitor`.
@@ -195,7 +179,7 @@ pub fn visit(path: &Path, visitor: &mut impl Visit) -> Result<Summary, ReadError
 ///
 /// # Errors
 /// See [`read`].
-pub fn visit_from(file: &str, input: impl BufRead, visitor: &mut impl Visit) -> Result<Summary, ReadError> {
+pub(crate) fn visit_from(file: &str, input: impl BufRead, visitor: &mut impl Visit) -> Result<Summary, ReadError> {
     let mut lines = LogLines { file, input, buffer: Vec::new() };
     let mut summary = Summary {
         manifest: lines.read_manifest()?,
@@ -277,10 +261,7 @@ fn parse_manifest(file: &str, line: &[u8]) -> Result<Manifest, ReadError> {
         return Err(ReadError::Version { file: file.to_owned(), found });
     }
 
-    // The manifest may be in the format of release 0.1.0, with settings that have since been retired.
-    serde_json::from_slice(line)
-        .or_else(|error| compat::manifest::parse(line).unwrap_or(Err(error)))
-        .map_err(fail)
+    serde_json::from_slice(line).map_err(fail)
 }
 
 /// Returns true if a line has the fields that all records share, whatever its kind.

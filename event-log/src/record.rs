@@ -24,9 +24,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::plan::RunKey;
 
-#[allow(deprecated)]
-pub use crate::compat::What;
-
 /// One line of a log after the first: a record, its run and its node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Line {

@@ -35,7 +35,6 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
 
 /// Returns true if a spreadsheet would take a cell with this text for a formula. A quantity with a sign, such as
 /// `+20 ms`, has no operator and does not count.
-#[doc(hidden)]
 #[must_use]
 pub fn is_formula(text: &str) -> bool {
     let is_quantity = text.strip_prefix(['+', '-']).is_some_and(|rest| {

@@ -13,7 +13,7 @@ use std::path::Path;
 use sha2::{Digest, Sha256};
 
 use crate::file;
-use crate::manifest::{ExtendedManifest, Manifest};
+use crate::manifest::Manifest;
 use crate::read::LINE_LENGTH_MAX;
 use crate::record::Line;
 
@@ -47,19 +47,7 @@ impl Assembly {
     /// # Errors
     /// If the file exists already or cannot be written.
     pub fn create(path: &Path, manifest: &Manifest) -> io::Result<Self> {
-        Self::with_first_line(path, serde_json::to_vec(manifest)?)
-    }
-
-    /// Same as [`Self::create`], for a manifest with the newer keys that `Manifest` has no fields for.
-    ///
-    /// # Errors
-    /// If the file exists already or cannot be written.
-    pub fn create_extended(path: &Path, header: &ExtendedManifest) -> io::Result<Self> {
-        Self::with_first_line(path, serde_json::to_vec(header)?)
-    }
-
-    /// Creates the file and writes `first_line`, the serialised manifest, followed by the reserved space.
-    fn with_first_line(path: &Path, mut first_line: Vec<u8>) -> io::Result<Self> {
+        let mut first_line = serde_json::to_vec(manifest)?;
         first_line.resize(first_line.len() + RESERVED_BYTES, b' ');
         first_line.push(b'\n');
 
@@ -106,24 +94,12 @@ impl Assembly {
         hexadecimal(&self.hash.clone().finalize())
     }
 
-    /// Replaces the manifest with its final version.
+    /// Replaces the manifest with its final version, which is padded with spaces so that the records do not move.
     ///
     /// # Errors
     /// If it does not fit into the reserved space, or cannot be written.
-    pub fn finish(self, manifest: &Manifest) -> io::Result<()> {
-        self.replace_first_line(serde_json::to_vec(manifest)?)
-    }
-
-    /// Same as [`Self::finish`], for a manifest with the newer keys that `Manifest` has no fields for.
-    ///
-    /// # Errors
-    /// If it does not fit into the reserved space, or cannot be written.
-    pub fn finish_extended(self, header: &ExtendedManifest) -> io::Result<()> {
-        self.replace_first_line(serde_json::to_vec(header)?)
-    }
-
-    /// Overwrites the first line in place. `first_line` is padded with spaces, so that the records do not move.
-    fn replace_first_line(mut self, mut first_line: Vec<u8>) -> io::Result<()> {
+    pub fn finish(mut self, manifest: &Manifest) -> io::Result<()> {
+        let mut first_line = serde_json::to_vec(manifest)?;
         if first_line.len() >= self.first_line_len {
             return Err(io::Error::other(
                 "the final manifest does not fit into the reserved space",

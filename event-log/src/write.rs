@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-use crate::manifest::{ExtendedManifest, Manifest};
+use crate::manifest::Manifest;
 use crate::record::Line;
 
 /// Writes one log.
@@ -27,21 +27,6 @@ impl Writer {
     /// If the file exists already or cannot be written.
     pub fn create(path: &Path, manifest: &Manifest) -> io::Result<Self> {
         Self::new(BufWriter::new(File::create_new(path)?), manifest)
-    }
-
-    /// Same as [`Self::create`], with a first line that also has the keys for which `Manifest` has no field.
-    ///
-    /// # Errors
-    /// If the file exists already or cannot be written.
-    pub fn create_extended(path: &Path, header: &ExtendedManifest) -> io::Result<Self> {
-        let mut writer = Self {
-            out: BufWriter::new(File::create_new(path)?),
-            next_numbers: BTreeMap::new(),
-            lines_written: 0,
-        };
-        writer.write_json_line(header)?;
-        writer.flush()?;
-        Ok(writer)
     }
 
     /// Opens an existing log to append to it. The log must end with a complete line. Every node is assumed to begin a

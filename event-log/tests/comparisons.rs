@@ -4,23 +4,25 @@
 //! A *setting* is a named variant within a plan, with its own faults. A *strike* is one occurrence of a fault, and its
 //! *victims* are the nodes that it affects.
 
-use event_log::plan::{Backend, ExtendedPlan, Extensions, Topology, node_name};
+mod stored;
+
+use event_log::plan::{Backend, Plan, Topology, node_name};
 use event_log::protocol::{Fanout, Preset, Strategy};
 
 /// Parses a plan with clusters of 4 and 10 nodes, to which `rest` is appended from line 3 on.
-fn parse(rest: &str) -> Result<ExtendedPlan, String> {
-    ExtendedPlan::parse("p", &format!("name = \"p\"\ncluster = {{ sizes = [4, 10] }}\n{rest}"))
+fn parse(rest: &str) -> Result<Plan, String> {
+    Plan::parse("p", &format!("name = \"p\"\ncluster = {{ sizes = [4, 10] }}\n{rest}"))
         .map_err(|error| error.to_string())
 }
 
 /// Parses a plan whose only setting, `a`, has these faults on line 5.
-fn parse_with_faults(fault: &str) -> Result<ExtendedPlan, String> {
+fn parse_with_faults(fault: &str) -> Result<Plan, String> {
     parse(&format!("[[setting]]\nname = \"a\"\nfault = [{fault}]"))
 }
 
 /// Returns the names of the plan's settings.
-fn setting_names(plan: &ExtendedPlan) -> Vec<&str> {
-    plan.plan.settings.iter().map(|setting| setting.name.as_str()).collect()
+fn setting_names(plan: &Plan) -> Vec<&str> {
+    plan.settings.iter().map(|setting| setting.name.as_str()).collect()
 }
 
 #[test]
@@ -41,29 +43,28 @@ setting = [
 
     let programs: Vec<_> = setting_names(&plan)
         .iter()
-        .map(|name| plan.program(name).map(|words| words.join(" ")))
+        .map(|name| plan.program_of(name).map(|words| words.join(" ")))
         .collect();
     assert_eq!(
         programs,
         [Some("a".to_owned()), Some("b -x".to_owned()), None, None, None]
     );
     assert_eq!(
-        [plan.topology("plan's"), plan.topology("own")],
+        [plan.topology_of("plan's"), plan.topology_of("own")],
         [&Topology::Line, &Topology::Tree]
     );
 
-    let keys = plan.protocol("keys").config().unwrap();
+    let keys = plan.protocol_of("keys").config().unwrap();
     assert_eq!(
         (keys.strategy, keys.fanout, keys.synchronous_rounds),
         (Strategy::Push, Fanout::Fixed(2), false)
     );
     assert_eq!(
-        [plan.protocol("keys").preset, plan.protocol("preset").preset],
+        [plan.protocol_of("keys").preset, plan.protocol_of("preset").preset],
         [Preset::Wan, Preset::Lan]
     );
 
-    let stored = serde_json::to_string(&plan.extensions).unwrap();
-    assert_eq!(serde_json::from_str::<Extensions>(&stored).unwrap(), plan.extensions);
+    stored::assert_survives_in_a_manifest(&plan);
 }
 
 #[test]
@@ -74,7 +75,7 @@ fn a_sweep_makes_a_setting_of_each_value() {
         ["fanout 1", "fanout growing", "fanout heavy-tail 2.5"]
     );
     assert_eq!(
-        plan.protocol("fanout growing").config().unwrap().fanout,
+        plan.protocol_of("fanout growing").config().unwrap().fanout,
         Fanout::Growing
     );
 
@@ -261,7 +262,7 @@ fn a_file_of_edges_must_connect_each_cluster_and_backends_refuse_what_they_canno
                     [[setting]]\nname = \"a\"\n\
                     [[setting]]\nname = \"b\"\nprogram = [\"b\"]\ntopology = { file = \"e.txt\" }";
         std::fs::write(&path, plan).unwrap();
-        ExtendedPlan::load(&path).map_err(|error| error.to_string())
+        Plan::load(&path).map_err(|error| error.to_string())
     };
 
     assert!(
@@ -273,12 +274,11 @@ fn a_file_of_edges_must_connect_each_cluster_and_backends_refuse_what_they_canno
 
     let plan = load("0 1\n0 2\n2 3").unwrap();
     assert_eq!(
-        plan.topology("b, loss 0 %").neighbours(3),
+        plan.topology_of("b, loss 0 %").neighbours(3),
         [vec![1, 2], vec![0], vec![0]]
     );
 
-    let stored = serde_json::to_string(&plan.extensions).unwrap();
-    assert_eq!(serde_json::from_str::<Extensions>(&stored).unwrap(), plan.extensions);
+    stored::assert_survives_in_a_manifest(&plan);
 
     let error = plan.check_backend(&path, Backend::Docker).unwrap_err().to_string();
     assert!(

@@ -1,10 +1,12 @@
 //! Tests how a plan reads graphs, as the topology of a program and as the latencies of a network: GML, GraphML, lists
 //! of edges and nested JSON. It also tests the random topology. All times are one-way times in microseconds.
 
+mod stored;
+
 use std::collections::BTreeSet;
 
 use event_log::plan::network::{Latency, describe_files};
-use event_log::plan::{ExtendedPlan, Extensions, Topology};
+use event_log::plan::{Plan, Topology};
 use netem::spec::Probability;
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, proptest};
@@ -75,13 +77,13 @@ const TRIANGLE: [Link; 3] = [
 
 /// Loads a plan whose other keys are `rest`, beside a file `g` with `bytes`. Returns it with the lines that describe
 /// the file.
-fn load(bytes: &[u8], rest: &str) -> Result<(ExtendedPlan, String), String> {
+fn load(bytes: &[u8], rest: &str) -> Result<(Plan, String), String> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("plan.toml");
     std::fs::write(folder.path().join("g"), bytes).unwrap();
     std::fs::write(&path, format!("name = \"p\"\n{rest}\n[[setting]]\nname = \"s\"")).unwrap();
 
-    let plan = ExtendedPlan::load(&path).map_err(|error| error.to_string())?;
+    let plan = Plan::load(&path).map_err(|error| error.to_string())?;
     let mut lines = describe_files(&path);
     lines.extend(plan.describe_edge_files());
     Ok((plan, lines.join("\n")))
@@ -91,14 +93,14 @@ fn load(bytes: &[u8], rest: &str) -> Result<(ExtendedPlan, String), String> {
 fn load_topology(bytes: impl AsRef<[u8]>, size: u32, keys: &str) -> Result<(Topology, String), String> {
     let rest = format!("program = [\"p\"]\ncluster.sizes = [{size}]\ntopology = {{ file = \"g\"{keys} }}");
     let (plan, description) = load(bytes.as_ref(), &rest)?;
-    Ok((plan.topology("s").clone(), description))
+    Ok((plan.topology_of("s").clone(), description))
 }
 
 /// Loads a file as the latencies of a network, and returns its matrix row by row.
 fn load_times(bytes: impl AsRef<[u8]>, keys: &str) -> Result<(Vec<u128>, String), String> {
     let rest = format!("cluster.sizes = [4]\nnetwork.latency = {{ file = \"g\"{keys} }}");
     let (plan, description) = load(bytes.as_ref(), &rest)?;
-    let Latency::Regions(regions) = plan.plan.network.unwrap().latency else {
+    let Latency::Regions(regions) = plan.network.unwrap().latency else {
         return Err("the file has no sites".to_owned());
     };
 
@@ -223,11 +225,10 @@ fn a_manifest_keeps_the_properties_and_a_node_gets_only_the_edges() {
     let rest = "program = [\"p\"]\ncluster.sizes = [3]\ntopology = { unit = \"ms\", file = \"g\" }";
     let (plan, _) = load(SHADOW_GML.as_bytes(), rest).unwrap();
 
-    let stored: Extensions = serde_json::from_str(&json!(plan.extensions).to_string()).unwrap();
-    assert_eq!(stored, plan.extensions);
-    assert_eq!(links(&stored.topology.unwrap(), 3), TRIANGLE);
+    stored::assert_survives_in_a_manifest(&plan);
+    assert_eq!(links(plan.topology.as_ref().unwrap(), 3), TRIANGLE);
 
-    let for_nodes = plan.topology("s").without_edge_properties();
+    let for_nodes = plan.topology_of("s").without_edge_properties();
     assert_eq!(
         json!(for_nodes),
         json!({ "file": "g", "edges": [[0, 1], [0, 2], [1, 2]] })
@@ -521,9 +522,9 @@ fn a_sweep_names_its_topologies() {
     let (plan, _) = load(SHADOW_GML.as_bytes(), &rest).unwrap();
 
     let topologies: Vec<&Topology> = plan
-        .settings()
+        .settings
         .iter()
-        .map(|setting| plan.topology(&setting.name))
+        .map(|setting| plan.topology_of(&setting.name))
         .collect();
     let names: Vec<String> = topologies.iter().map(ToString::to_string).collect();
     assert_eq!(names, ["tree", "tree3", "tree4", "random 2", "random 2 (seed 7)", "g"]);

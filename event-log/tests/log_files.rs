@@ -19,7 +19,7 @@ fn manifest() -> Manifest {
         name: "x-1".into(),
         plan_sha256: plan.sha256(),
         seed: u64::MAX,
-        plan,
+        plan: Plan { folder: None, ..plan },
         backend: Backend::Local,
         version: "0.1.0".into(),
         commit: "unknown".into(),
@@ -35,6 +35,9 @@ fn manifest() -> Manifest {
         started_ns: (1 << 53) + 1,
         trace_hash: None,
         simulation: None,
+        part: None,
+        awaited: None,
+        node_program: None,
     }
 }
 

@@ -9,9 +9,9 @@ use std::time::SystemTime;
 
 use event_log::circumstances::{Build, describe};
 use event_log::folder::RECORDS;
-use event_log::manifest::ExtendedManifest;
-use event_log::plan::{Backend, ExtendedPlan};
-use event_log::read::{extended_manifest_of, read};
+use event_log::manifest::Manifest;
+use event_log::plan::{Backend, Plan};
+use event_log::read::{manifest_of, read};
 use event_log::record::{Line, MASTER, Record, RecordBody};
 use event_log::sweep::{create_folder, merge};
 use event_log::write::Writer;
@@ -22,15 +22,15 @@ const SECOND_NS: u64 = 1_000_000_000;
 /// Writes the result of the part `part`, such as "1/3", into a new folder in `out`, and returns that folder. Its
 /// timestamps begin at `uptime` seconds, and in each run a node stops 2 s after its start. `edit` may change the
 /// manifest.
-fn write_part(out: &Path, part: &str, uptime: u64, edit: impl Fn(&mut ExtendedManifest)) -> PathBuf {
-    let plan = ExtendedPlan::parse("p", PLAN).unwrap();
+fn write_part(out: &Path, part: &str, uptime: u64, edit: impl Fn(&mut Manifest)) -> PathBuf {
+    let plan = Plan::parse("p", PLAN).unwrap();
     let build = Build { commit: "abc".to_owned(), dirty: false };
-    let manifest = describe(String::new(), &plan.plan, Backend::Local, build, SystemTime::UNIX_EPOCH);
-    let mut header = ExtendedManifest::new(manifest, plan.extensions, Some(part.parse().unwrap()));
+    let manifest = describe(String::new(), &plan, Backend::Local, build, SystemTime::UNIX_EPOCH);
+    let mut header = Manifest { part: Some(part.parse().unwrap()), ..manifest };
     edit(&mut header);
 
     let folder = create_folder(out, &mut header, PLAN, SystemTime::UNIX_EPOCH).unwrap();
-    let mut log = Writer::create_extended(&folder.join(RECORDS), &header).unwrap();
+    let mut log = Writer::create(&folder.join(RECORDS), &header).unwrap();
 
     for (run, start) in header.runs().into_iter().zip((uptime..).step_by(3)) {
         // The node's records count from 0 again in each run.
@@ -69,11 +69,8 @@ fn real_runs_come_in_order_without_overlap_and_keep_their_own_times() {
 
     assert_eq!(std::fs::read_to_string(merged.join("plan.toml")).unwrap(), PLAN);
     // The merged result is no longer a part. Only simulated results have a `trace_hash`.
-    let header = extended_manifest_of(&merged.join(RECORDS)).unwrap();
-    assert_eq!(
-        (header.part, header.runs().len(), header.manifest.trace_hash),
-        (None, 5, None)
-    );
+    let header = manifest_of(&merged.join(RECORDS)).unwrap();
+    assert_eq!((header.part, header.runs().len(), header.trace_hash), (None, 5, None));
 
     let lines = read(&merged.join(RECORDS)).unwrap().lines;
     assert_eq!(lines.len(), 15);
@@ -97,7 +94,7 @@ fn real_runs_come_in_order_without_overlap_and_keep_their_own_times() {
 #[test]
 fn a_run_from_another_machine_has_a_warning() {
     let out = tempfile::tempdir().unwrap();
-    let other = write_part(out.path(), "2/2", 1, |header| header.manifest.machine.cores += 1);
+    let other = write_part(out.path(), "2/2", 1, |header| header.machine.cores += 1);
     let merged = merge(&[write_part(out.path(), "1/2", 1, |_| ()), other], out.path()).unwrap();
 
     let lines = read(&merged.join(RECORDS)).unwrap().lines;
@@ -118,9 +115,9 @@ fn every_problem_is_named_and_nothing_is_written() {
     std::fs::write(cut.join(RECORDS), &text[..text.find("run_ended").unwrap()]).unwrap();
 
     let parts = [
-        write_part(out.path(), "3/9", 1, |header| header.manifest.seed = 8),
-        write_part(out.path(), "5/9", 1, |header| header.manifest.commit = "def".to_owned()),
-        write_part(out.path(), "6/9", 1, |header| header.manifest.plan.events.count = 3),
+        write_part(out.path(), "3/9", 1, |header| header.seed = 8),
+        write_part(out.path(), "5/9", 1, |header| header.commit = "def".to_owned()),
+        write_part(out.path(), "6/9", 1, |header| header.plan.events.count = 3),
         write_part(out.path(), "1/9", 1, |header| header.part = None),
         unedited_part("1/9"),
         unedited_part("1/9"),

@@ -4,6 +4,8 @@
 //! A *setting* of a plan is a named set of faults, and a *run* is one setting at one cluster size. A *backend* is the
 //! place where the nodes run, such as Docker or the simulator.
 
+mod stored;
+
 use event_log::plan::{Action, Backend, Nodes, Plan, PlanError};
 use netem::spec::Span;
 use proptest::prelude::*;
@@ -50,13 +52,15 @@ fn a_fault_that_makes_no_sense_is_refused_at_its_line() {
             ),
             (
                 "loss = { probabilty = 0.1 }",
-                "plan.toml:8: loss = { probabilty = 0.1 }: unknown key `probabilty`, expected `probability` or `direction`",
+                "plan.toml:8: loss = { probabilty = 0.1 }: unknown key `probabilty`, expected one of \
+                 `probability`, `direction`, `burst`, `duration`",
             ),
             ("loss = {}", "plan.toml:8: loss = {}: the key `probability` is missing"),
             (
                 "lose = { probability = 0.1 }",
-                "plan.toml:8: lose = { probability = 0.1 }: unknown key `lose`, expected one of `loss`, `delay`, `drop_next`, \
-                 `sleep`, `partition`, `leave`, `crash`, `churn`, `nodes`, `at`",
+                "plan.toml:8: lose = { probability = 0.1 }: unknown key `lose`, expected one of `loss`, `delay`, \
+                 `bandwidth`, `drop_next`, `sleep`, `pause`, `partition`, `leave`, `crash`, `churn`, `nodes`, `at`, \
+                 `peers`, `repeat`, `place`",
             ),
             (
                 "nodes = { random = 1 }\nsleep = { duration = \"3 parsecs\" }",
@@ -86,7 +90,8 @@ fn a_fault_that_makes_no_sense_is_refused_at_its_line() {
             ),
             (
                 "at = \"1s\"",
-                "plan.toml:7: setting \"a\": a fault needs one of loss, delay, drop_next, sleep, partition, leave, crash, churn",
+                "plan.toml:7: setting \"a\": a fault needs one of loss, delay, bandwidth, drop_next, sleep, pause, \
+                 partition, leave, crash, churn",
             ),
             (
                 "nodes = { random = 1 }\nleave = {}\ncrash = {}",
@@ -108,7 +113,7 @@ fn a_fault_that_makes_no_sense_is_refused_at_its_line() {
             (
                 "delay = { mean = \"20ms\", distribution = \"gauss\" }",
                 "plan.toml:8: delay = { mean = \"20ms\", distribution = \"gauss\" }: unknown value `gauss`, expected one of \
-                 `fixed`, `uniform`, `normal`",
+                 `fixed`, `uniform`, `normal`, `exponential`",
             ),
         ],
     );
@@ -173,7 +178,8 @@ fn nodes_that_do_not_exist_or_would_be_too_many_are_refused() {
             ),
             (
                 "nodes = \"some\"",
-                "plan.toml:9: nodes = \"some\": unknown value `some`, expected one of `all`, `random`, `named`",
+                "plan.toml:9: nodes = \"some\": unknown value `some`, expected one of \
+                 `all`, `random`, `named`, `share`",
             ),
             (
                 "nodes = 4",
@@ -211,7 +217,8 @@ fn wrong_sections_are_refused_at_their_line() {
         &[
             (
                 "[events]\n\ncuont = 3",
-                "plan.toml:7: cuont = 3: unknown key `cuont`, expected one of `count`, `payload_bytes`, `quiet`, `limit`, `every`",
+                "plan.toml:7: cuont = 3: unknown key `cuont`, expected one of `count`, `payload_bytes`, `quiet`, \
+                 `limit`, `every`, `idle`, `origin`",
             ),
             ("[events]\ncount = 0", "plan.toml:6: count = 0 must be 1 to 100000"),
             (
@@ -253,7 +260,7 @@ fn wrong_sections_are_refused_at_their_line() {
             (
                 "[protocol]\nstrategy = \"sqrt-tree\"",
                 "plan.toml:6: strategy = \"sqrt-tree\" was removed after release 0.1.0: see the upgrade steps in \
-                 docs/compatibility.md",
+                 docs/upgrading.md",
             ),
             (
                 "[[setting]]\nname = \"a\"\n\n[[setting]]\nname = \"a\"",
@@ -281,7 +288,10 @@ fn wrong_sections_are_refused_at_their_line() {
             ),
             (
                 "[experiment]\nx = 1",
-                "plan.toml:5: [experiment]: unknown key `experiment`, expected one of `name`, `question`, `seed`, `cluster`, `network`, `protocol`, `events`, `application`, `record`, `setting`",
+                "plan.toml:5: [experiment]: unknown key `experiment`, expected one of \
+                 `name`, `question`, `seed`, `cluster`, \
+                 `network`, `protocol`, `events`, `application`, `record`, `setting`, `repeat`, `place`, `image`, \
+                 `program`, `topology`, `traffic`, `sweep`, `judge`, `published`",
             ),
         ],
     );
@@ -395,17 +405,14 @@ fn defaults_are_filled_in_and_written_out() {
     );
     assert_eq!((plan.settings.len(), plan.settings[0].name.as_str()), (1, "no faults"));
 
-    let written = toml::to_string(&plan).expect("a plan can be written");
-    for line in [
-        "seed = 1",
-        "convergence_limit = \"1m\"",
-        "quiet = \"1s 500ms\"",
-        "name = \"no faults\"",
+    let written = stored::assert_survives_in_a_manifest(&plan);
+    for entry in [
+        r#""seed":1"#,
+        r#""convergence_limit":"1m""#,
+        r#""quiet":"1s 500ms""#,
+        r#""name":"no faults""#,
     ] {
-        assert!(
-            written.lines().any(|other| other == line),
-            "{line:?} is not in\n{written}"
-        );
+        assert!(written.contains(entry), "{entry} is not in\n{written}");
     }
 }
 
@@ -466,20 +473,8 @@ nodes = { random = 1 }
 "#;
 
 #[test]
-fn a_plan_survives_being_written_and_read_in_toml_and_in_json() {
-    let plan = Plan::parse("p", FULL_PLAN).expect("a plan");
-    let written = toml::to_string(&plan).expect("a plan can be written");
-    assert_eq!(
-        Plan::parse("again", &written).expect("what was written can be read"),
-        plan,
-        "{written}"
-    );
-    let json = serde_json::to_string(&plan).expect("a plan can be written");
-    assert_eq!(
-        serde_json::from_str::<Plan>(&json).expect("what was written can be read"),
-        plan,
-        "{json}"
-    );
+fn a_plan_survives_being_stored() {
+    stored::assert_survives_in_a_manifest(&Plan::parse("p", FULL_PLAN).expect("a plan"));
 }
 
 #[test]
@@ -520,7 +515,7 @@ fn nodes_and_actions_are_read_as_they_are_written() {
             "crash of 1 node",
         ]
     );
-    assert!(matches!(faults[7].action(), Ok(Action::Crash(_))));
+    assert!(matches!(faults[7].action, Action::Crash(_)));
 }
 
 #[test]
@@ -537,7 +532,10 @@ fn the_hash_tells_plans_apart_and_ignores_how_they_are_written() {
 #[test]
 fn runs_go_from_small_to_large_with_every_setting_at_each_size() {
     let runs = Plan::parse("p", FULL_PLAN).expect("a plan").runs();
-    let keys: Vec<(u32, &str)> = runs.iter().map(|run| (run.size, run.setting.as_str())).collect();
+    let keys: Vec<(u32, &str)> = runs
+        .iter()
+        .map(|run| (run.key.size, run.key.setting.as_str()))
+        .collect();
     let none = "none";
     let kinds = "all kinds, 10 % & more";
     assert_eq!(keys, [(8, none), (8, kinds), (16, none), (16, kinds)]);
@@ -664,7 +662,8 @@ fn what_is_new_in_plans_does_not_change_the_hash_of_those_that_do_without() {
     // A plan's hash is computed from this JSON. Keys that a plan does not use must stay out of it, so that the hash
     // still matches the manifests of older results.
     let plan = Plan::parse("plan.toml", BASE_PLAN).expect("a plan");
-    let json = serde_json::to_string(&plan).expect("plain data");
+    let manifest: serde_json::Value = serde_json::from_str(&stored::assert_survives_in_a_manifest(&plan)).unwrap();
+    let json = manifest["plan"].to_string();
     for new in ["application", "network", "start", "churn", "restart", "snapshot"] {
         assert!(!json.contains(new), "{new}: {json}");
     }

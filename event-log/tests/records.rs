@@ -257,7 +257,8 @@ fn report() -> impl Strategy<Value = Report> {
             addr,
             pid,
             boot_id,
-            life
+            life,
+            takes_all_orders: pid % 2 == 0,
         }),
         any::<([u8; 16], [u8; 32])>().prop_map(|(challenge, proof)| Report::Proof { challenge, proof }),
         (0..=KIND_MAX)

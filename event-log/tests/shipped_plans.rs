@@ -2,12 +2,12 @@
 //! `experiments/README.md`.
 //!
 //! A *plan* is a TOML file that describes an experiment, and a *setting* is one of its sets of faults. An
-//! `ExtendedPlan` is a `Plan` together with the keys that the type `Plan` has no fields for.
+//! `Plan` is a `Plan` together with the keys that the type `Plan` has no fields for.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use event_log::plan::{Action, ExtendedPlan, Plan};
+use event_log::plan::{Action, Plan};
 
 /// Returns the plans directly in `experiments/plans`, each with its path.
 fn top_level_plans() -> Vec<(PathBuf, Plan)> {
@@ -27,8 +27,8 @@ fn plans_in(folder: &str) -> Vec<(PathBuf, Plan)> {
     files
         .into_iter()
         .map(|path| {
-            let extended = ExtendedPlan::load(&path).unwrap_or_else(|error| panic!("{error}"));
-            (path, extended.plan)
+            let plan = Plan::load(&path).unwrap_or_else(|error| panic!("{error}"));
+            (path, plan)
         })
         .collect()
 }
@@ -130,8 +130,8 @@ fn each_plan_of_a_paper_states_what_the_paper_found() {
     assert_eq!(names, ["plumtree", "swim", "threshold"]);
 
     for (path, _) in &plans {
-        let plan = ExtendedPlan::load(path).expect("it was loaded before");
-        assert!(!plan.extensions.published.is_empty(), "{}", path.display());
+        let plan = Plan::load(path).expect("it was loaded before");
+        assert!(!plan.published.is_empty(), "{}", path.display());
     }
 }
 
@@ -150,7 +150,7 @@ fn no_sleeper_of_the_plans_can_be_declared_dead() {
         let spread = Duration::from_millis(500);
 
         for fault in plan.settings.iter().flat_map(|setting| &setting.faults) {
-            if let Ok(Action::Sleep(sleep)) = fault.action() {
+            if let Action::Sleep(sleep) = fault.action {
                 sleeps += 1;
                 let refuted_after = sleep.duration.get() + spread;
                 assert!(
@@ -176,10 +176,8 @@ fn the_guide_tells_the_truth() {
     };
 
     let example = block("toml");
-    let plan = ExtendedPlan::parse("plan.toml", example)
-        .unwrap_or_else(|error| panic!("{error}"))
-        .plan;
-    let error = |text: &str| ExtendedPlan::parse("plan.toml", text).expect_err(text).to_string();
+    let plan = Plan::parse("plan.toml", example).unwrap_or_else(|error| panic!("{error}"));
+    let error = |text: &str| Plan::parse("plan.toml", text).expect_err(text).to_string();
     assert_eq!((plan.runs().len(), plan.settings[1].faults.len()), (4, 2));
 
     let mistakes = [

@@ -1,17 +1,19 @@
 //! Tests the keys that a plan's `[sweep]` can vary, sweeps of two keys, pauses, and the sections `[[published]]`.
 
+mod stored;
+
 use std::time::Duration;
 
-use event_log::plan::{ExtendedPlan, Extensions, Place, Topology, node_name};
+use event_log::plan::{Place, Plan, Topology, node_name};
 
 /// Parses a plan with clusters of 10 and 40 nodes, to which `rest` is appended from line 3 on.
-fn parse(rest: &str) -> Result<ExtendedPlan, String> {
-    ExtendedPlan::parse("p", &format!("name = \"p\"\ncluster = {{ sizes = [10, 40] }}\n{rest}"))
+fn parse(rest: &str) -> Result<Plan, String> {
+    Plan::parse("p", &format!("name = \"p\"\ncluster = {{ sizes = [10, 40] }}\n{rest}"))
         .map_err(|error| error.to_string())
 }
 
-fn setting_names(plan: &ExtendedPlan) -> Vec<&str> {
-    plan.plan.settings.iter().map(|setting| setting.name.as_str()).collect()
+fn setting_names(plan: &Plan) -> Vec<&str> {
+    plan.settings.iter().map(|setting| setting.name.as_str()).collect()
 }
 
 #[test]
@@ -28,13 +30,12 @@ fn the_first_key_in_the_file_is_the_axis_and_the_second_makes_series() {
     );
 
     let last = "a, fanout 2, payload_bytes 1000";
-    assert_eq!(plan.extensions.sweep.as_deref(), Some("payload_bytes"));
+    assert_eq!(plan.swept_key.as_deref(), Some("payload_bytes"));
     assert_eq!(plan.sweep_point(last).unwrap().series, "a, fanout 2");
     assert_eq!(plan.name_in_file(last), "a");
-    assert_eq!(plan.payload_bytes(last), 1000);
+    assert_eq!(plan.payload_bytes_of(last), 1000);
 
-    let stored = serde_json::to_string(&plan.extensions).unwrap();
-    assert_eq!(serde_json::from_str::<Extensions>(&stored).unwrap(), plan.extensions);
+    stored::assert_survives_in_a_manifest(&plan);
 }
 
 #[test]
@@ -60,7 +61,10 @@ fn a_placeholder_takes_the_values_and_hearsay_runs_once_unless_it_has_the_key() 
 
     let plan = plan_with("depth");
     assert_eq!(setting_names(&plan), ["own, depth 3", "Hearsay"]);
-    assert_eq!(plan.program("own, depth 3").unwrap(), ["a", "3", "--k=3", "f'{depth}'"]);
+    assert_eq!(
+        plan.program_of("own, depth 3").unwrap(),
+        ["a", "3", "--k=3", "f'{depth}'"]
+    );
 
     assert_eq!(
         setting_names(&plan_with("fanout")),
@@ -77,14 +81,10 @@ fn a_sweep_reads_the_files_of_its_topologies() {
     std::fs::write(&path, plan).unwrap();
     std::fs::write(folder.path().join("e.txt"), "0 1\n0 2").unwrap();
 
-    let plan = ExtendedPlan::load(&path).unwrap();
-    assert_eq!(*plan.topology("topology line"), Topology::Line);
-    assert_eq!(plan.topology("topology e.txt").neighbours(3)[0], [1, 2]);
-    assert!(
-        ExtendedPlan::inputs(&path)
-            .unwrap()
-            .contains(&folder.path().join("e.txt"))
-    );
+    let plan = Plan::load(&path).unwrap();
+    assert_eq!(*plan.topology_of("topology line"), Topology::Line);
+    assert_eq!(plan.topology_of("topology e.txt").neighbours(3)[0], [1, 2]);
+    assert!(Plan::inputs(&path).unwrap().contains(&folder.path().join("e.txt")));
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn a_pause_stays_at_the_node_and_is_described_as_a_pause() {
     ))
     .unwrap();
 
-    assert_eq!(plan.place("a", 0), Place::Node);
+    assert_eq!(plan.place_of(&plan.faults_of("a")[0]), Place::Node);
     assert_eq!(plan.describe_faults("a"), ["pause 3s at 2 nodes"]);
 }
 
@@ -116,9 +116,7 @@ fn the_threshold_formula_gives_one_in_e_at_the_logarithm_of_the_size() {
     let published = "{ source = \"a\", measure = \"complete_events\", formula = \"fanout_threshold\" }";
     let plan = parse(&format!("sweep = {{ fanout = [2] }}\npublished = [{published}]")).unwrap();
 
-    let value = plan.extensions.published[0]
-        .value_at(1000, Some(1000_f64.ln()))
-        .unwrap();
+    let value = plan.published[0].value_at(1000, Some(1000_f64.ln())).unwrap();
     assert!((value - 0.367_879_441).abs() < 1e-9, "{value}");
 
     let loss_first = format!("sweep = {{ loss = [0.1], fanout = [2] }}\npublished = [{published}]");

@@ -162,7 +162,7 @@ pub enum Request<A> {
     /// before [`Command::Leave`], and wait until [`events_unconfirmed`](crate::Node::events_unconfirmed) is 0.
     Flush,
     /// Attaches a number, such as a Lamport time, to the event or query that the next command starts. Receivers get it
-    /// as [`Event::Stamp`], unless a member of wire version 1 relayed their copy.
+    /// as [`Event::Stamp`].
     Stamp {
         /// The number to attach. 0 means no stamp.
         stamp: u64,
@@ -173,9 +173,7 @@ pub enum Request<A> {
         /// The query.
         id: EventId<A>,
     },
-    /// Like [`Command::Send`], but for messages between drivers: the message arrives as [`Event::ServiceMessage`]. A
-    /// member of wire version 1 drops it. One round trip later, [`lacks_extensions`](crate::Node::lacks_extensions)
-    /// shows whether the receiver is such a member.
+    /// Like [`Command::Send`], but for messages between drivers: the message arrives as [`Event::ServiceMessage`].
     SendService {
         /// The receiver.
         to: A,
@@ -205,10 +203,10 @@ pub enum Request<A> {
         payload: Bytes,
     },
     /// Sends the query that the next command starts directly to these members instead of gossiping it. Such a query
-    /// always asks for receipts. If one of these members runs release 0.1.2 or earlier, all members receive the query.
+    /// always asks for receipts.
     Address {
-        /// The receivers, at most [`ADDRESSEES_MAX`](crate::ADDRESSEES_MAX). This node's own address and addresses that
-        /// do not belong to a live member are ignored.
+        /// The receivers, at most [`ADDRESSEES_MAX`](crate::raw::ADDRESSEES_MAX). This node's own address and addresses
+        /// that do not belong to a live member are ignored.
         members: Vec<A>,
     },
     /// Forgets a member that is dead or has left, without waiting for `tombstone_lifetime` to pass. Other members are

@@ -80,7 +80,7 @@ extern crate std;
 //
 // `reconcile` compares what two nodes know, for anti-entropy. `coordinates` estimates round-trip times. `delivery`
 // ensures that each event is delivered or reported as missed, `detection` is the state of failure detection, and
-// `rumors` holds events and queries while they spread. `compat` has deprecated aliases for the names of release 0.1.0.
+// `rumors` holds events and queries while they spread.
 mod base;
 mod counters;
 mod model;
@@ -120,8 +120,6 @@ pub mod raw {
     pub use crate::node::{ADDRESSEES_MAX, Setup};
 }
 
-mod compat;
-
 #[cfg(all(test, feature = "keyring", feature = "typed"))]
 #[allow(unreachable_pub, reason = "it is a crate of its own as well")]
 #[path = "../tests/fuzz/lib.rs"]
@@ -130,8 +128,6 @@ mod fuzz;
 pub use api::{CommandError, Event, Transmit};
 pub use base::time::Instant;
 pub use bytes::Bytes;
-#[allow(deprecated)]
-pub use compat::{SharedView, address, coordinate, io, member, name, time};
 pub use config::{ClusterTag, Config, ConfigError, Fanout, Strategy, event_payload_max};
 pub use counters::Counters;
 pub use members::names;
@@ -143,9 +139,8 @@ pub use model::member::{Claim, INCARNATION_MAX, METADATA_MAX, MemberState, Metad
 pub use node::{Change, Member, Node, NodeBuilder, SEEDS_MAX, SHORT_LEN};
 #[doc(hidden)]
 pub use node::{HELLO_QUESTION, NOT_AN_AGENT};
-#[deprecated(note = "call the methods of `Node`, or import from `raw`")]
-#[doc(hidden)]
-pub use raw::{ADDRESSEES_MAX, Command, Input, InputError, MemberTable, Outcome, Request, Setup};
+// A program that records its node needs these, as `examples/record_replay.rs` shows.
+pub use raw::{Command, Input, Setup};
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub use snapshot::sealed_snapshot;

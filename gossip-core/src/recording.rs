@@ -38,26 +38,12 @@ pub const RECORDING_VERSION: u16 = VERSION_OFFSET + 5;
 /// The amount that is added to each version number in a build without the feature `keyring`.
 const VERSION_OFFSET: u16 = if cfg!(feature = "keyring") { 0 } else { 0x8000 };
 
-/// The version that release 0.1.1 wrote. It has no requests.
-const VERSION_OF_0_1_1: u16 = VERSION_OFFSET + 2;
-/// The version that release 0.1.2 wrote. It has fewer kinds of requests.
-const VERSION_OF_0_1_2: u16 = VERSION_OFFSET + 3;
-/// The version that release 0.1.3 wrote. Its nodes sent other datagrams for the same inputs.
-const VERSION_OF_0_1_3: u16 = VERSION_OFFSET + 4;
+/// The oldest version that [`Reader`] reads.
+const VERSION_MIN: u16 = VERSION_OFFSET + 2;
 
 /// The first byte of the value in a frame that holds a request. The variants of [`Entry`] have the tags 0 to 2, and
 /// this is the next free number.
 const REQUEST_TAG: u8 = 3;
-
-/// The label that the reader adds to the birth of a recording of version 3, so that the replayed node behaves like the
-/// release that wrote such recordings: 0.1.2, whose commit is `a4a1164`.
-#[doc(hidden)]
-pub const A4A1164: (&str, &str) = ("protocol", "a4a1164");
-
-/// The label that the reader adds to the birth of a recording of version 4, so that the replayed node behaves like
-/// release 0.1.3.
-#[doc(hidden)]
-pub const PROTOCOL_0_1_3: (&str, &str) = ("protocol", "0.1.3");
 
 /// The length of the magic and the version at the start of a recording.
 const HEAD_LEN: usize = MAGIC.len() + 2;
@@ -166,22 +152,13 @@ impl<A: Address> Birth<A> {
         };
 
         let config = self.config.clone();
-        let mut node = match &self.snapshot {
+        match &self.snapshot {
             Some((snapshot, taken_ago)) => {
                 let snapshot = Snapshot::parse(snapshot).map_err(ReplayError::Snapshot)?;
-                Node::restore(self.at, config, &setup, &snapshot, *taken_ago)?
+                Ok(Node::restore(self.at, config, &setup, &snapshot, *taken_ago)?)
             }
-            None => Node::new(self.at, config, &setup)?,
-        };
-
-        let has_label = |label: (&str, &str)| self.labels.iter().any(|(name, value)| (&**name, &**value) == label);
-        if has_label(A4A1164) {
-            node.emulate_a4a1164();
+            None => Ok(Node::new(self.at, config, &setup)?),
         }
-        if has_label(PROTOCOL_0_1_3) {
-            node.emulate_0_1_3();
-        }
-        Ok(node)
     }
 }
 
@@ -384,9 +361,6 @@ pub struct Reader<'a> {
 impl<'a> Reader<'a> {
     /// Reads the birth, and returns it with a reader for the entries that follow.
     ///
-    /// The birth of a recording of version 3 or 4 gets an additional label `protocol`, which makes its node behave like
-    /// the release that wrote the recording.
-    ///
     /// # Errors
     /// Returns a [`ReplayError`] if the bytes are not a recording of a supported version, or if the birth is damaged.
     pub fn new<A: Address + Deserialize<'a>>(bytes: &'a [u8]) -> Result<(Birth<A>, Self), ReplayError> {
@@ -396,30 +370,21 @@ impl<'a> Reader<'a> {
         }
 
         let version = u16::from_le_bytes([head[8], head[9]]);
-        if !(VERSION_OF_0_1_1..=RECORDING_VERSION).contains(&version) {
+        if !(VERSION_MIN..=RECORDING_VERSION).contains(&version) {
             return Err(ReplayError::Version(version));
         }
 
         let mut reader = Self { bytes: rest, offset: HEAD_LEN as u64, version };
-        let mut birth: Birth<A> = reader
+        let birth: Birth<A> = reader
             .next_value()?
             .ok_or(ReplayError::Damaged { at: HEAD_LEN as u64 })?;
-
-        let protocol_label = match version {
-            VERSION_OF_0_1_2 => Some(A4A1164),
-            VERSION_OF_0_1_3 => Some(PROTOCOL_0_1_3),
-            _ => None,
-        };
-        if let Some((name, value)) = protocol_label {
-            birth.labels.push((name.into(), value.into()));
-        }
         Ok((birth, reader))
     }
 
-    /// Returns true if a node of wire version 1 wrote the recording. It spoke another protocol, so a replay may differ.
+    /// Returns true if the recording has an earlier version. Its node spoke another protocol, so a replay may differ.
     #[must_use]
     pub const fn is_older(&self) -> bool {
-        self.version < VERSION_OF_0_1_2
+        self.version < RECORDING_VERSION
     }
 
     /// Returns the next entry, and skips requests. To replay a driver that makes requests, use
@@ -524,7 +489,7 @@ impl fmt::Display for ReplayError {
                     f,
                     "the recording has version {version}, and this program reads version {RECORDING_VERSION}"
                 )?;
-                f.write_str(" (see docs/compatibility.md)")
+                f.write_str(" (see docs/formats.md)")
             }
             Self::Damaged { at } => write!(
                 f,

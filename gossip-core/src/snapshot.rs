@@ -28,7 +28,7 @@
 //! The bytes may come from a damaged file or an attacker. Parsing allocates nothing, and refuses invalid bytes with a
 //! reason.
 
-mod compat;
+mod first_layout;
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -203,7 +203,7 @@ impl<'a, A: Address> Snapshot<'a, A> {
         // The snapshots of release 0.1.0 state the same version, but have another layout, which is tried second.
         let current = read_body(cluster, header.clone());
         current
-            .or_else(|| compat::read_first_layout(cluster, header))
+            .or_else(|| first_layout::read(cluster, header))
             .ok_or(SnapshotError::Malformed)
     }
 

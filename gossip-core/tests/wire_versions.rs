@@ -1,4 +1,5 @@
-//! Tests that the current code still reads the datagrams of wire versions 1 and 2.
+//! Tests that a node understands the datagrams of wire version 2. It refuses those of version 1, which can still be
+//! decoded, because stored recordings have them.
 //!
 //! `tests/data/wire-N.txt` has every datagram that one node of a small cluster received, with the time and the sender.
 //! Its last lines begin with `=`, and list the members and events that the node knew at the end. The file never
@@ -11,11 +12,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use gossip_core::raw::{Command, Input, Request, Setup};
 use gossip_core::wire::{self, Datagram, Encoder, Item};
-use gossip_core::{
-    Bytes, Command, Config, Event, EventOptions, Fanout, Input, Instant, Node, Priority, QueryOptions, Request, Setup,
-    Strategy,
-};
+use gossip_core::{Bytes, Config, Event, EventOptions, Fanout, Instant, Node, Priority, QueryOptions, Strategy};
 
 /// The file that `record_the_stream` writes.
 const RECORDING_PATH: &str = "tests/data/wire-2.txt";
@@ -341,7 +340,21 @@ fn every_datagram_of_the_recorded_stream_is_read_and_written_the_same() {
 
 #[test]
 fn a_node_that_receives_the_recorded_stream_has_the_recorded_knowledge() {
-    (1..=wire::VERSION).for_each(check_knowledge);
+    check_knowledge(wire::VERSION);
+}
+
+#[test]
+fn a_node_refuses_and_counts_the_datagrams_of_version_1() {
+    let mut listener = new_node(LISTENER, Instant::from_millis(1_000));
+    let mut count = 0;
+    for (now, from, bytes) in parse_datagrams(&read_recording(1)) {
+        let result = listener.handle(now, Input::Datagram { from, bytes: &bytes });
+        assert_eq!(result.unwrap_err(), wire::DecodeError::Version(1).into());
+        count += 1;
+    }
+
+    assert_eq!(listener.counters().datagrams_other_version, count);
+    assert_eq!(listener.members().count(), 1);
 }
 
 /// Replays the file of a wire version to a new node, and checks that the node ends up with the recorded knowledge.

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use gossip_core::Keyring;
 
-use crate::compat::Overrides;
 use crate::seeds::SeedSource;
 use crate::start::StartInputs;
 use crate::{Agent, Bytes, Config, Error, Events, Hook, Protocol, Transport, start};
@@ -41,8 +40,7 @@ impl From<Config> for Builder {
     fn from(config: Config) -> Self {
         Self {
             config,
-            // `()` is the hook that does nothing. `Overrides` holds settings of the deprecated program `gossip-node`.
-            inputs: StartInputs::new(Box::new(()), Overrides::default()),
+            inputs: StartInputs::default(),
             own_thread: false,
         }
     }

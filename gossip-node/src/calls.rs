@@ -13,14 +13,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
+use gossip_core::event_payload_max;
 use gossip_core::raw::Request;
-use gossip_core::{HELLO_QUESTION, event_payload_max};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::handle::WeakHandle;
 use crate::parts::{PartReply, PartWindows};
-use crate::{Agent, Driver, Error, keys, tags};
+use crate::{Agent, Driver, Error, keys, tags, versions};
 
 /// The time to wait for a response after each transmission of a request, in milliseconds. The total is 3 s.
 const ATTEMPT_TIMEOUTS_MS: [u64; 8] = [200, 200, 300, 300, 500, 500, 500, 500];
@@ -35,21 +35,10 @@ const REQUESTS_MAX: usize = 256;
 /// The value of the service byte that marks a message as a response.
 const RESPONSE: u8 = 0;
 
-/// A capability bit in the response to [`Service::Hello`]: the agent accepts queries that are sent to its address even
-/// though it has a name.
-pub(crate) const QUERIES_BY_ADDRESS: u8 = 1;
-/// A capability bit in the response to `Service::Hello`: the agent offers the services `Inventory`, `Response` and
-/// `Forget`.
-pub(crate) const INVENTORY: u8 = 2;
-/// A capability bit in the response to `Service::Hello`: the agent offers the services `Upload` and `Seen`.
-pub(crate) const UPLOAD_AND_SEEN: u8 = 4;
-
 /// A service that an agent offers to other agents. The discriminant is the service byte on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Service {
-    /// Responds with a byte of capabilities, a byte of length, and the version number as text. Release 0.1.3 sends and
-    /// reads only the first byte, and release 0.1.2 responds with nothing. A member that is built on `gossip-core`
-    /// alone responds with the bit `NOT_AN_AGENT`.
+    /// Returns the agent's capabilities and its version number; see `versions`.
     Hello = 1,
     /// Returns a part of the agent's tags, if they are too long to fit into its gossiped metadata.
     Tags = 2,
@@ -194,33 +183,13 @@ impl Driver {
 impl Agent {
     /// Calls a service of a live member or of this agent, and returns the response.
     ///
-    /// Fails with [`Error::OldMember`] if the member's release does not support calls, or with [`Error::NoResponse`].
-    /// In the latter case, the request may still have been served.
+    /// After [`Error::NoResponse`], the request may still have been served.
     pub(crate) async fn call(&self, to: SocketAddr, service: Service, payload: Bytes) -> Result<Bytes, Error> {
         self.handle.downgrade().call(to, service, payload).await
     }
 }
 
 impl WeakHandle {
-    /// Calls a member's service `Hello`, and returns the response.
-    pub(crate) async fn hello(&self, member: SocketAddr) -> Result<Bytes, Error> {
-        self.call(member, Service::Hello, Bytes::from_static(HELLO_QUESTION))
-            .await
-    }
-
-    /// Asks a member for its capability bits. A member that is too old for calls has none.
-    pub(crate) async fn capabilities(&self, member: SocketAddr) -> Result<u8, Error> {
-        match self.hello(member).await {
-            Err(Error::OldMember(_)) => Ok(0),
-            response => Ok(response?.first().copied().unwrap_or(0)),
-        }
-    }
-
-    /// Asks a member whether it has a capability bit.
-    pub(crate) async fn has_capability(&self, member: SocketAddr, capability: u8) -> Result<bool, Error> {
-        Ok(self.capabilities(member).await? & capability != 0)
-    }
-
     /// Does the work of [`Agent::call`]: repeats the request until the response arrives or the attempts are used up.
     pub(crate) async fn call(&self, to: SocketAddr, service: Service, payload: Bytes) -> Result<Bytes, Error> {
         let begin = move |driver: &mut Driver| {
@@ -233,7 +202,7 @@ impl WeakHandle {
         let ((id, mut response), name, measured_timeout) = self.with(begin).await?;
 
         let mut waited = Duration::ZERO;
-        for (attempt, attempt_timeout) in attempt_timeouts(service, measured_timeout).enumerate() {
+        for attempt_timeout in attempt_timeouts(service, measured_timeout) {
             let payload = payload.clone();
             let needs_helper = waited >= Duration::from_millis(ATTEMPT_TIMEOUTS_MS[0]);
             self.with(move |driver| driver.send_call(to, (service as u8, id), &payload, needs_helper))
@@ -242,12 +211,6 @@ impl WeakHandle {
             waited += attempt_timeout;
             if let Ok(response) = timeout(attempt_timeout, &mut response).await {
                 return response.map_err(|_| Error::Ended);
-            }
-
-            // A member lacks extensions if its last datagram had wire version 1, which has no calls. The first attempts
-            // skip this check, because the member may have been upgraded since that datagram.
-            if attempt >= 2 && needs_helper && self.with(move |driver| driver.node.lacks_extensions(&to)).await? {
-                return Err(Error::OldMember(name));
             }
         }
 
@@ -272,16 +235,6 @@ pub(crate) async fn run(agent: WeakHandle) {
     let _ = tokio::try_join!(serve(&agent), tags::keep_fetching(&agent));
 }
 
-/// Returns the response to [`Service::Hello`].
-fn hello_response() -> Bytes {
-    let version = env!("CARGO_PKG_VERSION").as_bytes();
-    let length = u8::try_from(version.len()).expect("a version number is short");
-
-    [&[QUERIES_BY_ADDRESS | INVENTORY | UPLOAD_AND_SEEN, length][..], version]
-        .concat()
-        .into()
-}
-
 /// Serves one request at a time. A repeated request gets the cached response, so it has no second effect.
 async fn serve(agent: &WeakHandle) -> Result<(), Error> {
     let (sender, mut requests) = mpsc::channel(REQUESTS_MAX);
@@ -298,7 +251,7 @@ async fn serve(agent: &WeakHandle) -> Result<(), Error> {
 
         let response = match (cached, service) {
             (Some(response), _) => response,
-            (None, Service::Hello) => hello_response(),
+            (None, Service::Hello) => versions::hello_response(),
             (None, Service::Inventory) => agent.with(move |driver| driver.serve_inventory(&payload)).await?,
             (None, Service::Response) => {
                 PartReply::encode(agent.with(move |driver| driver.on_response_part(from, payload)).await?)

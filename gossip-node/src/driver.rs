@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use gossip_core::{Command, CommandError, Input, InputError, Instant, Keyring, Node, Outcome, Request, Transmit};
+use gossip_core::raw::{Command, Input, InputError, Outcome, Request};
+use gossip_core::{CommandError, Instant, Keyring, Node, Transmit};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 

@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use gossip_core::CommandError;
 use thiserror::Error;
 
+use crate::versions::RELEASE_MIN;
+
 /// The reason why an agent cannot start, or why an operation failed.
 #[derive(Debug, Error)]
 #[non_exhaustive]
@@ -37,9 +39,7 @@ pub enum Error {
     /// No seed (a member to join through) has answered in time. The agent keeps trying.
     #[error(
         "no seed has answered so far: is an agent there, with the same network and keyring, and is the UDP port open? \
-         If either agent uses TLS, both need it, and an open TCP port. \
-         Behind address translation, the seed needs release 0.1.2 or later: if it prints 0.1.0, \
-         docs/compatibility.md tells which it is"
+         If either agent uses TLS, both need it, and an open TCP port."
     )]
     NoAnswer,
     /// The agent has not joined a cluster. The string lists the causes. The agent keeps trying.
@@ -80,8 +80,8 @@ pub enum Error {
     /// The member with this name has received a request, but its response has not arrived in time.
     #[error("{0} received the request, but did not respond in time: check that a handler runs there, or wait longer")]
     Unanswered(String),
-    /// The member with this name runs an older release that lacks the feature.
-    #[error("{0} runs an older release that does not support this: upgrade it first")]
+    /// The member with this name runs a release that this one does not work with.
+    #[error("{0} runs an older release: upgrade it to {RELEASE_MIN} or later")]
     OldMember(String),
     /// The member with this name did not respond to a request or to an internal call between agents.
     #[error("{0} did not respond: try again when it is reachable or has been declared dead")]

@@ -2,7 +2,7 @@
 //! is a name or an address; see `queries::addressees`.
 //!
 //! If not all tags fit, the metadata leave some out and end with `len marker`. The marker is a hash that identifies the
-//! whole set of tags. It looks like a key without a value, which older agents ignore.
+//! whole set of tags. It looks like a key without a value.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};

@@ -41,6 +41,7 @@ const NUMBERS_PER_MILLISECOND: u64 = 1000;
 
 /// An entry in the agent's history of events, queries, messages and changes of membership.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Event {
     /// The entry's number. Numbers are consecutive, and a restarted agent begins with a higher one.
     pub id: u64,
@@ -49,8 +50,28 @@ pub struct Event {
     /// The name of the member that the entry comes from or is about, or the member's address if it has no name. If
     /// datagrams are lost, the first event of a new member can overtake its name, and then has the address too.
     pub who: String,
+    /// The address and the generation of that member. It is `None` for a gap of entries that this reader missed.
+    #[serde(default)]
+    pub sender: Option<Origin>,
+    /// The Lamport time of an event or query. Other kinds of entry have the default stamp.
+    #[serde(default)]
+    pub stamp: Stamp,
     /// Kind and contents.
     pub what: EventKind,
+}
+
+impl Event {
+    /// Returns an entry that no member has sent.
+    pub(crate) fn without_sender(id: u64, at: u64, what: EventKind) -> Self {
+        Self {
+            id,
+            at,
+            who: String::new(),
+            sender: None,
+            stamp: Stamp::default(),
+            what,
+        }
+    }
 }
 
 /// Kind and contents of an entry.
@@ -194,13 +215,6 @@ fn write_escaped(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
     })
 }
 
-/// The data of a line that its [`Event`] does not hold: the Lamport stamp and the originating member.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct LineDetails {
-    pub(crate) stamp: Stamp,
-    pub(crate) origin: Option<Origin>,
-}
-
 /// The writing end of the history, which the driver owns. When it is dropped, readers end after the last line.
 #[derive(Debug)]
 pub(crate) struct History {
@@ -212,7 +226,7 @@ pub(crate) struct History {
 /// The log itself, which the writer and all readers share.
 #[derive(Debug)]
 struct HistoryLog {
-    kept: VecDeque<(Arc<Event>, LineDetails)>,
+    kept: VecDeque<Arc<Event>>,
     /// The member list that results from all lines so far.
     members: BTreeMap<SocketAddr, MemberRecord>,
     /// The number of lines about members so far.
@@ -251,8 +265,8 @@ impl History {
     }
 
     /// Appends a line and returns its number. The oldest lines are dropped if the history is full.
-    pub(crate) fn push(&self, who: String, what: EventKind, details: LineDetails) -> u64 {
-        self.append(lock(&self.lines), who, what, details)
+    pub(crate) fn push(&self, who: String, sender: Origin, stamp: Stamp, what: EventKind) -> u64 {
+        self.append(lock(&self.lines), who, sender, stamp, what)
     }
 
     /// Appends a line about a member. Readers see it and the member's new record at the same time.
@@ -275,9 +289,8 @@ impl History {
             Change::Dead | Change::Left | Change::Tags => None,
         };
 
-        let details = LineDetails { origin: Some(origin), ..LineDetails::default() };
         let what = EventKind::Member { change, address, tags: member.tags };
-        self.append(lines, member.name, what, details);
+        self.append(lines, member.name, origin, Stamp::default(), what);
     }
 
     /// Runs `function` on the members' records, without appending a line.
@@ -285,16 +298,30 @@ impl History {
         function(&mut lock(&self.lines).members)
     }
 
-    fn append(&self, mut lines: MutexGuard<'_, HistoryLog>, who: String, what: EventKind, details: LineDetails) -> u64 {
+    fn append(
+        &self,
+        mut lines: MutexGuard<'_, HistoryLog>,
+        who: String,
+        sender: Origin,
+        stamp: Stamp,
+        what: EventKind,
+    ) -> u64 {
         let id = lines.next_id;
-        let event = Event { id, at: lines.wall.now_ms(), who, what };
+        let event = Event {
+            id,
+            at: lines.wall.now_ms(),
+            who,
+            sender: Some(sender),
+            stamp,
+            what,
+        };
         lines.next_id += 1;
         *lines.budget_of(&event) += memory_size(&event);
-        lines.kept.push_back((Arc::new(event), details));
+        lines.kept.push_back(Arc::new(event));
         lines.drop_long_requests();
 
         while lines.kept.len() > LINES_MAX || lines.bytes > BYTES_MAX {
-            let Some((oldest, _)) = lines.kept.pop_front() else {
+            let Some(oldest) = lines.kept.pop_front() else {
                 break;
             };
             *lines.budget_of(&oldest) -= memory_size(&oldest);
@@ -354,28 +381,26 @@ impl HistoryReader {
 
     /// Returns the line at `cursor`, or a gap if that line is not kept, and advances the cursor. Returns `None` if the
     /// line has not been written yet.
-    fn read(&self, cursor: &mut u64) -> Option<(Event, LineDetails)> {
+    fn read(&self, cursor: &mut u64) -> Option<Event> {
         let lines = lock(&self.lines);
         let oldest = lines.oldest_id();
 
         if (oldest..=lines.next_id).contains(cursor) {
-            let (event, details) = lines.kept.get(usize::try_from(*cursor - oldest).ok()?)?.clone();
+            let event = Arc::clone(lines.kept.get(usize::try_from(*cursor - oldest).ok()?)?);
             drop(lines);
             *cursor += 1;
-            return Some((Arc::unwrap_or_clone(event), details));
+            return Some(Arc::unwrap_or_clone(event));
         }
 
         // A cursor outside the numbers of this run comes from an earlier run, so the size of the gap is unknown. That
         // includes a cursor in the future, if the clock of the earlier run was ahead.
         let missed = (lines.first_id..oldest).contains(cursor).then(|| oldest - *cursor);
         *cursor = oldest;
-        let gap = Event {
-            id: oldest - 1,
-            at: lines.wall.now_ms(),
-            who: String::new(),
-            what: EventKind::Gap { missed },
-        };
-        Some((gap, LineDetails::default()))
+        Some(Event::without_sender(
+            oldest - 1,
+            lines.wall.now_ms(),
+            EventKind::Gap { missed },
+        ))
     }
 }
 
@@ -391,21 +416,15 @@ impl HistoryLog {
 
     /// Replaces the oldest long requests by gaps, while they take too much memory.
     fn drop_long_requests(&mut self) {
-        let mut long_requests = self.kept.iter_mut().filter(|(event, _)| is_long_request(event));
+        let mut long_requests = self.kept.iter_mut().filter(|event| is_long_request(event));
         while self.long_bytes > LONG_BYTES_MAX
-            && let Some((event, details)) = long_requests.next()
+            && let Some(event) = long_requests.next()
         {
-            let gap = Event {
-                id: event.id,
-                at: event.at,
-                who: String::new(),
-                what: EventKind::Gap { missed: Some(1) },
-            };
+            let gap = Event::without_sender(event.id, event.at, EventKind::Gap { missed: Some(1) });
             self.long_bytes -= memory_size(event);
             self.bytes += memory_size(&gap);
 
             *event = Arc::new(gap);
-            *details = LineDetails::default();
         }
     }
 
@@ -422,8 +441,6 @@ pub struct Events {
     reader: HistoryReader,
     /// The cursor: the number of the next line to return.
     cursor: u64,
-    /// The details of the line that was returned last.
-    details: LineDetails,
     /// The wait for a new line in `poll_next`. It resolves to false when the agent has ended.
     waiting: Pending<bool>,
     _handle: Handle,
@@ -434,7 +451,6 @@ impl Events {
         Self {
             cursor: reader.initial_cursor(after),
             reader,
-            details: LineDetails::default(),
             waiting: Pending::default(),
             _handle: handle,
         }
@@ -442,9 +458,7 @@ impl Events {
 
     /// Returns the next line if there is one already.
     pub(crate) fn try_next(&mut self) -> Option<Event> {
-        let (event, details) = self.reader.read(&mut self.cursor)?;
-        self.details = details;
-        Some(event)
+        self.reader.read(&mut self.cursor)
     }
 
     /// Skips all lines so far, and returns the member list that results from them.
@@ -459,26 +473,10 @@ impl Events {
         self.cursor = self.reader.initial_cursor(None);
     }
 
-    /// Returns the details of the line that was returned last.
-    pub(crate) fn details(&self) -> LineDetails {
-        self.details
-    }
-
-    /// Returns the member that the last line came from or was about. Returns `None` for a gap that stands for lines
-    /// which this reader missed.
-    #[deprecated(note = "use `with_senders`, whose items have their sender and stamp")]
-    #[doc(hidden)]
+    /// Returns this reader unchanged. Each [`Event`] has its sender.
     #[must_use]
-    pub fn origin(&self) -> Option<Origin> {
-        self.details.origin
-    }
-
-    /// Returns the stamp of the event or query that was returned last. Other kinds of line have the default stamp.
-    #[deprecated(note = "use `with_senders`, whose items have their sender and stamp")]
-    #[doc(hidden)]
-    #[must_use]
-    pub fn stamp(&self) -> Stamp {
-        self.details.stamp
+    pub const fn with_senders(self) -> Self {
+        self
     }
 
     /// Waits for the next entry. Returns `None` after the last entry of an agent that has ended. Nothing is lost if the
@@ -536,11 +534,12 @@ mod tests {
     use super::*;
 
     fn push(history: &History, payload: impl Into<Bytes>) -> u64 {
-        history.push(
-            "n1".to_owned(),
-            EventKind::Message { payload: payload.into() },
-            LineDetails::default(),
-        )
+        let sender = Origin {
+            address: ([10, 0, 0, 1], 7400).into(),
+            generation: 0,
+        };
+        let what = EventKind::Message { payload: payload.into() };
+        history.push("n1".to_owned(), sender, Stamp::default(), what)
     }
 
     /// Reads all available lines. A line becomes `Ok` with its number relative to the first line, and a gap becomes
@@ -548,7 +547,7 @@ mod tests {
     fn read(reader: &HistoryReader, after: Option<u64>) -> Vec<Result<u64, Option<u64>>> {
         let mut next = reader.initial_cursor(after);
         let first = lock(&reader.lines).first_id;
-        std::iter::from_fn(|| Some(reader.read(&mut next)?.0))
+        std::iter::from_fn(|| reader.read(&mut next))
             .map(|event| match event.what {
                 EventKind::Gap { missed } => Err(missed),
                 _ => Ok(event.id - first),
@@ -614,7 +613,13 @@ mod tests {
     #[test]
     fn a_line_for_people_has_no_control_characters() {
         let at = 1_797_504_129_333;
-        let line = |who: &str, what| Event { id: 1, at, who: who.to_owned(), what }.to_string();
+        let line = |who: &str, what| {
+            Event {
+                who: who.to_owned(),
+                ..Event::without_sender(1, at, what)
+            }
+            .to_string()
+        };
         let name = "deploy".to_owned();
         let payload = Bytes::from("v2\n\u{1b}[2J");
         let query = EventKind::Query {

@@ -7,7 +7,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use gossip_core::{Input, InputError, Instant, Outcome, Request, Setup};
+use gossip_core::Instant;
+use gossip_core::raw::{Input, InputError, Outcome, Request, Setup};
 
 use crate::Counters;
 

@@ -28,7 +28,8 @@
 //
 // Around the driver, `handle` is the channel to it, `network` moves datagrams, `paths` hides network address
 // translation, and `news` reacts to the protocol's events. `frame` encodes names, tags and addressees. `calls` has the
-// internal calls between agents, and `long` the long, reliable messages to one member.
+// internal calls between agents, `versions` refuses agents that are too old, and `long` has the long, reliable messages
+// to one member.
 //
 // For applications, `publish` sends events and leaves the cluster, and `stamp` gives events their Lamport times.
 // `history` is the log of what has happened, and `roster` lists the members as that log has reported them. `state`
@@ -43,8 +44,6 @@ mod address;
 mod agent;
 mod builder;
 mod calls;
-#[doc(hidden)]
-pub mod compat;
 mod config;
 mod departed;
 mod driver;
@@ -79,7 +78,6 @@ pub mod reply;
 mod roster;
 mod seeds;
 mod seen;
-mod senders;
 #[cfg(feature = "serf")]
 pub mod serf;
 mod serf_settings;
@@ -97,6 +95,7 @@ mod timer;
 pub mod tls;
 mod transport;
 mod uploads;
+mod versions;
 mod wall;
 mod warnings;
 
@@ -104,8 +103,6 @@ pub use agent::Agent;
 #[doc(hidden)]
 pub use base::text::read as read_text;
 pub use builder::Builder;
-#[allow(deprecated)]
-pub use compat::keyring;
 pub use config::{Config, Key, PORT};
 pub use driver::{Counters, Driver};
 pub use error::Error;
@@ -127,7 +124,6 @@ pub use publish::LeaveOptions;
 pub use queries::{Answer, Answers, Query, REQUEST_MAX, RESPONSE_MAX, Request, Requests};
 pub use reload::Reloaded;
 pub use roster::{MemberChange, MemberWatch};
-pub use senders::{Entry, Reply, WithSenders};
 #[doc(hidden)]
 pub use serf_settings::SerfSettings;
 #[doc(hidden)]

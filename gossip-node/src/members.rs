@@ -40,7 +40,7 @@ pub enum State {
 }
 
 /// The member that a history entry or an answer comes from or is about, as this agent knew it at that time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Origin {
     /// The member's address. Unlike a name, it is unique.

@@ -23,8 +23,7 @@ pub struct SendOptions {
 
 impl SendOptions {
     /// If true, the message goes through a third member when the direct link is blocked, and the call succeeds only if
-    /// the receiver confirms it. Each process of the receiver gets it at most once. The receiver needs release
-    /// 0.1.4 or later.
+    /// the receiver confirms it. Each process of the receiver gets it at most once.
     #[must_use]
     pub const fn relay(mut self, relay: bool) -> Self {
         self.relay = relay;

@@ -13,7 +13,7 @@ use gossip_core::{Event, EventId, Instant, event_payload_max};
 use tracing::warn;
 
 use crate::driver::AgentPhase;
-use crate::history::{Change, EventKind, LineDetails};
+use crate::history::{Change, EventKind};
 use crate::members::name_or_address;
 use crate::warnings::Trouble;
 use crate::{Driver, Stamp, frame};
@@ -78,8 +78,6 @@ impl Driver {
             Event::ServiceMessage { from, payload, .. } if payload.first() != Some(&crate::state::STATE_SERVICE) => {
                 self.calls.receive(from, payload);
             }
-            // A member of an older release cannot see this agent's long tags, which do not fit into gossiped metadata.
-            Event::Rtt { addr, .. } => self.warn_of_hidden_tags(addr),
             Event::Message { from, payload } => drop(self.append_line(from, EventKind::Message { payload })),
             Event::QueryAnswer { id: EventId { sequence, .. }, from, payload } => {
                 self.on_answer(sequence, from, Ok(payload));
@@ -117,9 +115,9 @@ impl Driver {
         // If the line that announces this member was held back, it comes first.
         self.introduce_sender(from);
         self.reporting.lines_since_yield += 1;
-        // The origin is the sender's address with its generation, which rises with each noticed restart.
-        let details = LineDetails { stamp, origin: Some(self.origin(from)) };
-        self.history.push(self.member_name(from), what, details)
+        // The sender is an address with its generation, which rises with each noticed restart.
+        let sender = self.origin(from);
+        self.history.push(self.member_name(from), sender, stamp, what)
     }
 
     /// Returns the name of a member, or its address if it has no name.

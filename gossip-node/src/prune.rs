@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use gossip_core::Request;
+use gossip_core::raw::Request;
 use gossip_core::wire::Reader;
 
 use crate::Driver;

@@ -9,7 +9,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use gossip_core::{Command, CommandError, EventOptions, Instant, MemberState, Outcome, Request};
+use gossip_core::raw::{Command, Outcome, Request};
+use gossip_core::{CommandError, EventOptions, Instant, MemberState};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout_at};
 use tracing::warn;
@@ -48,7 +49,7 @@ pub struct LeaveOptions {
 }
 
 impl LeaveOptions {
-    /// If true, the leave succeeds although no member has confirmed the last state, as in release 0.1.2. The agent
+    /// If true, the leave succeeds although no member has confirmed the last state. The agent
     /// still tries to hand the state over for 5 s, and logs a warning. Unconfirmed events fail a leave in any case.
     #[must_use]
     pub const fn allow_unconfirmed_state(mut self, allow: bool) -> Self {

@@ -34,6 +34,7 @@ use crate::warnings::Trouble;
 use crate::{Driver, Error, Origin, Stamp, frame};
 pub use answer::RESPONSE_MAX;
 pub use request::REQUEST_MAX;
+#[cfg(feature = "http")]
 pub(crate) use request::RequestAllowances;
 use request::RequestTurns;
 pub(crate) use serve::RequestSource;
@@ -81,11 +82,19 @@ impl Query {
 
 /// An answer to a query.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Answer {
     /// Name of the member that answered, or its address if it has no name.
     pub who: String,
+    /// The address and the generation of that member. An answer that was serialised without them has `0.0.0.0:0`.
+    #[serde(default = "unknown_sender")]
+    pub sender: Origin,
     /// The bytes that the member's application answered with.
     pub payload: Bytes,
+}
+
+fn unknown_sender() -> Origin {
+    Origin { address: ([0; 4], 0).into(), generation: 0 }
 }
 
 /// The payload of an answer, or the error with which a request has failed.
@@ -96,8 +105,7 @@ pub(crate) type AnswerResult = Result<Bytes, String>;
 pub(crate) enum QueryReply {
     /// The member with this name has received the query. If receipts were asked for, one precedes each answer.
     Receipt(#[cfg_attr(not(feature = "serf"), allow(dead_code))] String),
-    /// An answer, with the address and the generation of the member that gave it.
-    Answer(Answer, Origin),
+    Answer(Answer),
     /// The member has answered a request with an error.
     Failure(String),
 }
@@ -107,7 +115,6 @@ pub(crate) enum QueryReply {
 pub struct Answers {
     answers: mpsc::Receiver<QueryReply>,
     members: usize,
-    origin: Option<Origin>,
 }
 
 impl Answers {
@@ -116,23 +123,10 @@ impl Answers {
         std::future::poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }
 
-    /// Returns the member whose answer was returned last.
-    #[deprecated(note = "use `with_senders`, whose items have their sender")]
-    #[doc(hidden)]
+    /// Returns these answers unchanged. Each [`Answer`] has its sender.
     #[must_use]
-    pub fn origin(&self) -> Option<Origin> {
-        self.origin
-    }
-
-    /// Polls for the next answer, and returns it with its sender.
-    pub(crate) fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<Option<(Answer, Origin)>> {
-        while let Some(reply) = ready!(self.answers.poll_recv(context)) {
-            if let QueryReply::Answer(answer, origin) = reply {
-                self.origin = Some(origin);
-                return Poll::Ready(Some((answer, origin)));
-            }
-        }
-        Poll::Ready(None)
+    pub const fn with_senders(self) -> Self {
+        self
     }
 
     /// Waits for the next answer or receipt.
@@ -151,7 +145,12 @@ impl Stream for Answers {
     type Item = Answer;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Answer>> {
-        Poll::Ready(ready!(self.poll_answer(context)).map(|(answer, _)| answer))
+        while let Some(reply) = ready!(self.answers.poll_recv(context)) {
+            if let QueryReply::Answer(answer) = reply {
+                return Poll::Ready(Some(answer));
+            }
+        }
+        Poll::Ready(None)
     }
 }
 
@@ -278,7 +277,7 @@ impl Queries {
         };
         if open.awaited_answers.remove(&origin.address) {
             let reply = result.map_or_else(QueryReply::Failure, |payload| {
-                QueryReply::Answer(Answer { who, payload }, origin)
+                QueryReply::Answer(Answer { who, sender: origin, payload })
             });
             self.answers_lost += u64::from(open.answers.try_send(reply).is_err());
         }

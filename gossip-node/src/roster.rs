@@ -169,10 +169,10 @@ impl MemberWatch {
     }
 
     /// Queues the change of membership that an entry of the history reports, if any.
-    fn on_event(&mut self, Event { who, what, .. }: Event) {
+    fn on_event(&mut self, Event { who, sender, what, .. }: Event) {
         // The origin is the member that the entry just read came from or is about. An entry without one is a gap: this
         // reader was too slow, and has missed entries.
-        let Some(origin) = self.events.details().origin else {
+        let Some(origin) = sender else {
             return self.catch_up();
         };
         let EventKind::Member { change, address, tags } = what else {

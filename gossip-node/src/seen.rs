@@ -9,12 +9,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use gossip_core::NOT_AN_AGENT;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::calls::{Service, UPLOAD_AND_SEEN};
+use crate::calls::Service;
 use crate::handle::WeakHandle;
+use crate::versions::PeerKind;
 use crate::{Agent, Driver, Error};
 
 /// The response of a member that has seen everything.
@@ -51,7 +51,7 @@ impl Agent {
     ///
     /// # Errors
     /// [`Error::NotSeen`] names the members that have not confirmed within `timeout`, or have no room for the state.
-    /// [`Error::NotJoined`] if the agent has not joined, and [`Error::OldMember`] for a member before release 0.1.3.
+    /// [`Error::NotJoined`] if the agent has not joined, and [`Error::OldMember`] for a member that is too old.
     pub async fn wait_until_seen(&self, timeout: Duration) -> Result<usize, Error> {
         let own_item = |driver: &mut Driver| driver.check_joined().map(|()| driver.own_inventory_item());
         let item = self.with(own_item).await??;
@@ -128,26 +128,23 @@ impl Agent {
 impl WeakHandle {
     /// Asks one member whether it has seen this agent's `item`.
     async fn ask_whether_seen(&self, member: SocketAddr, item: Bytes) -> Result<Sighting, Error> {
-        let capabilities = self.capabilities(member).await?;
-        if capabilities & NOT_AN_AGENT != 0 {
+        if self.peer_kind(member).await? == PeerKind::CoreOnly {
             return Ok(Sighting::NotAnAgent);
         }
 
-        let has_seen = if capabilities & UPLOAD_AND_SEEN == 0 {
-            // An agent of release 0.1.3 cannot be asked directly, but its inventory has the versions that it holds.
-            self.inventory_covers(member, &item).await?
-        } else {
-            let response = self.call(member, Service::Seen, item).await?;
-            if response == NO_ROOM {
-                let name = self.with(move |driver| driver.member_name(member)).await?;
-                return Err(Error::NotSeen(format!(
-                    "{name}, which has no room for it: raise state_memory there"
-                )));
-            }
-            response == SEEN
-        };
+        let response = self.call(member, Service::Seen, item).await?;
+        if response == NO_ROOM {
+            let name = self.with(move |driver| driver.member_name(member)).await?;
+            return Err(Error::NotSeen(format!(
+                "{name}, which has no room for it: raise state_memory there"
+            )));
+        }
 
-        Ok(if has_seen { Sighting::Seen } else { Sighting::NotYet })
+        Ok(if response == SEEN {
+            Sighting::Seen
+        } else {
+            Sighting::NotYet
+        })
     }
 }
 

@@ -20,16 +20,14 @@ const FILE_BYTES_MAX: u64 = 1 << 28;
 
 /// The time until the first snapshot. It is short because no snapshot exists yet, and doubles after each one.
 const SAVE_INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// The default for the longest time between two snapshots.
-const SAVE_INTERVAL_DEFAULT: Duration = Duration::from_secs(30);
+/// The longest time between two snapshots.
+const SAVE_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
 /// A file that is always replaced as a whole, so that a reader finds either the old or the new version, even after a
 /// crash.
 #[derive(Debug, Clone)]
 pub(crate) struct SnapshotFile {
     path: PathBuf,
-    /// The longest time between two snapshots.
-    interval: Duration,
     /// A lock that is held during a write, so that a later write waits for the earlier one.
     write_lock: Arc<Mutex<()>>,
 }
@@ -37,12 +35,10 @@ pub(crate) struct SnapshotFile {
 impl SnapshotFile {
     /// Creates a handle for the snapshot in `folder`. Neither the file nor the folder has to exist.
     pub(crate) fn new(folder: &Path) -> Self {
-        Self::at_path(folder.join(FILE_NAME), SAVE_INTERVAL_DEFAULT)
-    }
-
-    /// Creates a handle for a snapshot at any path, which is saved at least once per `interval`.
-    pub(crate) fn at_path(path: PathBuf, interval: Duration) -> Self {
-        Self { path, interval, write_lock: Arc::default() }
+        Self {
+            path: folder.join(FILE_NAME),
+            write_lock: Arc::default(),
+        }
     }
 
     /// Renames a snapshot that cannot be used, and logs a warning. Returns `None` if the file could not be renamed. No
@@ -121,7 +117,7 @@ impl SnapshotFile {
                 continue;
             }
 
-            pause = (pause * 2).min(self.interval);
+            pause = (pause * 2).min(SAVE_INTERVAL_MAX);
             waited = Duration::ZERO;
             saved_events = events;
             let Ok(bytes) = agent.with(Driver::snapshot).await else {

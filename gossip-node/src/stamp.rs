@@ -9,7 +9,7 @@ const TIME_MAX: u64 = 1 << 52;
 #[non_exhaustive]
 pub struct Stamp {
     /// The Lamport time. It is equal at all members, and higher than the time of everything that the origin had
-    /// received. If a member of wire version 1 started or relayed the event, it is the local time of receipt.
+    /// received.
     pub time: u64,
     /// True if the origin allows Serf's handlers to skip this event for a later one of the same name.
     pub coalesce: bool,

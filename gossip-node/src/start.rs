@@ -5,10 +5,11 @@
 
 mod birth;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use gossip_core::{Keyring, Request, Setup};
+use gossip_core::Keyring;
+use gossip_core::raw::{Request, Setup};
 use rand::rngs::SysRng;
 use rand::{Rng as _, TryRng as _};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -17,7 +18,6 @@ use tokio::time::timeout;
 use tracing::info;
 
 use crate::address::{self, LocalAddresses};
-use crate::compat::Overrides;
 use crate::driver::{Driver, DriverParts};
 use crate::frame::Metadata;
 use crate::handle::{DriverCall, Handle};
@@ -48,19 +48,17 @@ pub(crate) struct StartInputs {
     pub(crate) seed_source: Option<SeedSource>,
     /// The keys and values with which the agent's own state begins, in addition to the configured ones.
     pub(crate) state: StateUpdates,
-    /// The settings of the deprecated program `gossip-node` that `Config` cannot express.
-    pub(crate) overrides: Overrides,
 }
 
-impl StartInputs {
-    pub(crate) fn new(hook: Box<dyn Hook>, overrides: Overrides) -> Self {
+impl Default for StartInputs {
+    fn default() -> Self {
         Self {
-            hook,
+            // `()` is the hook that does nothing.
+            hook: Box::new(()),
             transport: None,
             keys: None,
             seed_source: None,
             state: StateUpdates::new(),
-            overrides,
         }
     }
 }
@@ -98,7 +96,6 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
         keys,
         seed_source,
         state: initial_state,
-        overrides,
     } = inputs;
     let core = config.core_config()?;
     let metadata = Metadata {
@@ -139,11 +136,11 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
         seed: config.seed.map_or_else(&mut random, Ok)?,
         // This number tells the present start of the node from its earlier ones.
         life: random()?,
-        metadata: overrides.metadata.as_ref().unwrap_or(&metadata),
+        metadata: &metadata,
         keyring: keyring.as_ref(),
         ..Setup::zeroed(local)
     };
-    let mut file = prepare_snapshot_file(overrides.snapshot.clone(), config.data.as_deref()).await?;
+    let mut file = prepare_snapshot_file(config.data.as_deref()).await?;
     let birth = NodeBirth {
         config: core,
         setup: &setup,
@@ -290,15 +287,9 @@ fn spawn_driver(
     ended
 }
 
-/// Returns the handle for the snapshot file, or `None` if the agent keeps no snapshot. `explicit` is a path with the
-/// interval between saves. Without it, the file is in the `data` folder, which is created if necessary.
-async fn prepare_snapshot_file(
-    explicit: Option<(PathBuf, Duration)>,
-    data: Option<&Path>,
-) -> Result<Option<SnapshotFile>, Error> {
-    if let Some((path, interval)) = explicit {
-        return Ok(Some(SnapshotFile::at_path(path, interval)));
-    }
+/// Returns the handle for the snapshot file, or `None` if the agent keeps no snapshot. The `data` folder is
+/// created if necessary.
+async fn prepare_snapshot_file(data: Option<&Path>) -> Result<Option<SnapshotFile>, Error> {
     let Some(folder) = data else { return Ok(None) };
 
     let owned_folder = folder.to_owned();

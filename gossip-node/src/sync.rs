@@ -19,14 +19,15 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use gossip_core::Member;
 use gossip_core::wire::{Reader, Writer};
-use gossip_core::{Member, NOT_AN_AGENT};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::calls::{INVENTORY, Service};
+use crate::calls::Service;
 use crate::handle::WeakHandle;
 use crate::state::{StateHead, put_head, read_head};
+use crate::versions::PeerKind;
 use crate::{Agent, Driver, Error};
 
 /// The time after its own start or join at which an agent counts as settled, so that its inventory alone is enough.
@@ -78,13 +79,6 @@ impl InventoryItem {
             self.metadata_version,
         )
     }
-
-    /// Returns true if each part of this item is at least as new as that of `other`.
-    fn covers(&self, other: &Self) -> bool {
-        self.head.map(StateHead::opaque_rank) >= other.head.map(StateHead::opaque_rank)
-            && self.incarnation >= other.incarnation
-            && self.metadata_version >= other.metadata_version
-    }
 }
 
 type InventoryItems = BTreeMap<SocketAddr, InventoryItem>;
@@ -127,8 +121,6 @@ enum InventorySources {
 enum InventoryReading {
     Settled,
     Unsettled,
-    /// The member's release is too old to have an inventory.
-    OldAgent,
     /// The member is built on `gossip-core` alone, so it has neither an inventory nor state.
     NotAnAgent,
 }
@@ -157,8 +149,8 @@ impl Agent {
     ///
     /// # Errors
     /// [`Error::NotSynced`] if the wait takes longer than `timeout`; the error names what is lacking.
-    /// [`Error::StateMissing`] if a state does not fit into memory, and [`Error::OldMember`] if the members run release
-    /// 0.1.2 or an earlier one.
+    /// [`Error::StateMissing`] if a state does not fit into memory, and [`Error::OldMember`] if the members are too
+    /// old.
     pub async fn wait_until_synced(&self, timeout: Duration) -> Result<(), Error> {
         self.handle.downgrade().sync(timeout, SyncScope::All).await
     }
@@ -294,7 +286,7 @@ impl WeakHandle {
                     continue;
                 }
                 Ok(InventoryReading::NotAnAgent) => continue,
-                Ok(InventoryReading::OldAgent) => Error::OldMember,
+                Err(Error::OldMember(_)) => Error::OldMember,
                 Err(Error::Ended) => return Err(Error::Ended),
                 Err(_) => Error::NoResponse,
             };
@@ -317,27 +309,10 @@ impl WeakHandle {
         }
     }
 
-    /// Returns true if a member's inventory has this agent's `item`, or a later one.
-    pub(crate) async fn inventory_covers(&self, member: SocketAddr, item: &[u8]) -> Result<bool, Error> {
-        let mut items = InventoryItems::new();
-        if self.read_inventory(member, &mut items).await? == InventoryReading::OldAgent {
-            return Err(Error::OldMember(
-                self.with(move |driver| driver.member_name(member)).await?,
-            ));
-        }
-
-        let (own_address, written) = read_item(member, item).expect("this agent has encoded the item");
-        Ok(items.get(&own_address).is_some_and(|held| held.covers(&written)))
-    }
-
     /// Reads a member's inventory, and merges it into `items`.
     async fn read_inventory(&self, source: SocketAddr, items: &mut InventoryItems) -> Result<InventoryReading, Error> {
-        let capabilities = self.capabilities(source).await?;
-        if capabilities & NOT_AN_AGENT != 0 {
+        if self.peer_kind(source).await? == PeerKind::CoreOnly {
             return Ok(InventoryReading::NotAnAgent);
-        }
-        if capabilities & INVENTORY == 0 {
-            return Ok(InventoryReading::OldAgent);
         }
 
         let mut after = None;

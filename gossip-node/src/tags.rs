@@ -15,13 +15,12 @@ use bytes::Bytes;
 use gossip_core::Command;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
-use tracing::warn;
 
 use crate::calls::Service;
 use crate::frame::{self, Metadata};
 use crate::handle::WeakHandle;
 use crate::history::Change;
-use crate::{Agent, DRAINING_TAG, Driver, Error, State, Tags};
+use crate::{Agent, DRAINING_TAG, Driver, Error, Tags};
 
 /// The size of one part in bytes, which fits into the shortest datagram. A shorter part is the last one.
 const PART_LEN: usize = 256;
@@ -45,8 +44,6 @@ pub(crate) struct LongTags {
     wake: Arc<Notify>,
     /// A lock that is held while the tags of this agent change, so that the tags file ends up with the latest tags.
     change_lock: Arc<tokio::sync::Mutex<()>>,
-    /// The members with an older release that a warning has already named.
-    warned: BTreeSet<SocketAddr>,
 }
 
 impl LongTags {
@@ -70,7 +67,6 @@ impl LongTags {
     pub(crate) fn forget(&mut self, address: SocketAddr) {
         self.known.remove(&address);
         self.to_fetch.remove(&address);
-        self.warned.remove(&address);
     }
 }
 
@@ -132,40 +128,10 @@ impl Agent {
         self.with(apply).await?
     }
 
-    /// Checks that this name and these tags are within the limits, and that all live members can read them. A member
-    /// that does not respond is judged by what was last known about it.
+    /// Checks that this name and these tags are within the limits.
     pub(crate) async fn check_tags(&self, name: Option<String>, tags: &Tags) -> Result<(), Error> {
-        let (current, max) = self
-            .with(|driver| (driver.own_metadata(), driver.node.config().metadata_max))
-            .await?;
-        let new = Metadata { name, tags: tags.clone() };
-        if new == current || frame::marker(&new.write(max)?).is_none() {
-            return Ok(());
-        }
-
-        // The tags are long. Any call to a member whose release is too old for them fails with `Error::OldMember`.
-        let mut members = self
-            .members()
-            .await?
-            .into_iter()
-            .filter(|member| member.state == State::Alive);
-        let mut calls = JoinSet::new();
-        loop {
-            for member in members.by_ref().take(CONCURRENT_CALLS_MAX - calls.len()) {
-                let agent = self.clone();
-                calls.spawn(async move { agent.handle.downgrade().hello(member.address).await });
-            }
-            match calls.join_next().await {
-                Some(Ok(Err(error @ Error::OldMember(_)))) => {
-                    return Err(Error::config(
-                        "tags",
-                        format!("name and tags take more than {max} bytes, and {error}"),
-                    ));
-                }
-                Some(_) => {}
-                None => return Ok(()),
-            }
-        }
+        let max = self.with(|driver| driver.node.config().metadata_max).await?;
+        Metadata { name, tags: tags.clone() }.write(max).map(drop)
     }
 }
 
@@ -226,21 +192,6 @@ impl Driver {
             self.long_tags.wake.notify_one();
         }
         is_missing
-    }
-
-    /// Warns once about a member that cannot see this agent's long tags, because it runs an older release. Such a
-    /// member can join after the tags were set.
-    pub(crate) fn warn_of_hidden_tags(&mut self, member: SocketAddr) {
-        // A member lacks extensions if it speaks wire version 1, and so drops the messages that fetch tags.
-        if self.long_tags.known.contains_key(&self.node.local())
-            && self.node.lacks_extensions(&member)
-            && self.long_tags.warned.insert(member)
-        {
-            warn!(
-                "{} runs an older release and sees only some of this agent's tags: upgrade it",
-                self.member_name(member).escape_debug()
-            );
-        }
     }
 
     /// Responds to a request for a part of this agent's long tags, with the byte 1 and that part. The response is empty

@@ -13,17 +13,14 @@ use std::path::Path;
 
 use event_log::circumstances::Build;
 use event_log::folder::RECORDS;
-use event_log::plan::{ExtendedPlan, Plan, RunKey};
+use event_log::plan::{Plan, RunKey};
 use event_log::read::{ReadError, Visit, visit};
 use event_log::record::Line;
 use thiserror::Error;
 
 use self::metrics::{DETECTION_INDEX, METRICS, REQUIRED_METRICS, Sample};
 use self::records::RunFacts;
-use self::table::HEADER;
-#[doc(hidden)]
-pub use self::table::Table;
-pub use self::table::{TableError, check_rows, from_csv, read_table, to_csv};
+pub use self::table::{Table, TableError, check_rows};
 use crate::meter::ProgressMeter;
 use crate::run::{Show, SimError, Sweep};
 
@@ -85,41 +82,12 @@ pub enum GateError {
     /// A temporary folder cannot be created.
     #[error("no temporary folder: {0}")]
     Io(#[from] std::io::Error),
-    /// The stored table is malformed.
-    #[error("line {line} of the table is not `{HEADER}`: correct it, or restore the table")]
-    Table {
-        /// Number of the line, from 1.
-        line: usize,
-    },
     /// No event was started in the cluster of this size.
     #[error("the plan starts no event at {0} nodes")]
     NoEvent(u32),
 }
 
-/// Runs `plan` under `seeds` seeds and measures each size and setting.
-///
-/// # Errors
-/// [`GateError`].
-pub fn measure(plan: &Plan, seeds: u64, threads: usize) -> Result<Vec<Cell>, GateError> {
-    measure_extended(&plan.clone().into(), seeds, threads, Show::No)
-}
-
-/// Works like [`measure`], but takes an extended plan. The plan's repetitions count as further samples, and its idle
-/// time is skipped.
-///
-/// # Errors
-/// [`GateError`].
-pub fn measure_extended(
-    plan: &ExtendedPlan,
-    seeds: u64,
-    threads: usize,
-    show_progress: Show,
-) -> Result<Vec<Cell>, GateError> {
-    Ok(Measurement::of(plan, seeds, threads, show_progress)?.table.cells)
-}
-
 /// All metrics of a plan, with their scatter between clusters.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct Measurement {
     /// The value of each metric, for each size and setting.
@@ -129,9 +97,7 @@ pub struct Measurement {
 }
 
 /// Descriptions of the values that exceed the stored ones by more than their tolerance.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Verdict {
     /// The regressions that fail the gate.
     pub worse: Vec<String>,
@@ -149,17 +115,18 @@ impl Visit for RunCollector {
 }
 
 impl Measurement {
-    /// Measures a plan as [`measure_extended`] does, and also keeps the samples.
+    /// Runs `plan` under `seeds` seeds and measures each size and setting. The plan's repetitions count as further
+    /// samples.
     ///
     /// # Errors
     /// [`GateError`].
-    pub fn of(plan: &ExtendedPlan, seeds: u64, threads: usize, show_progress: Show) -> Result<Self, GateError> {
+    pub fn of(plan: &Plan, seeds: u64, threads: usize, show_progress: Show) -> Result<Self, GateError> {
         let keys = keys_of(plan);
         let mut plan = plan.clone();
         // This skips the time before the first event, which only serves to measure the idle traffic.
-        plan.extensions.idle = netem::spec::Span::default();
-        let planned_events = plan.events().count;
-        let limit_ns = plan.events().limit.get().as_nanos() as u64;
+        plan.events.idle = netem::spec::Span::default();
+        let planned_events = plan.events.count;
+        let limit_ns = plan.events.limit.get().as_nanos() as u64;
 
         let mut samples: Vec<[Sample; METRICS.len()]> = vec![Default::default(); keys.len()];
         let mut meter = ProgressMeter::new(show_progress);
@@ -187,7 +154,7 @@ impl Measurement {
                 metrics::add_run(&mut samples[index % keys.len()], run, planned_events, limit_ns);
             }
 
-            plan.set_root_seed(plan.root_seed().wrapping_add(1));
+            plan.seed = plan.seed.wrapping_add(1);
         }
 
         let mut table = Table::with_columns((0..METRICS.len()).collect());
@@ -262,7 +229,7 @@ impl Measurement {
 
 /// Returns the sizes and settings of a plan, each once.
 #[must_use]
-pub fn keys_of(plan: &ExtendedPlan) -> Vec<RunKey> {
+pub fn keys_of(plan: &Plan) -> Vec<RunKey> {
     plan.runs()
         .into_iter()
         .filter(|run| run.repetition == 0)
@@ -301,15 +268,14 @@ pub fn table_of(plan: &Path) -> std::path::PathBuf {
 
 #[cfg(test)]
 mod tests {
+    use super::table::HEADER;
     use super::*;
 
     #[test]
     fn a_table_of_another_form_is_refused_with_its_line() {
-        assert!(matches!(from_csv("nodes\n"), Err(GateError::Table { line: 1 })));
-        assert!(matches!(
-            from_csv(&format!("{HEADER}\n50,p0,1,2,x,0\n")),
-            Err(GateError::Table { line: 2 })
-        ));
+        assert!(Table::read(b"nodes\n").is_err_and(|error| error.message.contains("there is no header")));
+        let error = Table::read(format!("{HEADER}\n50,p0,1,2,x,0\n").as_bytes()).expect_err("x is no number");
+        assert_eq!(error.line, Some(2));
 
         let now = Cell {
             nodes: 5,

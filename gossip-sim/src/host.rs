@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip_core::{Address, Bytes, Config, Instant, Keyring, MemberTable, Node};
+use gossip_core::raw::MemberTable;
+use gossip_core::{Address, Bytes, Config, Instant, Keyring, Node};
 use netem::Netem;
 
 use crate::addresses::NodeId;

@@ -14,13 +14,10 @@
 pub mod chaos;
 pub mod checkers;
 pub mod cluster;
-#[doc(hidden)]
-pub mod compat;
 #[cfg(feature = "control")]
 pub mod control;
 pub mod gate;
 pub mod inputs;
-#[doc(hidden)]
 pub mod jobs;
 pub mod kernel;
 pub mod network;

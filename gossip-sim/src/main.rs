@@ -32,12 +32,6 @@ enum CliCommand {
     Latency(commands::latency::LatencyArguments),
     Rerun(commands::rerun::RerunArguments),
     Verify(commands::verify::VerifyArguments),
-    // This hidden command accepts any arguments, and only reports that `scale` no longer exists.
-    #[command(hide = true, disable_help_flag = true)]
-    Scale {
-        #[arg(allow_hyphen_values = true)]
-        ignored: Vec<String>,
-    },
     Seeds(commands::seeds::SeedsArguments),
     Replay(commands::replay::ReplayArguments),
     Shrink(commands::shrink::ShrinkArguments),
@@ -72,9 +66,6 @@ fn main() -> ExitCode {
         CliCommand::Run(arguments) => commands::run::run(&arguments),
         CliCommand::Rerun(arguments) => commands::rerun::run(&arguments),
         CliCommand::Verify(arguments) => commands::verify::run(&arguments),
-        CliCommand::Scale { .. } => {
-            Err("`scale` was removed after release 0.1.0: see docs/compatibility.md".to_owned())
-        }
         CliCommand::Seeds(arguments) => commands::seeds::run(&arguments),
         CliCommand::Replay(arguments) => commands::replay::run(&arguments),
         CliCommand::Shrink(arguments) => commands::shrink::run(&arguments),

@@ -1,17 +1,19 @@
-//! The released commands, names, results, recordings, chaos plans and gate tables of the simulator still work.
+//! The released commands, results, recordings, chaos plans and gate tables of the simulator still work.
 //!
 //! The folder `released` keeps the files that each release wrote, under the hash of its commit, such as `ac33f68`.
 //! `LABS` lists the laboratory's folders there, `EARLY_LABS` those that have a chaos plan, and `unpack` returns a
 //! private copy of one. The last argument of `run` is the expected exit code. A *gate table* is the stored baseline
 //! against which the command `gate` judges new results.
 
+#[path = "released/release_0_1_4.rs"]
+mod release_0_1_4;
 #[path = "../../released/support.rs"]
 mod released;
 
 use std::fs;
 use std::time::Duration;
 
-use gossip_sim::compat::listing::list;
+use gossip_sim::inputs::version_1::list;
 use rand_core::{Rng as _, SeedableRng as _};
 use released::{EARLY_LABS, LABS, assert_contains, entries, run, unpack};
 
@@ -24,8 +26,7 @@ fn commands_and_flags_are_still_offered() {
     } else {
         &["scale", "batches", "control", "updates"]
     };
-    released::assert_surface(PROGRAM, absent);
-    assert_contains(&run(PROGRAM, ".", "scale --nodes 1000", 1), "docs/compatibility.md");
+    released::assert_documented_is_offered(PROGRAM, absent);
 }
 
 #[test]
@@ -34,6 +35,22 @@ fn results_are_verified() {
         for result in entries(&copy.path().join("results")) {
             assert_contains(&run(PROGRAM, result, "verify .", 0), "runs are complete");
         }
+    }
+}
+
+#[test]
+fn a_manifest_of_0_1_4_is_written_again_with_the_same_bytes() {
+    let copy = unpack("76bf420/lab");
+    for result in entries(&copy.path().join("results")) {
+        let log = result.join("records.jsonl");
+        let manifest = event_log::read::manifest_of(&log).unwrap();
+
+        let text = fs::read_to_string(&log).unwrap();
+        assert_eq!(
+            serde_json::to_string(&manifest).unwrap(),
+            text.lines().next().unwrap().trim_end()
+        );
+        assert_eq!(manifest.plan.sha256(), manifest.plan_sha256);
     }
 }
 
@@ -75,6 +92,20 @@ fn verify_does_not_need_the_latency_file_of_a_plan() {
 }
 
 #[test]
+fn a_result_whose_plan_file_has_a_retired_key_is_verified() {
+    // Releases up to 0.1.4 ran such a plan with a warning, and left the key out of the manifest.
+    let copy = unpack("76bf420/lab");
+    assert_contains(
+        &run(PROGRAM, &copy, "verify results/retired", 0),
+        "is the plan of the manifest",
+    );
+    assert_contains(
+        &run(PROGRAM, &copy, "run results/retired/plan.toml", 1),
+        "is retired and has no effect: delete it",
+    );
+}
+
+#[test]
 fn a_result_of_a_removed_strategy_is_not_rerun_with_another_one() {
     assert_contains(
         &run(PROGRAM, unpack("ac33f68"), "rerun results/sqrt-tree", 1),
@@ -84,19 +115,20 @@ fn a_result_of_a_removed_strategy_is_not_rerun_with_another_one() {
 
 #[test]
 fn recordings_are_listed_and_counted() {
-    // For each release: the members that the recording node comes to know, and the verdict on its recordings.
+    // For each release: the members that the recording node comes to know, and the verdicts on its plain and its sealed
+    // recording. The second one's datagrams have wire version 1, which the replayed node refuses.
     let in_network = |network| (2..=4).map(|node| format!("127.{network}.0.{node}:7400")).collect();
-    let expected: [(Vec<String>, &str); LABS.len()] = [
-        (in_network(128), "not replayed"),
-        (in_network(128), "equal outputs"),
-        (in_network(124), "equal outputs"),
-        (
-            vec!["127.67.42.1:26731".into(), "127.67.42.3:26731".into()],
-            "equal outputs",
-        ),
+    let equal = "equal outputs";
+    let differs = "an earlier release recorded it";
+    let expected: [(Vec<String>, [&str; 2]); LABS.len()] = [
+        (in_network(128), ["not replayed"; 2]),
+        (Vec::new(), [differs; 2]),
+        (in_network(124), [equal, differs]),
+        (vec!["127.67.42.1:26731".into(), "127.67.42.3:26731".into()], [equal; 2]),
+        (vec!["127.76.42.1:26741".into(), "127.76.42.3:26741".into()], [equal; 2]),
     ];
 
-    for (lab, (addresses, verdict)) in LABS.into_iter().zip(expected) {
+    for (lab, (addresses, [plain, sealed])) in LABS.into_iter().zip(expected) {
         let copy = unpack(lab);
         let facts: serde_json::Value =
             serde_json::from_slice(&fs::read(copy.path().join("lab.json")).unwrap()).unwrap();
@@ -108,11 +140,14 @@ fn recordings_are_listed_and_counted() {
                 0,
             );
             assert_contains(&text, &format!(" {count} inputs"));
-            assert_contains(&text, verdict);
+            assert_contains(&text, if name == "plain.rec" { plain } else { sealed });
             assert_eq!(text.matches("  > #").count(), *count);
         }
 
         let members = |time| run(PROGRAM, &copy, &format!("inputs node/plain.rec --members {time}"), 0);
+        if addresses.is_empty() {
+            assert_contains(&members("2s"), "as this release sees the inputs");
+        }
         for address in addresses {
             // `i0` stands for incarnation 0.
             let line = format!("alive {address} i0");
@@ -187,14 +222,18 @@ fn a_chaos_plan_runs_after_the_upgrade_steps() {
     let copy = unpack("ac33f68");
     assert_contains(
         &run(PROGRAM, &copy, "replay chaos.toml", 1),
-        "line 30: ordered = true was removed",
+        " is retired and has no effect: delete it",
     );
+    let warnings = run(PROGRAM, &copy, "replay chaos.toml --print", 0);
+    assert_contains(&warnings, "chaos.toml:30: ordered = true was removed");
+    assert_contains(&warnings, "split_max = 5 is retired");
+
     let path = copy.path().join("chaos.toml");
-    let text = fs::read_to_string(&path).unwrap();
-    fs::write(&path, text.replace("ordered = true", "").replace("sqrt-tree", "eager")).unwrap();
-    let text = run(PROGRAM, &copy, "replay chaos.toml --quiet", 0);
-    assert_contains(&text, "no violation");
-    assert_contains(&text, "split_max = 5 is retired");
+    let text = fs::read_to_string(&path).unwrap().replace("sqrt-tree", "eager");
+    let has_warning = |line: &&str| warnings.contains(&format!(": {line} "));
+    let kept: Vec<&str> = text.lines().filter(|line| !has_warning(line)).collect();
+    fs::write(&path, kept.join("\n")).unwrap();
+    assert_contains(&run(PROGRAM, &copy, "replay chaos.toml --quiet", 0), "no violation");
 }
 
 #[test]
@@ -278,41 +317,8 @@ fn a_file_named_latest_is_not_replaced_by_the_link() {
 }
 
 #[test]
-#[allow(deprecated, unused_imports)]
-fn renamed_items_work_under_their_old_names() {
-    use event_log::record::What as _;
-    use gossip_core::{SharedView, name::with_name, time::Instant, wire::Terms};
-    use gossip_core::{address::Address, config::Config, coordinate::DIMENSIONS, io::Input, member::Claim};
-    use gossip_node::keyring::read;
-    use gossip_sim::chaos::plan::{Back, What};
-    use gossip_sim::checkers::{Deaths, Detection, world::Belief, world::Truth};
-    use gossip_sim::run::{FORMATION_TOLD_MAX, verify::VerifyError, verify::rerun};
-
-    assert_eq!(What::Crash { node: 1, back: Back::Never }.name(), "crash");
-    let view = SharedView::new([1_u16, 2].map(|address| (address, 0, &[][..])));
-    let node =
-        gossip_core::Node::with_view(Instant::ZERO, Config::lan(), &gossip_core::Setup::zeroed(1), &view).unwrap();
-    assert_eq!(node.random_member(7).unwrap().addr, 2);
-}
-
-#[test]
-fn an_old_result_is_rerun_without_the_idle_time_that_it_never_had() {
-    let copy = unpack(LABS[1]);
-    // The exit code depends on whether the protocol has changed since.
-    let arguments = ["rerun", "results/sim", "--out", "again"];
-    std::process::Command::new(PROGRAM)
-        .args(arguments)
-        .current_dir(&copy)
-        .output()
-        .unwrap();
-    let log = fs::read_to_string(copy.path().join("again/latest/records.jsonl")).unwrap();
-    assert!(log.find("\"run_started\"").unwrap() < log.find("\"traffic\"").unwrap());
-}
-
-#[test]
-fn results_of_release_0_1_3_are_rerun_with_equal_records() {
-    let copy = unpack("7f75236/lab");
-    for result in ["eager", "results/sim"] {
-        run(PROGRAM, &copy, &format!("rerun {result} --out again"), 0);
-    }
+fn the_rerun_of_a_result_with_another_protocol_differs_and_says_why() {
+    let screen = run(PROGRAM, unpack("7f75236/lab"), "rerun eager", 1);
+    assert_contains(&screen, "DIFFERENT");
+    assert_contains(&screen, "another release made this result");
 }

@@ -7,11 +7,11 @@ use std::path::Path;
 
 use event_log::circumstances::Build;
 use event_log::folder::RECORDS;
-use event_log::plan::{Plan, node_name, schedule};
+use event_log::plan::{Action, Plan, node_name, schedule};
 use event_log::read::{Log, read};
 use event_log::record::{MASTER, MemberState, RecordBody};
 use gossip_sim::run::rerun::rerun;
-use gossip_sim::run::{Finished, Request, Show, SimError, run};
+use gossip_sim::run::{Finished, Show, SimError, Sweep};
 
 /// Returns a fixed description of the build, for the manifests of the results.
 fn test_build() -> Build {
@@ -24,14 +24,9 @@ fn parse_plan(text: &str) -> Plan {
 
 fn try_simulate(text: &str, out: &Path, threads: usize) -> Result<Finished, SimError> {
     let plan = parse_plan(text);
-    run(&Request {
-        plan: &plan,
-        plan_text: text,
-        out,
-        build: test_build(),
-        threads,
-        show: Show::No,
-    })
+    let mut sweep = Sweep::new(&plan, test_build());
+    sweep.threads = threads;
+    sweep.start(out, text)
 }
 
 fn simulate(text: &str, out: &Path, threads: usize) -> (Finished, Log) {
@@ -93,7 +88,7 @@ fn the_log_does_not_depend_on_threads_and_can_be_repeated_from_the_result() {
     assert_eq!(log.lines, other.lines);
     assert_eq!(one.manifest.trace_hash, two.manifest.trace_hash);
 
-    let again = rerun(&one.folder, out.path(), test_build(), 2, Show::No).expect("it can be run again");
+    let again = rerun(&one.folder, None, out.path(), test_build(), 2, Show::No).expect("it can be run again");
     assert!(
         again.is_same() && again.warnings.is_empty() && again.difference.is_none(),
         "{again:?}"
@@ -131,7 +126,7 @@ fn a_rerun_with_another_result_shows_the_first_different_line() {
         .replacen(&hash, &"f".repeat(64), 1);
     std::fs::write(&path, changed).expect("written");
 
-    let again = rerun(&finished.folder, out.path(), test_build(), 2, Show::No).expect("it can be run again");
+    let again = rerun(&finished.folder, None, out.path(), test_build(), 2, Show::No).expect("it can be run again");
     assert!(!again.is_same());
     assert!(
         again
@@ -260,11 +255,10 @@ fn the_targets_of_faults_are_those_that_a_master_draws() {
     let (_, log) = simulate(FAULTS_PLAN, out.path(), 2);
     let plan = parse_plan(FAULTS_PLAN);
 
-    for (run, key) in (0..).zip(plan.runs()) {
-        let names: Vec<String> = (0..key.size).map(node_name).collect();
-        let setting = plan.setting(&key.setting).expect("its own");
+    for run in plan.runs() {
+        let names: Vec<String> = (0..run.key.size).map(node_name).collect();
         // A strike is one occurrence of a fault, with the index of that fault and the nodes that it affects.
-        let strikes = schedule::draw(plan.seed, &key, setting, &names).expect("drawn");
+        let strikes = plan.strikes(&run, &names).expect("drawn");
         let drawn = strikes
             .iter()
             .flat_map(|strike| strike.victims.iter().map(|name| (strike.fault, name.clone())));
@@ -272,7 +266,7 @@ fn the_targets_of_faults_are_those_that_a_master_draws() {
         let ordered = log
             .lines
             .iter()
-            .filter(|line| line.run == run)
+            .filter(|line| line.run == run.index)
             .filter_map(|line| match &line.record.what {
                 RecordBody::FaultOrdered { fault, target, .. } => Some((*fault, target.clone())),
                 _ => None,
@@ -281,7 +275,7 @@ fn the_targets_of_faults_are_those_that_a_master_draws() {
         assert_eq!(
             ordered.collect::<BTreeSet<_>>(),
             drawn.collect::<BTreeSet<_>>(),
-            "run {run}"
+            "{run:?}"
         );
     }
 }
@@ -326,9 +320,11 @@ at = "1s"
     );
 
     let plan = parse_plan(text);
-    let churn = plan.settings[0].faults[0].churn.expect("it has one");
+    let Action::Churn(churn) = plan.settings[0].faults[0].action else {
+        panic!("it has a churn")
+    };
     // These are the joins, leaves and crashes that are drawn for the churn, which is fault 0 of its setting.
-    let arrivals = schedule::arrivals(plan.seed, &plan.runs()[0], 0, &churn);
+    let arrivals = schedule::arrivals(plan.seed, &plan.runs()[0].key, 0, &churn);
     let count_turns = |turn| arrivals.iter().filter(|arrival| arrival.turn == turn).count();
     let joins = count_turns(schedule::Turn::Join);
     let leaves = count_turns(schedule::Turn::Leave);
@@ -384,6 +380,6 @@ fn a_cluster_that_cannot_form_is_an_error_with_the_counts_of_its_nodes() {
     let ended = |what: &RecordBody| matches!(what, RecordBody::RunEnded { .. });
     assert!(!log.lines.is_empty() && !log.lines.iter().any(|line| ended(&line.record.what)));
 
-    let again = rerun(&folder, out.path(), test_build(), 1, Show::No);
+    let again = rerun(&folder, None, out.path(), test_build(), 1, Show::No);
     assert!(again.is_err_and(|error| error.to_string().contains("not finished")));
 }

@@ -89,8 +89,7 @@ pub(crate) fn now_ms() -> u64 {
         .map_or(0, |since| since.as_millis() as u64)
 }
 
-/// Returns the JSON body of a request with a payload and other fields. Fields that are null are left out, because an
-/// older agent refuses fields that it does not know.
+/// Returns the JSON body of a request with a payload and other fields. Fields that are null are left out.
 pub(crate) fn payload_body<const FIELDS: usize>(payload: &[u8], fields: [(&str, Value); FIELDS]) -> String {
     let mut body = json!(Payload::new(payload));
     for (key, value) in fields.into_iter().filter(|(_, value)| !value.is_null()) {

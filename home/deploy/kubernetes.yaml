@@ -5,7 +5,7 @@ kind: List
 items:
   - apiVersion: apps/v1
     kind: Deployment
-    metadata: {name: hearsay-home-gateway, labels: &app {app: hearsay-home, app.kubernetes.io/version: 0.1.4}}
+    metadata: {name: hearsay-home-gateway, labels: &app {app: hearsay-home, app.kubernetes.io/version: 0.2.0}}
     spec:
       replicas: 2
       strategy: &strategy

@@ -88,7 +88,7 @@ fn status_and_title(error: &Error) -> (u16, &'static str) {
         Error::DeviceIsVirtual => (409, "virtual point"),
         Error::TooManyVirtualPoints { .. } => (409, "too many virtual points"),
         Error::InUse { .. } | Error::VirtualPointInUse { .. } => (409, "in use"),
-        Error::OlderRelease { .. } | Error::BelowLevel3 { .. } => (409, "older release"),
+        Error::UnknownInquiry => (409, "older release"),
         Error::TooManyChannels => (409, "too many channels"),
         Error::QueueFull => (409, "queue full"),
         Error::SettingsTooLarge => (413, "settings too large"),

@@ -10,11 +10,11 @@
 use event_log::clock;
 
 /// The number of round trips that are measured for one estimate.
-pub const EXCHANGES: usize = 10;
+pub(crate) const EXCHANGES: usize = 10;
 
 /// One round trip that reads the remote clock. All times are in nanoseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Exchange {
+pub(crate) struct Exchange {
     /// The local clock when the request was sent.
     pub sent_ns: u64,
     /// The remote clock when the request was read.
@@ -25,7 +25,7 @@ pub struct Exchange {
 
 /// The offset of a remote clock, with a bound on its error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Offset {
+pub(crate) struct Offset {
     /// The value to add to a remote timestamp to get the local time, in nanoseconds.
     pub offset_ns: i64,
     /// The bound on the error, in nanoseconds.
@@ -34,14 +34,14 @@ pub struct Offset {
 
 /// Returns true if a node with this `boot_id` reads the same clock as the master.
 #[must_use]
-pub fn same_clock(boot_id: &str) -> bool {
+pub(crate) fn same_clock(boot_id: &str) -> bool {
     !boot_id.is_empty() && boot_id == clock::boot_id()
 }
 
 /// Returns the estimate from the exchange with the shortest round trip. An exchange whose response is older than its
 /// request is invalid. Returns `None` if no exchange is valid, or if the offset is too large for an `i64`.
 #[must_use]
-pub fn estimate(exchanges: &[Exchange]) -> Option<Offset> {
+pub(crate) fn estimate(exchanges: &[Exchange]) -> Option<Offset> {
     let best = exchanges
         .iter()
         .filter(|exchange| exchange.received_ns >= exchange.sent_ns)

@@ -1,8 +1,8 @@
 //! The master's TCP server for the nodes of an experiment. It authenticates each new connection, and turns the lines
 //! that arrive into [`Notice`]s for the *conductor*, the part of the master that runs the experiment.
 //!
-//! An *order* is a message from the master to a node, and a *report* is a message in the other direction. Some orders
-//! were added in later versions of the protocol, so not every node understands them. The *token* is a secret that the
+//! An *order* is a message from the master to a node, and a *report* is a message in the other direction. Some nodes,
+//! such as `serf-node`, understand only the basic orders. The *token* is a secret that the
 //! master and its nodes share.
 //!
 //! ```text
@@ -25,10 +25,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use event_log::SCHEMA;
-use event_log::control::complete::{NodeOrder, NodeReport};
-use event_log::control::extended::ExtendedHello;
 use event_log::control::{Order, Report};
-use thiserror::Error;
 use tokio::io::AsyncWriteExt;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -41,10 +38,10 @@ use event_log::token::{self, Side, Token};
 
 /// The maximum number of open connections. It is twice the size of the largest cluster, because a node that reconnects
 /// may have two connections for a moment.
-pub const CONNECTIONS_MAX: usize = 2 * event_log::plan::SIZE_MAX as usize;
+pub(crate) const CONNECTIONS_MAX: usize = 2 * event_log::plan::SIZE_MAX as usize;
 
 /// The maximum number of orders that are queued for one node. Further orders are refused.
-pub const ORDERS_MAX: usize = 256;
+pub(crate) const ORDERS_MAX: usize = 256;
 
 /// The maximum number of notices that are queued for the conductor. While the queue is full, the connections are not
 /// read.
@@ -103,63 +100,16 @@ pub enum Notice {
     },
 }
 
-/// The collector's own form of a [`Notice`]. It has the same fields, but can carry every report of the protocol.
-#[derive(Debug)]
-pub(crate) enum NodeEvent {
-    Hello {
-        name: String,
-        boot_id: String,
-        life: u64,
-        link: Link,
-    },
-    Report {
-        name: String,
-        link: u64,
-        at_ns: u64,
-        report: NodeReport,
-    },
-    Closed {
-        name: String,
-        link: u64,
-        at_ns: u64,
-    },
-    Refused {
-        peer: SocketAddr,
-        name: Option<String>,
-        reason: String,
-    },
-}
-
-impl NodeEvent {
-    /// Converts to the public [`Notice`], or returns `None` for a newer report that [`Report`] cannot express.
-    fn into_notice(self) -> Option<Notice> {
-        let notice = match self {
-            Self::Hello { name, boot_id, life, link } => Notice::Hello { name, boot_id, life, link },
-            Self::Report { name, link, at_ns, report } => {
-                Notice::Report { name, link, at_ns, report: report.into_released()? }
-            }
-            Self::Closed { name, link, at_ns } => Notice::Closed { name, link, at_ns },
-            Self::Refused { peer, name, reason } => Notice::Refused { peer, name, reason },
-        };
-        Some(notice)
-    }
-}
-
 /// The sending half of a node's connection. Dropping the last clone closes the connection.
 #[derive(Debug, Clone)]
 pub struct Link {
     id: u64,
-    orders: mpsc::Sender<NodeOrder>,
-    /// True if the node said in its Hello that it understands the orders that schema 1.4 added.
-    is_extended: bool,
+    orders: mpsc::Sender<Order>,
+    /// True if the node said in its Hello that it understands more than the basic orders.
+    takes_all_orders: bool,
     /// The minor version of the schema (the format of messages and records) that the node uses.
     schema_minor: u32,
 }
-
-/// The order was not accepted: the connection is closed or its queue is full.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("the connection is gone or the node does not read")]
-pub struct LinkDown;
 
 impl Link {
     /// Returns a number that identifies the connection.
@@ -168,27 +118,19 @@ impl Link {
         self.id
     }
 
-    /// Queues an order without waiting.
-    ///
-    /// # Errors
-    /// [`LinkDown`] if the connection is closed or its queue is full.
-    pub fn send(&self, order: Order) -> Result<(), LinkDown> {
-        self.orders.try_send(order.into()).map_err(|_| LinkDown)
-    }
-
-    /// Returns true if the node understands the orders that schema 1.4 added.
-    pub(crate) fn is_extended(&self) -> bool {
-        self.is_extended
+    /// Returns true if the node understands more than the basic orders.
+    pub(crate) fn takes_all_orders(&self) -> bool {
+        self.takes_all_orders
     }
 
     /// Returns true if the node understands this order.
-    pub(crate) fn understands(&self, order: &NodeOrder) -> bool {
-        order.is_understood_by(self.is_extended, self.schema_minor)
+    pub(crate) fn understands(&self, order: &Order) -> bool {
+        order.is_understood_by(self.takes_all_orders, self.schema_minor)
     }
 
     /// Queues an order without waiting. Returns false if the connection is closed, its queue is full, or the node would
     /// not understand the order.
-    pub(crate) fn send_order(&self, order: NodeOrder) -> bool {
+    pub fn send(&self, order: Order) -> bool {
         self.understands(&order) && self.orders.try_send(order).is_ok()
     }
 }
@@ -223,20 +165,15 @@ pub struct Collector {
     addr: SocketAddr,
     token: Token,
     accept_task: JoinHandle<()>,
-    notices: mpsc::Receiver<NodeEvent>,
+    notices: mpsc::Receiver<Notice>,
 }
 
 impl Collector {
-    /// Listens at `addr` for the nodes in `roster`, with a random token. Port 0 selects any free port.
+    /// Listens at `addr` for the nodes in `roster`, which must know `token`. Port 0 selects any free port.
     ///
     /// # Errors
     /// If the address is not available.
-    pub async fn listen(addr: SocketAddr, roster: Roster) -> std::io::Result<Self> {
-        Self::listen_with(addr, roster, Token::random()).await
-    }
-
-    /// Does the same as [`Self::listen`], for nodes that know the given token.
-    pub(crate) async fn listen_with(addr: SocketAddr, roster: Roster, token: Token) -> std::io::Result<Self> {
+    pub async fn listen(addr: SocketAddr, roster: Roster, token: Token) -> std::io::Result<Self> {
         let listener = TcpListener::bind(addr).await?;
         let addr = listener.local_addr()?;
         let (sender, notices) = mpsc::channel(NOTICES_MAX);
@@ -266,37 +203,16 @@ impl Collector {
         self.addr
     }
 
-    /// Waits for the next notice, and discards the reports that [`Report`] cannot express. This method is cancel safe.
-    ///
-    /// # Panics
-    /// Never: the accepting task holds a sender as long as `self` lives.
+    /// Waits for the next notice. This method is cancel safe.
     pub async fn next(&mut self) -> Notice {
-        loop {
-            if let Some(notice) = self.next_event().await.into_notice() {
-                return notice;
-            }
-        }
-    }
-
-    /// Waits for the next event. This method is cancel safe.
-    pub(crate) async fn next_event(&mut self) -> NodeEvent {
         self.notices
             .recv()
             .await
             .expect("the accepting task holds a sender and ends only when self is dropped")
     }
 
-    /// Returns the next notice if one is already queued, and discards the reports that [`Report`] cannot express.
-    pub fn try_next(&mut self) -> Option<Notice> {
-        loop {
-            if let Some(notice) = self.try_next_event()?.into_notice() {
-                return Some(notice);
-            }
-        }
-    }
-
-    /// Returns the next event if one is already queued.
-    pub(crate) fn try_next_event(&mut self) -> Option<NodeEvent> {
+    /// Returns the next notice if one is already queued.
+    pub(crate) fn try_next(&mut self) -> Option<Notice> {
         self.notices.try_recv().ok()
     }
 }
@@ -312,7 +228,7 @@ impl Drop for Collector {
 struct ConnectionHandler {
     roster: Roster,
     token: Token,
-    notices: mpsc::Sender<NodeEvent>,
+    notices: mpsc::Sender<Notice>,
     /// The id for the next connection.
     next_link_id: Arc<AtomicU64>,
 }
@@ -352,7 +268,7 @@ struct NodeHello {
     addr: SocketAddr,
     boot_id: String,
     life: u64,
-    is_extended: bool,
+    takes_all_orders: bool,
     schema_minor: u32,
 }
 
@@ -370,7 +286,7 @@ impl ConnectionHandler {
             // The peer connected and left without sending anything: a port scan, or a node that was killed.
             Ok(Ok(None)) => return,
             Ok(Err(reason)) => {
-                let _ = send_line(&mut write, &NodeOrder::Reject { reason: reason.clone() }).await;
+                let _ = send_line(&mut write, &Order::Reject { reason: reason.clone() }).await;
                 return self.report_refusal(peer, None, reason).await;
             }
             Err(_) => {
@@ -383,7 +299,7 @@ impl ConnectionHandler {
         let id = self.next_link_id.fetch_add(1, Ordering::Relaxed);
         let (orders, queue) = mpsc::channel(ORDERS_MAX);
         orders
-            .try_send(NodeOrder::Welcome)
+            .try_send(Order::Welcome)
             .expect("the queue is empty and holds more than one");
 
         let NodeHello {
@@ -391,12 +307,12 @@ impl ConnectionHandler {
             addr,
             boot_id,
             life,
-            is_extended,
+            takes_all_orders,
             schema_minor: minor,
         } = hello;
-        let link = Link { id, orders, is_extended, schema_minor: minor };
-        let event = NodeEvent::Hello { name: name.clone(), boot_id, life, link };
-        if self.notices.send(event).await.is_err() {
+        let link = Link { id, orders, takes_all_orders, schema_minor: minor };
+        let notice = Notice::Hello { name: name.clone(), boot_id, life, link };
+        if self.notices.send(notice).await.is_err() {
             return;
         }
 
@@ -411,7 +327,7 @@ impl ConnectionHandler {
         if let Some(reason) = violation {
             self.report_refusal(peer, Some(name.clone()), reason).await;
         }
-        let _ = self.notices.send(NodeEvent::Closed { name, link: id, at_ns }).await;
+        let _ = self.notices.send(Notice::Closed { name, link: id, at_ns }).await;
     }
 
     /// Reads the Hello and demands a proof. Returns `None` if the peer left without sending anything, and an error if
@@ -425,9 +341,17 @@ impl ConnectionHandler {
             return Ok(None);
         };
         let report = parse_report(line)?;
-        let is_extended = serde_json::from_slice::<ExtendedHello>(line).is_ok_and(|hello| hello.extended);
 
-        let NodeReport::Hello { schema, name, addr, boot_id, life, .. } = report else {
+        let Report::Hello {
+            schema,
+            name,
+            addr,
+            boot_id,
+            life,
+            takes_all_orders,
+            ..
+        } = report
+        else {
             return Err(format!("its first line is not a Hello but {}", excerpt(line)));
         };
         if schema.major != SCHEMA.major {
@@ -447,7 +371,7 @@ impl ConnectionHandler {
             addr,
             boot_id,
             life,
-            is_extended,
+            takes_all_orders,
             schema_minor: schema.minor,
         }))
     }
@@ -460,7 +384,7 @@ impl ConnectionHandler {
         write: &mut OwnedWriteHalf,
     ) -> Result<(), String> {
         let our_challenge = token::challenge();
-        send_line(write, &NodeOrder::Challenge { challenge: our_challenge })
+        send_line(write, &Order::Challenge { challenge: our_challenge })
             .await
             .map_err(|error| error.to_string())?;
 
@@ -469,7 +393,7 @@ impl ConnectionHandler {
             .await
             .map_err(|error| error.to_string())?
             .ok_or("it left")?;
-        let NodeReport::Proof { challenge, proof } = parse_report(line)? else {
+        let Report::Proof { challenge, proof } = parse_report(line)? else {
             return Err(format!("it sent no proof but {}", excerpt(line)));
         };
         if proof != self.token.prove(Side::Node, &challenge, &our_challenge) {
@@ -477,7 +401,7 @@ impl ConnectionHandler {
         }
 
         let proof = self.token.prove(Side::Master, &challenge, &our_challenge);
-        send_line(write, &NodeOrder::Proof { proof })
+        send_line(write, &Order::Proof { proof })
             .await
             .map_err(|error| error.to_string())
     }
@@ -502,19 +426,19 @@ impl ConnectionHandler {
 
             let at_ns = clock::now_ns();
             let report = match parse_report(line) {
-                Ok(NodeReport::Hello { .. } | NodeReport::Proof { .. }) => {
+                Ok(Report::Hello { .. } | Report::Proof { .. }) => {
                     return Some("it introduced itself twice over one connection".to_owned());
                 }
                 // A node may not send a kind of record that only the master makes, or a record of another address.
-                Ok(NodeReport::Record { record }) if !record.what.can_be_of(addr) => {
+                Ok(Report::Record { record }) if !record.what.can_be_of(addr) => {
                     return Some(format!("it sent a record that it cannot have made: {}", excerpt(line)));
                 }
                 Ok(report) => report,
                 Err(reason) => return Some(reason),
             };
 
-            let event = NodeEvent::Report { name: name.to_owned(), link, at_ns, report };
-            if self.notices.send(event).await.is_err() {
+            let notice = Notice::Report { name: name.to_owned(), link, at_ns, report };
+            if self.notices.send(notice).await.is_err() {
                 return None;
             }
         }
@@ -522,12 +446,12 @@ impl ConnectionHandler {
 
     /// Notifies the conductor that a peer was refused.
     async fn report_refusal(&self, peer: SocketAddr, name: Option<String>, reason: String) {
-        let _ = self.notices.send(NodeEvent::Refused { peer, name, reason }).await;
+        let _ = self.notices.send(Notice::Refused { peer, name, reason }).await;
     }
 }
 
 /// Writes queued orders to the node, until the last `Link` is dropped or a write fails or times out.
-async fn write_orders(mut write: OwnedWriteHalf, mut queue: mpsc::Receiver<NodeOrder>) {
+async fn write_orders(mut write: OwnedWriteHalf, mut queue: mpsc::Receiver<Order>) {
     while let Some(order) = queue.recv().await {
         match tokio::time::timeout(WRITE_TIMEOUT, send_line(&mut write, &order)).await {
             Ok(Ok(())) => {}
@@ -543,7 +467,7 @@ async fn send_line(write: &mut OwnedWriteHalf, order: &impl serde::Serialize) ->
     write.write_all(&line).await
 }
 
-fn parse_report(line: &[u8]) -> Result<NodeReport, String> {
+fn parse_report(line: &[u8]) -> Result<Report, String> {
     serde_json::from_slice(line).map_err(|error| format!("it sent {}, which is no report: {error}", excerpt(line)))
 }
 

@@ -86,7 +86,7 @@ impl Display {
     }
 
     /// Sets the number of steps that are done.
-    pub fn progress(&self, done: u64) {
+    pub(crate) fn progress(&self, done: u64) {
         let done = done.min(self.total_steps);
         let elapsed = self.phase_start.elapsed();
         let can_estimate = 0 < done && done < self.total_steps;
@@ -134,7 +134,7 @@ impl Display {
     }
 
     /// Prints a warning.
-    pub fn warn(&self, text: &str) {
+    pub(crate) fn warn(&self, text: &str) {
         tracing::warn!("{text}");
         self.print_line(&format!("warning: {text}"));
     }

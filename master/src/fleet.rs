@@ -30,11 +30,12 @@ pub enum State {
 
 impl State {
     /// The states' names, in the order of the table on the screen.
-    pub const NAMES: [&'static str; 7] = ["starting", "joining", "alive", "asleep", "cut off", "left", "crashed"];
+    pub(crate) const NAMES: [&'static str; 7] =
+        ["starting", "joining", "alive", "asleep", "cut off", "left", "crashed"];
 
     /// Returns the index of this state in [`Self::NAMES`].
     #[must_use]
-    pub fn row(self) -> usize {
+    pub(crate) fn row(self) -> usize {
         match self {
             Self::Starting => 0,
             Self::Joining => 1,
@@ -70,7 +71,7 @@ pub struct Node {
 impl Node {
     /// Returns true if the node has neither left nor crashed.
     #[must_use]
-    pub fn is_living(&self) -> bool {
+    pub(crate) fn is_living(&self) -> bool {
         !matches!(self.state, State::Left | State::Crashed)
     }
 
@@ -165,7 +166,7 @@ impl Fleet {
 
     /// Returns the names of the nodes that may start an event: members that are awake and not cut off.
     #[must_use]
-    pub fn awake(&self) -> Vec<&str> {
+    pub(crate) fn awake(&self) -> Vec<&str> {
         self.names(|node| node.state == State::Alive)
     }
 
@@ -193,7 +194,7 @@ impl Fleet {
 
     /// Returns the time at which the next sleep or partition ends.
     #[must_use]
-    pub fn next_wake(&self) -> Option<Instant> {
+    pub(crate) fn next_wake(&self) -> Option<Instant> {
         let ends = self.nodes.iter().filter_map(|node| match node.state {
             State::Asleep(until) | State::CutOff(until) => Some(until),
             _ => None,
@@ -201,7 +202,7 @@ impl Fleet {
         ends.min()
     }
 
-    /// Returns the indices (from 0) of the nodes in each state. The states are in the order of [`State::NAMES`].
+    /// Returns the indices (from 0) of the nodes in each state. The states are in the order of `State::NAMES`.
     #[must_use]
     pub fn table(&self) -> [Vec<usize>; 7] {
         let mut table: [Vec<usize>; 7] = Default::default();

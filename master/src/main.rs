@@ -3,17 +3,19 @@
 
 use std::collections::BTreeSet;
 use std::io::Write;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use event_log::plan::{Backend as BackendKind, ExtendedPlan};
+use event_log::plan::{Backend as BackendKind, Part, Place, Plan};
 use event_log::program::mistakes::find_mistakes;
 use master::backend::process::StateFolder;
 use master::backend::{Instance, Subnet};
 use master::clean;
-use master::launch::{self, Choice, Extras, INTERRUPTED, LaunchError, Request};
+use master::launch::{self, Choice, INTERRUPTED, LaunchError, Request};
 use master::{reflector, standby};
+use netem::spec::Span;
 
 /// Runs experiments on clusters of real nodes: starts the nodes, injects faults, starts events and collects the
 /// nodes' records.
@@ -89,8 +91,27 @@ struct RunArguments {
     /// The agent's program [default: hearsay-node beside this program]
     #[arg(long, env = "HEARSAY_NODE")]
     node_binary: Option<PathBuf>,
-    #[command(flatten)]
-    extras: Extras,
+    /// Place of the faults that name none: node, or network (docker and netns).
+    #[arg(long, value_name = "node|network")]
+    place: Option<Place>,
+    /// Continue this unfinished result: skip its finished runs. Plan, seed and commit must be the same.
+    #[arg(long, value_name = "FOLDER")]
+    resume: Option<PathBuf>,
+    /// Make only a part of the runs, such as 3/20: the third, the 23rd, and so on. `gossip-analysis merge` joins parts.
+    #[arg(long, value_name = "I/N")]
+    part: Option<Part>,
+    /// Start no nodes, but wait for one `gossip-master standby` for each, which Docker Swarm or Slurm can start on
+    /// other machines. The nodes connect to the next port [default: 0.0.0.0:7402]
+    #[arg(long, value_name = "IP:PORT", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "0.0.0.0:7402")]
+    #[arg(conflicts_with_all = ["backend", "parent", "subnet", "record_inputs"])]
+    await_nodes: Option<SocketAddr>,
+    /// Time limit for all standbys to connect [default: 10m]
+    #[arg(long, value_name = "TIME", requires = "await_nodes")]
+    await_timeout: Option<Span>,
+    /// File with the token that the standbys have too [default: the variable HEARSAY_TOKEN]
+    #[arg(long, value_name = "FILE", requires = "await_nodes")]
+    token_file: Option<PathBuf>,
     /// Set in the master's own container.
     #[arg(long, hide = true)]
     inside: bool,
@@ -176,11 +197,17 @@ async fn run_plan(arguments: RunArguments) -> Result<(), LaunchError> {
         instance: arguments.common.instance,
         parent: arguments.parent,
         node_program: arguments.node_binary.unwrap_or_else(default_node_program),
+        place: arguments.place,
+        resume: arguments.resume,
+        part: arguments.part,
+        await_nodes: arguments.await_nodes,
+        await_timeout: arguments.await_timeout,
+        token_file: arguments.token_file,
         inside: arguments.inside,
         owner: arguments.owner,
     };
 
-    launch::run_with(&request, &arguments.extras).await
+    launch::run(&request).await
 }
 
 /// Returns the default path of the nodes' executable: `hearsay-node` in the folder of this executable.
@@ -199,9 +226,7 @@ async fn clean_up(instance: &Instance) -> Result<(), LaunchError> {
 
 /// Validates a plan, and prints its runs.
 fn check_plan(path: &std::path::Path) -> Result<(), LaunchError> {
-    let plan = ExtendedPlan::load(path)?;
-    // These warn of retired keys, and of names of settings that get an apostrophe in the CSV files of a report.
-    event_log::compat::plan::warn(path);
+    let plan = Plan::load(path)?;
     plan.warn_of_formula_names(path);
     // Summarise the files of latencies, and the files with the edges of a topology, that the plan uses.
     let network_files = event_log::plan::network::describe_files(path);
@@ -212,12 +237,12 @@ fn check_plan(path: &std::path::Path) -> Result<(), LaunchError> {
     warn_of_mistakes_in_programs(&plan, path);
 
     let runs = plan.runs();
-    let repeat = plan.extensions.repeat;
+    let repeat = plan.repeat;
     let mut text = format!(
         "{} is a valid plan: {} runs of {} events\n",
         path.display(),
         runs.len(),
-        plan.events().count
+        plan.events.count
     );
     for key in runs.iter().filter(|run| run.repetition == 0).map(|run| &run.key) {
         let faults = plan.describe_conditions(&key.setting);
@@ -239,11 +264,14 @@ fn check_plan(path: &std::path::Path) -> Result<(), LaunchError> {
 }
 
 /// Warns once of each likely mistake in the command lines of the programs of `plan`, which was read from `path`.
-fn warn_of_mistakes_in_programs(plan: &ExtendedPlan, path: &std::path::Path) {
+fn warn_of_mistakes_in_programs(plan: &Plan, path: &std::path::Path) {
     let folder = path.with_file_name("");
-    let has_image = plan.extensions.image.is_some();
+    let has_image = plan.image.is_some();
 
-    let programs = plan.settings().iter().filter_map(|setting| plan.program(&setting.name));
+    let programs = plan
+        .settings
+        .iter()
+        .filter_map(|setting| plan.program_of(&setting.name));
     let mistakes: BTreeSet<String> = programs
         .flat_map(|words| find_mistakes(words, &folder, has_image))
         .collect();
@@ -254,7 +282,7 @@ fn warn_of_mistakes_in_programs(plan: &ExtendedPlan, path: &std::path::Path) {
 }
 
 /// Returns a line for each backend, which says whether it can run the plan, or why it cannot.
-fn describe_backends(plan: &ExtendedPlan) -> String {
+fn describe_backends(plan: &Plan) -> String {
     let mut text = "backends:\n".to_owned();
     for backend in [
         BackendKind::Docker,

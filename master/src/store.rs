@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use event_log::clock;
 pub use event_log::folder::StoreError;
 use event_log::folder::{self, RECORDS};
-use event_log::manifest::{ExtendedManifest, Manifest};
+use event_log::manifest::Manifest;
 use event_log::record::{Line, MASTER, Record, RecordBody};
 use event_log::write::Writer;
 
@@ -60,14 +60,6 @@ impl Store {
     pub fn create(folder: &Path, manifest: &Manifest) -> Result<Self, StoreError> {
         let path = folder.join(RECORDS);
         let writer = Writer::create(&path, manifest).map_err(|source| StoreError { path: path.clone(), source })?;
-        Ok(Self { path, writer, run: 0, next_number: 0 })
-    }
-
-    /// Does the same as [`Self::create`], with a first line that also has the keys for which [`Manifest`] has no field.
-    pub(crate) fn create_extended(folder: &Path, header: &ExtendedManifest) -> Result<Self, StoreError> {
-        let path = folder.join(RECORDS);
-        let writer = Writer::create_extended(&path, header);
-        let writer = writer.map_err(|source| StoreError { path: path.clone(), source })?;
         Ok(Self { path, writer, run: 0, next_number: 0 })
     }
 
@@ -108,7 +100,7 @@ impl Store {
     }
 
     /// Sets the index of the run that the following records belong to.
-    pub fn begin_run(&mut self, run: u32) {
+    pub(crate) fn begin_run(&mut self, run: u32) {
         self.run = run;
     }
 
@@ -116,7 +108,7 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError`] if the file cannot be written.
-    pub fn node_record(&mut self, node: &str, record: Record) -> Result<bool, StoreError> {
+    pub(crate) fn node_record(&mut self, node: &str, record: Record) -> Result<bool, StoreError> {
         self.write_line(&Line { run: self.run, node: node.to_owned(), record })
     }
 
@@ -124,7 +116,7 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError`] if the file cannot be written.
-    pub fn tell(&mut self, what: RecordBody) -> Result<(), StoreError> {
+    pub(crate) fn tell(&mut self, what: RecordBody) -> Result<(), StoreError> {
         self.tell_at(clock::now_ns(), what)
     }
 
@@ -132,7 +124,7 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError`] if the file cannot be written.
-    pub fn tell_at(&mut self, at_ns: u64, what: RecordBody) -> Result<(), StoreError> {
+    pub(crate) fn tell_at(&mut self, at_ns: u64, what: RecordBody) -> Result<(), StoreError> {
         let record = Record { number: self.next_number, at_ns, what };
         self.next_number += 1;
         self.write_line(&Line { run: self.run, node: MASTER.to_owned(), record })?;

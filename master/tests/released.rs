@@ -6,7 +6,6 @@
 #[path = "../../released/support.rs"]
 mod released;
 
-use event_log::plan::Plan;
 use released::{LABS, assert_contains, entries, run, unpack};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-master");
@@ -15,7 +14,7 @@ const PLAN: &str = "name = \"p\"\n[cluster]\nsizes = [2]\n[protocol]\n";
 #[test]
 fn commands_and_flags_are_still_offered() {
     // The empty list says that no command has been removed on purpose.
-    released::assert_surface(PROGRAM, &[]);
+    released::assert_documented_is_offered(PROGRAM, &[]);
 }
 
 #[test]
@@ -31,10 +30,7 @@ fn shipped_plans_are_valid_unless_their_strategy_was_removed() {
         {
             let command = format!("check {}", plan.strip_prefix(&copy).unwrap().display());
             if command.contains("sqrt-tree") || command.contains("median-counter") {
-                assert_contains(
-                    &run(PROGRAM, &copy, &command, 1),
-                    "upgrade steps in docs/compatibility.md",
-                );
+                assert_contains(&run(PROGRAM, &copy, &command, 1), "upgrade steps in docs/upgrading.md");
                 refused += 1;
             } else if command.ends_with(".toml") {
                 assert_contains(&run(PROGRAM, &copy, &command, 0), "is a valid plan");
@@ -43,11 +39,11 @@ fn shipped_plans_are_valid_unless_their_strategy_was_removed() {
         }
         (valid, refused)
     });
-    assert_eq!(counts, [(34, 5), (35, 0), (43, 0), (48, 0)]);
+    assert_eq!(counts, [(34, 5), (35, 0), (43, 0), (48, 0), (51, 0)]);
 }
 
 #[test]
-fn retired_keys_warn_where_they_change_nothing_and_are_refused_otherwise() {
+fn a_retired_key_is_refused_by_its_name() {
     let folder = tempfile::tempdir().unwrap();
     let check = |line: &str, code| {
         std::fs::write(
@@ -60,17 +56,12 @@ fn retired_keys_warn_where_they_change_nothing_and_are_refused_otherwise() {
     let switches = |value| ["buddy_system", "self_doubt", "helpers_confirm"].map(|key| format!("{key} = {value}"));
     let limits = ["ordered_max = 9", "ordered_wait = \"5s\"", "split_max = 4"].map(String::from);
     for line in [switches(true), limits].concat() {
-        assert_contains(&check(&line, 0), &format!("warning: p.toml:5: {line} is retired"));
-        assert_eq!(
-            Plan::load(&folder.path().join("p.toml")).unwrap(),
-            Plan::parse("p", PLAN).unwrap()
+        assert_contains(
+            &check(&line, 1),
+            &format!("p.toml:5: {line} is retired and has no effect: delete it"),
         );
     }
     for line in switches(false).into_iter().chain(["fanout = \"aging\"".to_owned()]) {
         assert_contains(&check(&line, 1), &format!("p.toml:5: {line} was removed"));
     }
-    assert_contains(
-        &check("self_doubt = true\nfanuot = 1", 1),
-        "p.toml:6: fanuot = 1: unknown key",
-    );
 }

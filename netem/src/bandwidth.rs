@@ -27,20 +27,23 @@ const RATE_UNITS: [(&str, u64); 8] = [
 /// A fault under which all of a node's datagrams in one direction share a link of limited rate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Bandwidth {
     /// Rate of the link. A datagram counts with its IPv4 and UDP headers, 28 bytes.
     pub rate: Rate,
     /// The maximum number of datagrams that wait behind the datagram on the link. Further ones are dropped.
-    #[serde(default = "default_queue")]
+    #[serde(default = "Bandwidth::default_queue")]
     pub queue: u16,
     /// The direction of the datagrams that use the link.
     #[serde(default)]
     pub direction: Direction,
 }
 
-fn default_queue() -> u16 {
-    1_000
+impl Bandwidth {
+    /// Returns the length of the queue if a plan states none.
+    #[must_use]
+    pub fn default_queue() -> u16 {
+        1_000
+    }
 }
 
 /// A rate between 1 kbit/s and 1,000 Gbit/s, written like `"10Mbit/s"`, `"10 Mbps"` or `"125kB/s"`.
@@ -48,13 +51,7 @@ fn default_queue() -> u16 {
 #[serde(try_from = "String", into = "String")]
 pub struct Rate(u64);
 
-impl Rate {
-    /// Returns the rate in bits per second.
-    #[must_use]
-    pub fn bits_per_second(self) -> u64 {
-        self.0
-    }
-}
+impl Rate {}
 
 impl core::str::FromStr for Rate {
     type Err = String;
@@ -111,7 +108,6 @@ impl fmt::Display for Rate {
 
 /// Cumulative counts of a node's links of limited bandwidth.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BandwidthCounts {
     /// Datagrams that a link accepted.
     pub passed: u64,

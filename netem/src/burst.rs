@@ -19,7 +19,6 @@ pub struct Burst(f64);
 
 /// Reason why a burst length is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Error)]
-#[non_exhaustive]
 pub enum BurstError {
     /// The value is out of range.
     #[error("burst = {0} is not a mean number of datagrams (1 to {BURST_LENGTH_MAX})")]

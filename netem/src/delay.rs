@@ -10,7 +10,7 @@
 //! # The cut at zero
 //! A normal delay below zero becomes zero. That raises the mean from μ to μ·Φ(μ/σ) + σ·φ(μ/σ) (Φ and φ are
 //! distribution and density of the standard normal): by 0.001 % at σ = μ/4, 0.01 % at μ/3, 0.4 % at μ/2 and 8.3 %
-//! at σ = μ. [`expected_mean`] includes this, so use it to compare measured delays with the plan.
+//! at σ = μ.
 
 use core::time::Duration;
 
@@ -50,30 +50,6 @@ fn sample(delay: &Delay, rng: &mut impl Rng) -> Duration {
     }
 }
 
-/// Returns the expected mean of the delays: the configured mean plus the effect of the cut at zero.
-#[must_use]
-pub fn expected_mean(delay: &Delay) -> Duration {
-    let mean = ns(delay.mean.get());
-    let jitter = ns(delay.jitter.get());
-    if delay.jitter.get().is_zero() || delay.distribution == Distribution::Fixed {
-        return delay.mean.get();
-    }
-
-    match delay.distribution {
-        // The validation of a plan ensures that the jitter is at most the mean, so that nothing is cut. For a larger
-        // jitter, the part of the interval below zero contributes nothing, and the rest has its middle at (mean +
-        // jitter) / 2.
-        Distribution::Uniform if jitter > mean => from_ns((mean + jitter) * (mean + jitter) / (4.0 * jitter)),
-        Distribution::Fixed | Distribution::Uniform => delay.mean.get(),
-        Distribution::Normal => {
-            let z = mean / jitter;
-            let below = 0.5 * libm::erfc(z / core::f64::consts::SQRT_2);
-            let density = libm::exp(-z * z / 2.0) / libm::sqrt(2.0 * core::f64::consts::PI);
-            from_ns(mean * (1.0 - below) + jitter * density)
-        }
-    }
-}
-
 /// Draws uniformly from mean − jitter ..= mean + jitter, rounded to a nanosecond and cut at zero.
 fn sample_uniform(mean: Duration, jitter: Duration, rng: &mut impl Rng) -> Duration {
     from_ns(ns(mean) - ns(jitter) + 2.0 * ns(jitter) * draw_unit(rng))
@@ -110,6 +86,29 @@ mod tests {
 
     use super::*;
     use crate::spec::{Direction, Span};
+
+    /// Returns the expected mean of the delays: the configured mean plus the effect of the cut at zero.
+    fn expected_mean(delay: &Delay) -> Duration {
+        let mean = ns(delay.mean.get());
+        let jitter = ns(delay.jitter.get());
+        if delay.jitter.get().is_zero() || delay.distribution == Distribution::Fixed {
+            return delay.mean.get();
+        }
+
+        match delay.distribution {
+            // The validation of a plan ensures that the jitter is at most the mean, so that nothing is cut. For a
+            // larger jitter, the part of the interval below zero contributes nothing, and the rest has its middle at
+            // (mean + jitter) / 2.
+            Distribution::Uniform if jitter > mean => from_ns((mean + jitter) * (mean + jitter) / (4.0 * jitter)),
+            Distribution::Fixed | Distribution::Uniform => delay.mean.get(),
+            Distribution::Normal => {
+                let z = mean / jitter;
+                let below = 0.5 * libm::erfc(z / core::f64::consts::SQRT_2);
+                let density = libm::exp(-z * z / 2.0) / libm::sqrt(2.0 * core::f64::consts::PI);
+                from_ns(mean * (1.0 - below) + jitter * density)
+            }
+        }
+    }
 
     const DRAWS: u32 = 40_000;
 

@@ -11,7 +11,6 @@ use crate::{Bandwidth, Burst};
 /// The effect of a fault on a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Effect {
     /// The datagram may be lost. Losses come in bursts if a `Burst` is given, and are independent of each other
     /// otherwise.
@@ -36,7 +35,6 @@ pub enum Effect {
 
 /// A fault of one node. `P` is the type that identifies the node's peers.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Fault<P> {
     /// The effect of the fault on datagrams.
     pub effect: Effect,

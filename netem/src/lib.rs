@@ -38,9 +38,7 @@
 #![forbid(unsafe_code)]
 
 pub mod delay;
-#[doc(hidden)]
 pub mod latency;
-pub mod partition;
 pub mod seed;
 pub mod spec;
 
@@ -74,7 +72,6 @@ use crate::streams::LinkStreams;
 
 /// The number of datagrams that can wait for a paused process. Later datagrams are lost. The default receive buffer of
 /// a Linux socket holds about as many small datagrams (212,992 bytes, at 768 for each).
-#[doc(hidden)]
 pub const PAUSED_DATAGRAMS_MAX: usize = 277;
 
 /// The fault models of one node.
@@ -114,12 +111,6 @@ impl Netem {
     /// fault with the same id is replaced.
     pub fn impair(&mut self, now: Duration, id: u32, impairment: Impairment) {
         self.schedule.start(now, id, impairment);
-    }
-
-    /// Starts a loss that comes in bursts. The bursts affect all links of the node in the direction of the loss.
-    /// [`Burst::check`] says whether bursts of this length can reach the probability of the loss.
-    pub fn impair_in_bursts(&mut self, now: Duration, id: u32, loss: spec::Loss, burst: Burst) {
-        self.start(now, id, &Fault::new(Effect::Loss(loss, Some(burst))));
     }
 
     /// Starts a fault, as [`Netem::impair`] does. Unlike an impairment, a `Fault` of any kind can have a duration. It

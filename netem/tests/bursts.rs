@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use netem::spec::{Direction, Loss, Probability};
-use netem::{Burst, Endpoint, Fate, Impairment, Netem};
+use netem::{Burst, Effect, Endpoint, Fate, Fault, Impairment, Netem};
 
 /// Returns a loss of outgoing datagrams with this probability.
 fn outgoing_loss(probability: f64) -> Loss {
@@ -24,12 +24,8 @@ fn judge_losses(netem: &mut Netem, direction: Direction, count: u64) -> Vec<bool
 fn bursty_netem(seed: u64, probability: f64, length: f64) -> Netem {
     let mut netem = Netem::new(seed, Endpoint(9));
     let fault_id = 0;
-    netem.impair_in_bursts(
-        Duration::ZERO,
-        fault_id,
-        outgoing_loss(probability),
-        Burst::new(length).unwrap(),
-    );
+    let effect = Effect::Loss(outgoing_loss(probability), Some(Burst::new(length).unwrap()));
+    netem.start(Duration::ZERO, fault_id, &Fault::new(effect));
     netem
 }
 

@@ -8,7 +8,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use event_log::folder::RECORDS;
-use event_log::read::{LINE_LENGTH_MAX, extended_manifest_from};
+use event_log::read::{LINE_LENGTH_MAX, manifest_from};
 use serde::Serialize;
 
 use crate::state::{ExperimentState, ExperimentView};
@@ -170,7 +170,7 @@ impl LogReader {
     /// skipped.
     fn apply_line(&mut self, name: &str, line: &[u8]) -> Result<(), String> {
         let Some(state) = &mut self.state else {
-            let manifest = extended_manifest_from(name, line).map_err(|error| error.to_string())?;
+            let manifest = manifest_from(name, line).map_err(|error| error.to_string())?;
             self.state = Some(ExperimentState::new(manifest));
             return Ok(());
         };

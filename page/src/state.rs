@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use event_log::manifest::ExtendedManifest;
+use event_log::manifest::Manifest;
 use event_log::plan::{OutageKind, Run};
 use event_log::record::{Line, MASTER, Record, RecordBody, network_victim};
 use serde::Serialize;
@@ -42,7 +42,7 @@ pub(crate) enum Phase {
 /// The state of the experiment after the log lines applied so far.
 #[derive(Debug)]
 pub(crate) struct ExperimentState {
-    manifest: ExtendedManifest,
+    manifest: Manifest,
     planned_runs: Vec<Run>,
     /// The names of the settings whose nodes run a Maelstrom program, which has no notion of members.
     program_settings: BTreeSet<String>,
@@ -104,12 +104,12 @@ pub(crate) struct ActiveFault {
 
 impl ExperimentState {
     /// Returns the state of a log that has only its manifest.
-    pub(crate) fn new(manifest: ExtendedManifest) -> Self {
-        let plan = manifest.plan();
-        let settings = plan.settings().iter().map(|setting| setting.name.clone());
+    pub(crate) fn new(manifest: Manifest) -> Self {
+        let plan = &manifest.plan;
+        let settings = plan.settings.iter().map(|setting| setting.name.clone());
         Self {
             planned_runs: manifest.runs(),
-            program_settings: settings.filter(|name| plan.program(name).is_some()).collect(),
+            program_settings: settings.filter(|name| plan.program_of(name).is_some()).collect(),
             reports_members: manifest.node_program.is_none(),
             manifest,
             completed_runs: BTreeSet::new(),
@@ -198,7 +198,7 @@ impl ExperimentState {
 
             RecordBody::EventCompleted { .. } => {
                 self.completed_events = self.completed_events.saturating_add(1);
-                if self.completed_events >= self.manifest.manifest.plan.events.count {
+                if self.completed_events >= self.manifest.plan.events.count {
                     self.phase = Phase::Settling;
                 }
             }
@@ -287,7 +287,7 @@ impl ExperimentState {
     /// Returns what the page shows.
     pub(crate) fn view(&self) -> ExperimentView {
         // If another tool started the nodes, `self.manifest.awaited` describes them, and is shown as the backend.
-        let manifest = &self.manifest.manifest;
+        let manifest = &self.manifest;
         let present = self
             .planned_runs
             .iter()
@@ -300,7 +300,7 @@ impl ExperimentState {
 
         ExperimentView {
             name: manifest.name.clone(),
-            question: manifest.plan.question.clone(),
+            question: manifest.plan.question_with_retired_keys(),
             backend: self
                 .manifest
                 .awaited

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 
 use event_log::plan::{RunKey, node_name};
-use event_log::read::extended_manifest_from;
+use event_log::read::manifest_from;
 use event_log::record::{EventKey, Line, MASTER, MemberState, Record, RecordBody, Via};
 
 use crate::beliefs::{BeliefTable, TrueState};
@@ -26,7 +26,7 @@ fn addr(node: u32) -> SocketAddr {
 
 impl TestLog {
     fn new() -> Self {
-        let manifest = extended_manifest_from("manifest", &include_bytes!("../tests/manifest.json")[..]);
+        let manifest = manifest_from("manifest", &include_bytes!("../tests/manifest.json")[..]);
         Self {
             state: ExperimentState::new(manifest.expect("a manifest")),
             run: 0,
@@ -115,7 +115,7 @@ impl TestLog {
 fn other_programs_have_no_beliefs_unless_they_record_some() {
     let with_replaced = |from: &str, to: &str| {
         let text = include_str!("../tests/manifest.json").replace(from, to);
-        let manifest = extended_manifest_from("manifest", text.as_bytes()).expect("a manifest");
+        let manifest = manifest_from("manifest", text.as_bytes()).expect("a manifest");
         TestLog {
             state: ExperimentState::new(manifest),
             run: 0,

@@ -200,7 +200,7 @@ fn a_missing_folder_and_a_port_in_use_are_named() {
 #[test]
 fn released_flags_are_still_offered_and_released_results_are_shown() {
     // The help must still list every flag that a release has offered.
-    released::assert_surface(PROGRAM, &[]);
+    released::assert_documented_is_offered(PROGRAM, &[]);
 
     // Each copy holds the files that the laboratory wrote at the named commit.
     for copy in ["a4a1164/lab", "7f75236/lab"].map(released::unpack) {

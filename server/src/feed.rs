@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use control::engine::Change;
 use control::fleet;
-use control::model::event::What;
+use control::model::event;
 use control::model::job::{Job, JobId, State, Task};
 use tokio::sync::{Notify, watch};
 
@@ -97,7 +97,7 @@ impl ChangeFeed {
                     });
                 }
                 // This event may mean that the host has moved to another cluster, which has different viewers.
-                StoreWrite::Engine(Change::Event(event)) if event.what == What::HostLabelled => access_changed = true,
+                StoreWrite::Engine(Change::Event(event)) if event.what == event::HOST_LABELLED => access_changed = true,
                 StoreWrite::Engine(Change::Event(_)) | StoreWrite::Fleet(fleet::Change::Event(_)) => has_events = true,
                 StoreWrite::Engine(Change::RemoveHost(_)) | StoreWrite::Access(_) | StoreWrite::RemoveJob(_) => {
                     access_changed = true;

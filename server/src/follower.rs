@@ -31,7 +31,7 @@ const LOG_ARRIVAL_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) enum FollowItem {
     Job(Job),
     /// The start of a stage, with the number of its hosts.
-    Stage(Stage, usize),
+    Stage(Box<Stage>, usize),
     Task(Task),
     Output {
         stage: u32,
@@ -105,7 +105,7 @@ impl JobFollower {
     /// Starts following the tasks in `saved`, which must be sorted by stage. At most `limit` bytes of each log are
     /// emitted. It blocks, because it lists the tasks' log files.
     pub(crate) fn open(data: &Path, saved: SavedJob, until: FollowUntil, limit: u64) -> io::Result<Self> {
-        let SavedJob { job, stages: rows, tasks } = saved;
+        let SavedJob { job, stages: rows, tasks, .. } = saved;
         let mut stages = VecDeque::new();
         let now = Instant::now();
         for tasks in tasks.chunk_by(|a, b| a.stage == b.stage) {
@@ -284,7 +284,7 @@ impl StageProgress {
     ) -> io::Result<()> {
         if !self.is_start_emitted {
             self.is_start_emitted = true;
-            items.push(FollowItem::Stage(self.row.clone(), self.tasks.len()));
+            items.push(FollowItem::Stage(Box::new(self.row.clone()), self.tasks.len()));
         }
 
         // Revisit the tasks whose log has not arrived within the timeout.

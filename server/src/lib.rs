@@ -78,7 +78,7 @@ use integrations::JobSources;
 pub use integrations::kafka;
 use secret::IDENTITY_FILE;
 use sessions::SessionService;
-pub use settings::{Config, Model, Options, Source};
+pub use settings::{Config, Model, Source};
 use store::DatabaseLocation;
 use store::readers::ReaderPool;
 use transfers::TransferService;
@@ -117,14 +117,11 @@ impl Server {
     /// # Errors
     /// A folder, file or address cannot be used.
     pub async fn start(config: Config) -> Result<Self, Error> {
-        Self::start_with(config, Options::default()).await
-    }
+        let advertised = config.advertise.as_deref().map(AdvertisedAddress::parse).transpose()?;
+        let sources = JobSources::new(&config)?;
+        #[cfg(feature = "advice")]
+        let adviser = config.llm.as_ref().map(api::adviser::Adviser::new).transpose()?;
 
-    /// Like [`start`](Self::start), with more settings.
-    ///
-    /// # Errors
-    /// A folder, file or address cannot be used.
-    pub async fn start_with(config: Config, options: Options) -> Result<Self, Error> {
         let Config {
             data,
             database,
@@ -133,12 +130,8 @@ impl Server {
             certificate: files,
             join,
             keyring,
+            ..
         } = config;
-        let advertised = options.advertise.as_deref().map(AdvertisedAddress::parse).transpose()?;
-        let sources = JobSources::new(&options)?;
-        #[cfg(feature = "advice")]
-        let adviser = options.llm.as_ref().map(api::adviser::Adviser::new).transpose()?;
-
         let lock = lock_folder(&data)?;
         backup::check_restore_complete(&data)?;
 
@@ -146,14 +139,14 @@ impl Server {
         let is_new_identity = base::stored::is_missing(&data.join(IDENTITY_FILE));
         let remedy_after_loss = "enrol all hosts again";
         let identity = Identity::open(&data.join(IDENTITY_FILE), host, remedy_after_loss)?;
-        let tls = Certificate::choose(http, files.as_ref(), options.plain_http, &identity.certificate)?;
+        let tls = Certificate::choose(http, files.as_ref(), config.plain_http, &identity.certificate)?;
         let fingerprint = tls.as_ref().map(Certificate::fingerprint);
         let tls = tls.map(watch::Sender::new);
 
         let database_location = DatabaseLocation::new(database, &data)?;
         let start = opening::StartConditions {
             is_new_identity,
-            erase_unreadable: options.erase_unreadable,
+            erase_unreadable: config.erase_unreadable,
         };
         let (store, saved, reader) = opening::open(database_location.clone(), start).await?;
 

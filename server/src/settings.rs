@@ -10,7 +10,7 @@ use control::model::text;
 
 use crate::error::Error;
 
-/// The folders, files and addresses that a server uses.
+/// The settings of a server.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// Folder for the database, logs and keys. No other server may use it.
@@ -29,13 +29,7 @@ pub struct Config {
     pub join: Vec<String>,
     /// File with the keys of that network, if it has keys.
     pub keyring: Option<PathBuf>,
-}
-
-/// Optional settings, in addition to [`Config`].
-#[derive(Debug, Clone, Default)]
-#[non_exhaustive]
-pub struct Options {
-    /// The `NAME` or `NAME:PORT` at which hosts reach [`Config::listen`], for join tokens and gossip. The default is an
+    /// The `NAME` or `NAME:PORT` at which hosts reach `listen`, for join tokens and gossip. The default is an
     /// address of this machine.
     pub advertise: Option<String>,
     /// Serves the API without encryption on any address, for a proxy on another machine.

@@ -462,15 +462,15 @@ async fn the_character_0_harms_nothing() {
     server.end().await;
 }
 
-/// Runs an SQL statement on the PostgreSQL database of a data folder. It works only under `.ci/postgres`.
+/// Runs an SQL statement on the PostgreSQL database of a data folder. It works only under `checks/lib/postgres`.
 fn psql(data: &Path, sql: &str) {
-    let url = database::url(data).expect("`.ci/postgres` runs the tests with a database");
+    let url = database::url(data).expect("`checks/lib/postgres` runs the tests with a database");
     let output = Command::new("psql").args([&url, "-c", sql]).output().unwrap();
     assert!(output.status.success());
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL: see .ci/postgres"]
+#[ignore = "needs PostgreSQL: see checks/lib/postgres"]
 async fn a_database_has_one_server() {
     let data = tempfile::tempdir().unwrap();
     let other = tempfile::tempdir().unwrap();
@@ -488,7 +488,7 @@ async fn a_database_has_one_server() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL: see .ci/postgres"]
+#[ignore = "needs PostgreSQL: see checks/lib/postgres"]
 async fn a_server_ends_with_its_connection() {
     let data = tempfile::tempdir().unwrap();
     let mut server = start_server(data.path()).await;

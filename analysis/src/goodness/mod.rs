@@ -70,7 +70,7 @@ impl Quantity {
 
     /// Returns the quantities that are tested for a strategy.
     #[must_use]
-    pub fn of_strategy(how: How) -> &'static [Self] {
+    pub(crate) fn of_strategy(how: How) -> &'static [Self] {
         match how {
             How::Eager => &[Self::Soon],
             How::Push | How::Pull | How::PushPull => &[Self::Half, Self::All],
@@ -243,7 +243,7 @@ fn strategy_label(experiment: &Experiment) -> String {
     };
 
     // An old plan may ask for behaviour that the protocol no longer has. `removed` lists those keys of the plan.
-    if let Some(removed) = event_log::compat::manifest::removed(&experiment.manifest.plan) {
+    if let Some(removed) = experiment.plan().removed_behaviour() {
         return if removed.contains("strategy =") {
             removed
         } else {
@@ -343,7 +343,7 @@ fn event_starts(experiment: &Experiment, run: &Run, size: usize) -> Vec<(f64, us
 ///
 /// Returns `None` if there are no clusters, or if the means are needed and a value is infinite.
 #[must_use]
-pub fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize, f64)> {
+pub(crate) fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize, f64)> {
     let mut pooled: Vec<f64> = clusters.iter().flatten().copied().collect();
     // The mean is meaningless if some events never reached their nodes.
     let is_finite = pooled.iter().chain(observed).all(|value| value.is_finite());
@@ -412,7 +412,7 @@ pub fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize
 /// The model's order counts only if the middle 95 % of its clusters do not overlap for the two runs. The measured order
 /// counts only if the intervals of the two medians do not overlap.
 #[must_use]
-pub fn swapped<'a>(cells: &[&'a Cell], quantity: Quantity) -> Vec<(&'a Cell, &'a Cell)> {
+pub(crate) fn swapped<'a>(cells: &[&'a Cell], quantity: Quantity) -> Vec<(&'a Cell, &'a Cell)> {
     let with_test = |cell: &'a Cell| {
         let tests = cell.tests.as_ref().ok()?;
         tests

@@ -36,7 +36,7 @@ struct GrowthFigure<'a> {
 ///
 /// # Errors
 /// [`PlotError::Draw`].
-pub fn growth(studies: &[&Study], axis: Form) -> Result<Figure, PlotError> {
+pub(crate) fn growth(studies: &[&Study], axis: Form) -> Result<Figure, PlotError> {
     let (name, reading_hint) = match axis {
         Form::Log => (
             "rounds-log",
@@ -69,7 +69,7 @@ pub fn growth(studies: &[&Study], axis: Form) -> Result<Figure, PlotError> {
 ///
 /// # Errors
 /// [`PlotError::Draw`].
-pub fn end_phase(studies: &[&Study]) -> Result<Figure, PlotError> {
+pub(crate) fn end_phase(studies: &[&Study]) -> Result<Figure, PlotError> {
     let subtitle =
         "Without loss the pull half squares the uninformed share each round: log log N. Any loss makes it log N.";
     let lines = GrowthFigure {
@@ -309,7 +309,7 @@ pub struct Cost {
 
 /// The kind of cost that a figure plots the time against.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Price {
+pub(crate) enum Price {
     /// The greatest load of one node.
     Load,
     /// The copies of the rumor that were sent, per node.
@@ -320,7 +320,7 @@ pub enum Price {
 ///
 /// # Errors
 /// [`PlotError::Draw`].
-pub fn trade_off(costs: &[Cost], nodes: f64, price: Price) -> Result<Figure, PlotError> {
+pub(crate) fn trade_off(costs: &[Cost], nodes: f64, price: Price) -> Result<Figure, PlotError> {
     let (name, title, subtitle, x_title) = match price {
         Price::Load => (
             "trade-off-load",

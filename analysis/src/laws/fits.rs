@@ -31,7 +31,7 @@ pub enum Form {
 
 impl Form {
     /// All laws, the slowest growth first.
-    pub const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 5] = [
         Self::Constant,
         Self::LogLog,
         Self::SqrtLog,
@@ -93,7 +93,7 @@ const DISCRETISATION_ERROR: f64 = 0.1;
 impl Point {
     /// Returns the variance of the mean.
     #[must_use]
-    pub fn variance(&self) -> f64 {
+    pub(crate) fn variance(&self) -> f64 {
         self.sd * self.sd / self.runs as f64 + DISCRETISATION_ERROR * DISCRETISATION_ERROR
     }
 }
@@ -127,7 +127,7 @@ pub struct Fit {
 /// Fits `y` to the rows of `x` by weighted least squares, using the normal equations. Returns `None` if the rows do not
 /// determine the coefficients.
 #[must_use]
-pub fn least_squares(x: &[Vec<f64>], y: &[f64], variance: &[f64]) -> Option<Fit> {
+pub(crate) fn least_squares(x: &[Vec<f64>], y: &[f64], variance: &[f64]) -> Option<Fit> {
     let width = x.first()?.len();
     if x.len() < width {
         return None;
@@ -196,7 +196,7 @@ pub fn fit(form: Form, points: &[Point]) -> Option<Fit> {
 
 /// Fits the two-term law a + b·log₂ N + c·log₂ log₂ N. Returns `None` if the points do not determine its coefficients.
 #[must_use]
-pub fn fit_both(points: &[Point]) -> Option<Fit> {
+pub(crate) fn fit_both(points: &[Point]) -> Option<Fit> {
     fit_rows(two_term_row, points)
 }
 
@@ -215,7 +215,7 @@ fn fit_rows(row: impl Fn(f64) -> Vec<f64>, points: &[Point]) -> Option<Fit> {
 
 /// Returns the rounds that a fitted law predicts for a cluster of `nodes` nodes.
 #[must_use]
-pub fn predict(form: Form, fit: &Fit, nodes: f64) -> f64 {
+pub(crate) fn predict(form: Form, fit: &Fit, nodes: f64) -> f64 {
     dot(&form.design_row(nodes), &fit.coefficients)
 }
 
@@ -237,16 +237,16 @@ pub struct Window {
 
 /// The minimum number of sizes in a window. With fewer decades of N both coefficients depend on chance, because log N
 /// and log log N then differ by less than the steps that whole rounds cause.
-pub const WINDOW_MIN: usize = 9;
+pub(crate) const WINDOW_MIN: usize = 9;
 
 /// The number of bootstrap replicates for an interval, and also the number of data sets that are simulated to estimate
 /// the statistical power.
-pub const REPLICATES: usize = 1000;
+pub(crate) const REPLICATES: usize = 1000;
 
 /// Fits the two-term law to each window that holds at least [`WINDOW_MIN`] sizes, the widest window first. If the
 /// series has fewer sizes, there is a single window with all of them.
 #[must_use]
-pub fn windows(series: &Series, quantity: Quantity, rng: &mut impl Rng) -> Vec<Window> {
+pub(crate) fn windows(series: &Series, quantity: Quantity, rng: &mut impl Rng) -> Vec<Window> {
     let measured = points(series, quantity);
     let replicates: Vec<Vec<Point>> = (0..REPLICATES)
         .map(|_| resample_points(series, quantity, &measured, rng))
@@ -299,7 +299,7 @@ fn resample_points(series: &Series, quantity: Quantity, points: &[Point], rng: &
 
 /// Returns P(χ² > x) with one degree of freedom.
 #[must_use]
-pub fn chi2_tail_one(x: f64) -> f64 {
+pub(crate) fn chi2_tail_one(x: f64) -> f64 {
     libm::erfc((x.max(0.0) / 2.0).sqrt())
 }
 
@@ -307,7 +307,7 @@ pub fn chi2_tail_one(x: f64) -> f64 {
 /// nodes. The ratio is 1 for growth like log N, and 0 for bounded growth. Returns `None` if either range has fewer than
 /// three points.
 #[must_use]
-pub fn slope_ratio(points: &[Point]) -> Option<f64> {
+pub(crate) fn slope_ratio(points: &[Point]) -> Option<f64> {
     let slope = |low: f64, high: f64| {
         let within: Vec<Point> = points
             .iter()
@@ -324,7 +324,7 @@ pub fn slope_ratio(points: &[Point]) -> Option<f64> {
 /// Fits each law to the sizes up to `known`, and returns the root mean square error, in rounds, of its predictions for
 /// the larger sizes. The list is empty if there are no larger sizes.
 #[must_use]
-pub fn out_of_sample(points: &[Point], known: f64) -> Vec<(Form, f64)> {
+pub(crate) fn out_of_sample(points: &[Point], known: f64) -> Vec<(Form, f64)> {
     let (training, held_out): (Vec<Point>, Vec<Point>) = points.iter().partition(|point| point.nodes <= known);
     let prediction_error = |form: Form| {
         let fit = fit(form, &training)?;
@@ -346,7 +346,7 @@ pub fn out_of_sample(points: &[Point], known: f64) -> Vec<(Form, f64)> {
 /// are drawn from `truth` with the sizes, scatter and numbers of runs of `points`. Returns `None` if a law cannot be
 /// fitted.
 #[must_use]
-pub fn mistaken(truth: Form, other: Form, points: &[Point], rng: &mut impl Rng) -> Option<f64> {
+pub(crate) fn mistaken(truth: Form, other: Form, points: &[Point], rng: &mut impl Rng) -> Option<f64> {
     let fitted = fit(truth, points)?;
 
     let mut wrong_count = 0_usize;

@@ -12,20 +12,20 @@ pub struct Growth {
     pub quantity: Quantity,
     /// The mean of the quantity at each size.
     pub points: Vec<Point>,
-    /// The fits of the laws a + b·f(N), in the order of [`Form::ALL`]. Laws that cannot be fitted are omitted.
+    /// The fits of the laws a + b·f(N), in the order of `Form::ALL`. Laws that cannot be fitted are omitted.
     pub fits: Vec<(Form, Fit)>,
     /// The fits of a + b·log₂ N + c·log₂ log₂ N over windows, which are ranges of sizes that begin at ever larger N.
     pub windows: Vec<Window>,
-    /// The slope in log N at the largest sizes, divided by the slope at the smallest: see [`slope_ratio`].
+    /// The slope in log N at the largest sizes, divided by the slope at the smallest: see `slope_ratio` in `fits.rs`.
     pub slope_ratio: Option<f64>,
-    /// The error with which each law predicts the sizes above [`KNOWN`]: see [`out_of_sample`].
+    /// The error with which each law predicts the sizes above `KNOWN`: see `out_of_sample` in `fits.rs`.
     pub out_of_sample: Vec<(Form, f64)>,
     /// The probability that growth like log N is mistaken for log log N, and the probability of the reverse mistake.
     pub mistaken: Option<(f64, f64)>,
 }
 
 /// The largest N to which the laws are fitted when they are tested on predicting the larger sizes.
-pub const KNOWN: f64 = 1e6;
+pub(crate) const KNOWN: f64 = 1e6;
 
 impl Growth {
     /// Fits all laws to one quantity of `series`. `seed` seeds the bootstrap.
@@ -54,7 +54,7 @@ impl Growth {
 
     /// Returns the law that Akaike's information criterion (AIC) prefers.
     #[must_use]
-    pub fn preferred(&self) -> Option<Form> {
+    pub(crate) fn preferred(&self) -> Option<Form> {
         self.fits
             .iter()
             .min_by(|a, b| a.1.aic.total_cmp(&b.1.aic))
@@ -63,7 +63,7 @@ impl Growth {
 
     /// Returns the AIC of the law `form` minus the AIC of the best law. Returns `None` if `form` was not fitted.
     #[must_use]
-    pub fn delta_aic(&self, form: Form) -> Option<f64> {
+    pub(crate) fn delta_aic(&self, form: Form) -> Option<f64> {
         let best = self.fits.iter().map(|(_, fit)| fit.aic).min_by(f64::total_cmp)?;
         self.fits
             .iter()
@@ -73,13 +73,13 @@ impl Growth {
 
     /// Returns the law with the smallest prediction error, and this error.
     #[must_use]
-    pub fn predicts(&self) -> Option<(Form, f64)> {
+    pub(crate) fn predicts(&self) -> Option<(Form, f64)> {
         self.out_of_sample.iter().copied().min_by(|a, b| a.1.total_cmp(&b.1))
     }
 
     /// Returns the last window, which covers only the largest sizes.
     #[must_use]
-    pub fn last_window(&self) -> Option<&Window> {
+    pub(crate) fn last_window(&self) -> Option<&Window> {
         self.windows.last()
     }
 

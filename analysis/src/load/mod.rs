@@ -9,20 +9,19 @@
 //! zero. If the master's clock goes back between two runs, as in a resumed or merged log, the later runs are shifted so
 //! that they follow the earlier ones.
 
-mod extended;
 mod reader;
+mod settings;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use event_log::manifest::Manifest;
-use event_log::plan::{Action, Crash, OutageKind, RunKey, Setting};
+use event_log::plan::{self, Action, Crash, OutageKind, RunKey, Setting};
 use event_log::read::ReadError;
 use event_log::record::{APPLICATION_FAULTS, EventKey, FaultCounts, MemberState, Via};
 use netem::spec::Sleep;
 
-pub(crate) use self::extended::LogExtras;
 pub use self::reader::understand;
 
 /// Nanoseconds on the master's clock.
@@ -47,6 +46,29 @@ pub struct Experiment {
     pub foreign_clocks: usize,
     /// Notes for the reader about the log itself.
     pub notes: Vec<String>,
+    /// All runs of the plan, by index.
+    pub planned_runs: Vec<plan::Run>,
+    /// True if the nodes were Serf agents. It is taken from the nodes' records, because older manifests do not name the
+    /// program.
+    pub(crate) is_serf: bool,
+    /// True if any node recorded the state of a member.
+    pub(crate) has_member_changes: bool,
+    /// Each node's traffic counts at the beginning of the idle time before a run, by run and stay. A stay is a node's
+    /// time in the cluster from one start to its end.
+    pub(crate) idle_traffic: BTreeMap<(u32, StayId), Snapshot<Traffic>>,
+    /// The records of the reflector, by run.
+    pub(crate) reflector_records: BTreeMap<u32, ReflectorRecords>,
+}
+
+/// The reflector's records of one run. The reflector injects faults in the network, outside the nodes.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ReflectorRecords {
+    /// The first and the last cumulative fault counts for each node, by the node's name.
+    pub faults: BTreeMap<String, [FaultCounts; 2]>,
+    /// The reflector's last named counters for each node, by the node's name.
+    pub nodes: BTreeMap<String, BTreeMap<String, u64>>,
+    /// The reflector's counters about itself.
+    pub counters: BTreeMap<String, u64>,
 }
 
 /// Index of a [`Stay`].
@@ -268,7 +290,7 @@ pub struct Change {
 
 /// A period during which a node slept, that is, a fault kept it from sending and receiving.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Nap {
+pub(crate) struct Nap {
     /// The node.
     pub node: StayId,
     /// The time at which the node fell asleep.
@@ -298,17 +320,22 @@ impl Order {
 
 impl Run {
     /// Returns the action of fault number `fault`, which is either a fault of the run's setting, or a sleep, leave or
-    /// crash that an application ordered. Returns `None` if the fault is unknown or has no `Action`.
+    /// crash that an application ordered. Returns `None` if the fault is unknown.
     #[must_use]
     pub fn action(&self, fault: u32) -> Option<Action> {
         // The faults that applications order are numbered from `APPLICATION_FAULTS` upwards.
         if fault < APPLICATION_FAULTS {
-            return self.setting.as_ref()?.faults.get(fault as usize)?.action().ok();
+            return Some(self.setting.as_ref()?.faults.get(fault as usize)?.action);
         }
         self.orders
             .iter()
             .find(|order| order.fault == fault)?
             .application_action()
+    }
+
+    /// Returns true if fault number `fault` is a pause.
+    pub(crate) fn is_pause(&self, fault: u32) -> bool {
+        matches!(self.action(fault), Some(Action::Pause(_)))
     }
 
     /// Returns true if all nodes of this run were started for it, and none was kept from an earlier run.
@@ -318,12 +345,12 @@ impl Run {
             .is_some_and(|converged| converged.joined == converged.size)
     }
 
-    /// Returns the sleeps that took effect in this run.
+    /// Returns the sleeps and pauses that took effect in this run.
     #[must_use]
-    pub fn naps(&self) -> Vec<Nap> {
+    pub(crate) fn naps(&self) -> Vec<Nap> {
         let mut naps: Vec<Nap> = Vec::new();
         for applied in &self.applied {
-            let Some(Action::Sleep(sleep)) = self.action(applied.fault) else {
+            let Some(Action::Sleep(sleep) | Action::Pause(sleep)) = self.action(applied.fault) else {
                 continue;
             };
             if applied.active {
@@ -350,7 +377,7 @@ impl Stay {
     /// Returns true if the node was in the cluster during all of `from..=to`. A node that ended exactly at `to` counts,
     /// because in virtual time the last wait of a run ends at the same instant as its nodes stop.
     #[must_use]
-    pub fn covers(&self, from: Nanos, to: Nanos) -> bool {
+    pub(crate) fn covers(&self, from: Nanos, to: Nanos) -> bool {
         self.from <= from && self.gone.is_none_or(|(gone, _)| gone > from && gone >= to)
     }
 
@@ -363,7 +390,7 @@ impl Stay {
 
 /// Returns the path of the log, given a result folder or the log itself.
 #[must_use]
-pub fn log_path(given: &Path) -> PathBuf {
+pub(crate) fn log_path(given: &Path) -> PathBuf {
     if given.is_dir() {
         given.join("records.jsonl")
     } else {
@@ -371,12 +398,22 @@ pub fn log_path(given: &Path) -> PathBuf {
     }
 }
 
+/// Returns the folder of a result, given that folder or its log.
+#[must_use]
+pub fn folder_of(result: &Path) -> PathBuf {
+    let log = log_path(result);
+    log.parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or(Path::new("."))
+        .to_path_buf()
+}
+
 /// Reads the log at `path`, which is a result folder or the log itself.
 ///
 /// # Errors
 /// [`ReadError`] when the log cannot be read.
 pub fn load(path: &Path) -> Result<Experiment, ReadError> {
-    load_extended(path).map(|(experiment, _)| experiment)
+    reader::load(&log_path(path))
 }
 
 /// Reads a log as [`load`] does, for studies that take the protocol and the faults from [`Manifest::plan`] alone.
@@ -384,13 +421,12 @@ pub fn load(path: &Path) -> Result<Experiment, ReadError> {
 /// # Errors
 /// Returns a message if the log cannot be read. Also fails if a setting has something that this plan does not describe,
 /// such as its own protocol or program.
-#[doc(hidden)]
 pub fn load_plain(path: &Path) -> Result<Experiment, String> {
-    let (experiment, extras) = load_extended(path).map_err(|error| error.to_string())?;
+    let experiment = load(path).map_err(|error| error.to_string())?;
     let plan = &experiment.manifest.plan;
 
     for setting in &plan.settings {
-        let feature = match extras.plan_for_model(setting) {
+        let feature = match experiment.plan_for_model(setting) {
             Ok(setting_plan) if setting_plan.protocol == plan.protocol => continue,
             Ok(_) => "its own protocol".to_owned(),
             Err(feature) => feature,
@@ -404,11 +440,6 @@ pub fn load_plain(path: &Path) -> Result<Experiment, String> {
     }
 
     Ok(experiment)
-}
-
-/// Reads a log as [`load`] does, and also returns the parts of it that `Experiment` has no field for.
-pub(crate) fn load_extended(path: &Path) -> Result<(Experiment, LogExtras), ReadError> {
-    reader::load(&log_path(path))
 }
 
 #[cfg(test)]

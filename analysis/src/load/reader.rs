@@ -10,13 +10,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use event_log::manifest::Manifest;
-use event_log::plan::{Action, RunKey, Start};
-use event_log::read::{Log, ReadError, Summary, Visit, extended_manifest_of, visit};
+use event_log::plan::{self, Action, RunKey, Start};
+use event_log::read::{Log, ReadError, Summary, Visit, manifest_of, visit};
 use event_log::record::{EventKey, Line, MASTER, NETWORK, RecordBody, network_victim};
 
 use super::{
-    Applied, Change, Convergence, Event, Experiment, Gone, Learning, LogExtras, Nanos, Order, Outcome, Run, Settled,
-    Snapshot, Stay, StayId, Traffic,
+    Applied, Change, Convergence, Event, Experiment, Gone, Learning, Nanos, Order, Outcome, ReflectorRecords, Run,
+    Settled, Snapshot, Stay, StayId, Traffic,
 };
 use crate::clock::{Offsets, TIMESTAMP_MAX};
 
@@ -36,32 +36,23 @@ pub fn understand(log: Log) -> Experiment {
     let mut offsets = Offsets::default();
     log.lines.iter().for_each(|line| offsets.add(line));
 
-    let mut loader = Loader::new(LogExtras::without_extensions(&log.manifest), log.manifest, offsets);
+    let mut loader = Loader::new(log.manifest, offsets);
     log.lines.into_iter().for_each(|line| loader.on_line(&line));
-    loader.finish(log.truncated, log.unknown).0
+    loader.finish(log.truncated, log.unknown)
 }
 
 /// Loads the log at `path`. The file is read twice, first for the clock offsets and then for the rest, so that it is
 /// never in memory as a whole.
-pub(super) fn load(path: &Path) -> Result<(Experiment, LogExtras), ReadError> {
-    let extended = extended_manifest_of(path)?;
-    let extras = LogExtras {
-        // `awaited` describes nodes that the master did not start itself.
-        external_nodes: extended.awaited.clone(),
-        node_program: extended.node_program.clone(),
-        // `part` is the share of the plan's runs that this log contains, or `None` if it is not limited to a share.
-        ..LogExtras::new(extended.plan(), extended.part)
-    };
+pub(super) fn load(path: &Path) -> Result<Experiment, ReadError> {
+    let manifest = manifest_of(path)?;
 
     // Simulated nodes share one clock, so the largest logs do not need the first pass.
     let mut clocks = OffsetCollector(Offsets::default());
-    let manifest = if extended.manifest.simulation.is_some() {
-        extended.manifest
-    } else {
-        visit(path, &mut clocks)?.manifest
-    };
+    if manifest.simulation.is_none() {
+        visit(path, &mut clocks)?;
+    }
 
-    let mut loader = Loader::new(extras, manifest, clocks.0);
+    let mut loader = Loader::new(manifest, clocks.0);
     let Summary { truncated, unknown, .. } = visit(path, &mut loader)?;
     Ok(loader.finish(truncated, unknown))
 }
@@ -96,7 +87,11 @@ struct NodeCursor {
 /// The visitor of the second pass, which builds the experiment line by line.
 struct Loader {
     manifest: Manifest,
-    extras: LogExtras,
+    planned_runs: Vec<plan::Run>,
+    is_serf: bool,
+    has_member_changes: bool,
+    idle_traffic: BTreeMap<(u32, StayId), Snapshot<Traffic>>,
+    reflector_records: BTreeMap<u32, ReflectorRecords>,
     offsets: Offsets,
     /// Number of lines read so far.
     position: usize,
@@ -130,9 +125,13 @@ struct Loader {
 }
 
 impl Loader {
-    fn new(extras: LogExtras, manifest: Manifest, offsets: Offsets) -> Self {
+    fn new(manifest: Manifest, offsets: Offsets) -> Self {
         Self {
-            extras,
+            planned_runs: manifest.plan.runs(),
+            is_serf: false,
+            has_member_changes: false,
+            idle_traffic: BTreeMap::new(),
+            reflector_records: BTreeMap::new(),
             manifest,
             offsets,
             position: 0,
@@ -155,7 +154,7 @@ impl Loader {
 
     /// Attaches the deferred records to their events, and returns the result. `truncated` says that the log's last line
     /// is incomplete, and `unknown` is the number of records of unknown kinds.
-    fn finish(mut self, truncated: bool, unknown: u64) -> (Experiment, LogExtras) {
+    fn finish(mut self, truncated: bool, unknown: u64) -> Experiment {
         if unknown > 0 {
             let text = format!(
                 "{unknown} records are of kinds that this version does not know, and are ignored: a newer version \
@@ -167,7 +166,7 @@ impl Loader {
         self.attach_settled();
         self.attach_receipts();
 
-        let experiment = Experiment {
+        Experiment {
             clock_error_ns: self.offsets.pair_error_ns().max(self.manifest.clock_error_ns),
             // This is the number of nodes that have a clock of their own.
             foreign_clocks: self.offsets.foreign(),
@@ -176,8 +175,12 @@ impl Loader {
             stays: self.stays,
             runs: self.runs.into_values().collect(),
             notes: self.notes,
-        };
-        (experiment, self.extras)
+            planned_runs: self.planned_runs,
+            is_serf: self.is_serf,
+            has_member_changes: self.has_member_changes,
+            idle_traffic: self.idle_traffic,
+            reflector_records: self.reflector_records,
+        }
     }
 
     /// Processes the next line of the log.
@@ -244,7 +247,7 @@ impl Loader {
     /// Returns the run with this index, and adds it if it is new. A run that has not ended is extended to the time
     /// `at`.
     fn run_entry(&mut self, index: u32, at: Nanos) -> &mut Run {
-        let planned = self.extras.planned_runs.get(index as usize).map(|run| &run.key);
+        let planned = self.planned_runs.get(index as usize).map(|run| &run.key);
         let manifest = &self.manifest;
         let run = self.runs.entry(index).or_insert_with(|| {
             let key = planned
@@ -358,7 +361,7 @@ impl Loader {
     /// Processes a record of the reflector. A fault that the reflector applies on behalf of a node, the `victim`,
     /// counts as a fault of that node.
     fn on_network_line(&mut self, line: &Line, at: Nanos) {
-        let reflected = self.extras.reflector_records.entry(line.run).or_default();
+        let reflected = self.reflector_records.entry(line.run).or_default();
 
         match (&line.record.what, network_victim(&line.node)) {
             (RecordBody::Counters { counts }, None) => reflected.counters.clone_from(counts),
@@ -395,7 +398,7 @@ impl Loader {
 
         match &line.record.what {
             RecordBody::NodeStarted { addr, version, .. } => {
-                self.extras.is_serf |= version == "serf";
+                self.is_serf |= version == "serf";
                 self.stays[stay].addr.get_or_insert(*addr);
             }
 
@@ -432,7 +435,7 @@ impl Loader {
             }
 
             RecordBody::MemberChanged { member, state, incarnation, .. } => {
-                self.extras.has_member_changes = true;
+                self.has_member_changes = true;
                 let change = Change {
                     observer: stay,
                     member: *member,
@@ -490,7 +493,7 @@ impl Loader {
 
                 let snapshot = Snapshot { run, at, life, counts };
                 if is_idle {
-                    self.extras.idle_traffic.insert((run, id), snapshot);
+                    self.idle_traffic.insert((run, id), snapshot);
                 } else {
                     stay.traffic.push(snapshot);
                 }

@@ -34,12 +34,15 @@ fn manifest(plan: Plan) -> Manifest {
         started_ns: 0,
         trace_hash: None,
         simulation: None,
+        part: None,
+        awaited: None,
+        node_program: None,
     }
 }
 
 /// Returns an experiment of `plan` whose first run has begun and has no events.
 pub(crate) fn empty_experiment(plan: Plan) -> Experiment {
-    let key = plan.runs().first().cloned().expect("a plan has a run");
+    let key = plan.runs()[0].key.clone();
     let what = RecordBody::RunStarted { key, faults: vec![] };
     let line = Line {
         run: 0,

@@ -1,10 +1,9 @@
 //! Averages the traffic of several runs with the same cluster size and setting (a named variant of the experiment), so
 //! that the report can compare the costs of settings.
 
-use event_log::plan::{Backend, Place};
+use event_log::plan::{Action, Backend, Place};
 use netem::spec::Direction;
 
-use crate::load::LogExtras;
 use crate::metrics::counters;
 use crate::metrics::traffic::{TrafficSummary, per_node};
 use crate::study::Study;
@@ -26,9 +25,8 @@ pub(crate) struct TrafficCost {
 }
 
 impl TrafficCost {
-    /// Averages the traffic of the runs whose indices are in `run_indices`. `extras` holds the parts of the log
-    /// that `study` lacks, such as where each fault is applied.
-    pub(crate) fn from_runs(study: &Study, extras: &LogExtras, run_indices: &[usize]) -> Self {
+    /// Averages the traffic of the runs whose indices are in `run_indices`.
+    pub(crate) fn from_runs(study: &Study, run_indices: &[usize]) -> Self {
         let mean = |value_of: &dyn Fn(usize) -> Option<f64>| {
             let values: Vec<f64> = run_indices
                 .iter()
@@ -38,7 +36,7 @@ impl TrafficCost {
         };
         let mean_traffic = |field: fn(TrafficSummary) -> Option<f64>| {
             mean(&|run_index| {
-                Some(study.metrics[run_index].traffic.and_then(field)? * sender_loss_factor(study, extras, run_index))
+                Some(study.metrics[run_index].traffic.and_then(field)? * sender_loss_factor(study, run_index))
             })
         };
 
@@ -48,7 +46,7 @@ impl TrafficCost {
             bytes_per_second: mean_traffic(|summary| Some(summary.bytes_per_second)),
             datagrams_per_event: mean_traffic(|summary| summary.datagrams_per_event),
             messages_per_event: mean(&|run_index| {
-                counters::MessageCounts::from_run(experiment, extras, &experiment.runs[run_index])?.per_event
+                counters::MessageCounts::from_run(experiment, &experiment.runs[run_index])?.per_event
             }),
         }
     }
@@ -59,17 +57,17 @@ impl TrafficCost {
 /// length, so the factor applies to bytes too.
 ///
 /// The factor is 1 if the run also has losses at the receiver or in the network, because all losses share one counter.
-fn sender_loss_factor(study: &Study, extras: &LogExtras, run_index: usize) -> f64 {
+fn sender_loss_factor(study: &Study, run_index: usize) -> f64 {
     let experiment = &study.experiment;
     let run = &study.experiment.runs[run_index];
-    let is_at_node = |index: u32| {
-        experiment.manifest.backend == Backend::Sim || extras.plan.place(&run.key.setting, index) == Place::Node
-    };
-    let mut faults = (0..).zip(run.setting.iter().flat_map(|setting| &setting.faults));
-    let are_at_senders = faults.all(|(index, fault)| {
-        fault
-            .loss
-            .is_none_or(|loss| loss.direction == Direction::Out && is_at_node(index))
+    let is_simulated = experiment.manifest.backend == Backend::Sim;
+    let mut faults = run.setting.iter().flat_map(|setting| &setting.faults);
+    let are_at_senders = faults.all(|fault| match fault.action {
+        Action::Loss(loss, _) => {
+            let is_at_node = is_simulated || experiment.plan().place_of(fault) == Place::Node;
+            loss.direction == Direction::Out && is_at_node
+        }
+        _ => true,
     });
 
     let sent: f64 = per_node(experiment, run).iter().map(|node| node.datagrams as f64).sum();

@@ -1,14 +1,13 @@
 //! Sums the named counters that the nodes and the reflector recorded during one run of an experiment. The reflector is
 //! the component that injects faults in the network, outside the nodes.
 //!
-//! A *stay* is a node's time in the cluster, and a *life* is one start of its process. `LogExtras` holds the parts of
-//! the log that `Experiment` lacks, such as the reflector's records.
+//! A *stay* is a node's time in the cluster, and a *life* is one start of its process.
 
 use std::collections::BTreeMap;
 
 use event_log::plan::Backend;
 
-use crate::load::{Experiment, LogExtras, Run};
+use crate::load::{Experiment, Run};
 
 /// The values of counters, by their names.
 type Counts = BTreeMap<String, u64>;
@@ -17,11 +16,11 @@ type Counts = BTreeMap<String, u64>;
 /// the reflector keeps for the nodes are included. Returns `None` if no record of the run has this counter.
 ///
 /// Counters are cumulative since a node's process started, and a record may omit a counter that is 0.
-pub(crate) fn counter_increase(experiment: &Experiment, extras: &LogExtras, run: &Run, name: &str) -> Option<u64> {
+pub(crate) fn counter_increase(experiment: &Experiment, run: &Run, name: &str) -> Option<u64> {
     let increase = |last: &Counts, base: Option<&Counts>| Some(last.get(name)?.saturating_sub(count_in(base, name)));
 
     let at_nodes = counts_at_nodes(experiment, run).filter_map(|(last, base)| increase(last, base));
-    let reflected = extras
+    let reflected = experiment
         .reflector_records
         .get(&run.index)
         .into_iter()
@@ -33,9 +32,9 @@ pub(crate) fn counter_increase(experiment: &Experiment, extras: &LogExtras, run:
 
 /// Returns the number of messages that the nodes of a program sent from the first event of `run` on, by their type.
 /// Types of which none was sent in that time are left out.
-pub(crate) fn messages_by_type(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Counts {
+pub(crate) fn messages_by_type(experiment: &Experiment, run: &Run) -> Counts {
     let mut sums = Counts::new();
-    if extras.plan.program(&run.key.setting).is_none() {
+    if experiment.plan().program_of(&run.key.setting).is_none() {
         return sums;
     }
 
@@ -88,7 +87,7 @@ pub(crate) struct NetworkCounts {
 
 impl NetworkCounts {
     /// Sums the counters of `run`. Returns `None` if no node applied the network to a datagram.
-    pub(crate) fn from_run(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Option<Self> {
+    pub(crate) fn from_run(experiment: &Experiment, run: &Run) -> Option<Self> {
         // The simulator's network is outside the nodes, and the search for its counters would be slow in a large log.
         if experiment.manifest.backend == Backend::Sim {
             return None;
@@ -101,7 +100,7 @@ impl NetworkCounts {
             "network_queue_dropped",
         ];
         let [delayed, late_ns, lost, queue_dropped] =
-            names.map(|name| counter_increase(experiment, extras, run, name).unwrap_or(0));
+            names.map(|name| counter_increase(experiment, run, name).unwrap_or(0));
         (delayed > 0 || lost > 0 || queue_dropped > 0).then_some(Self { delayed, late_ns, lost, queue_dropped })
     }
 
@@ -124,9 +123,9 @@ pub(crate) struct QueueCounts {
 
 impl QueueCounts {
     /// Sums the counters of `run`. Returns `None` if no datagram met a queue.
-    pub(crate) fn from_run(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Option<Self> {
+    pub(crate) fn from_run(experiment: &Experiment, run: &Run) -> Option<Self> {
         let [passed, dropped, wait_ns] = ["bandwidth_passed", "bandwidth_dropped", "bandwidth_wait_ns"]
-            .map(|name| counter_increase(experiment, extras, run, name).unwrap_or(0));
+            .map(|name| counter_increase(experiment, run, name).unwrap_or(0));
         (passed > 0 || dropped > 0).then_some(Self { passed, dropped, wait_ns })
     }
 
@@ -155,16 +154,16 @@ pub(crate) struct MessageCounts {
 impl MessageCounts {
     /// Sums the counters of `run`. Returns `None` unless the nodes ran a program of the plan and the log has its
     /// counters.
-    pub(crate) fn from_run(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Option<Self> {
-        extras.plan.program(&run.key.setting)?;
+    pub(crate) fn from_run(experiment: &Experiment, run: &Run) -> Option<Self> {
+        experiment.plan().program_of(&run.key.setting)?;
 
         let counts =
-            ["messages_sent", "messages_received", "reads"].map(|name| counter_increase(experiment, extras, run, name));
+            ["messages_sent", "messages_received", "reads"].map(|name| counter_increase(experiment, run, name));
         let [sent, received, reads] = counts.map(Option::unwrap_or_default);
         let per_event = (!run.events.is_empty()).then(|| sent as f64 / run.events.len() as f64);
 
-        let waits = counter_increase(experiment, extras, run, "read_waits").filter(|waits| *waits > 0);
-        let wait_ns = counter_increase(experiment, extras, run, "read_wait_ns");
+        let waits = counter_increase(experiment, run, "read_waits").filter(|waits| *waits > 0);
+        let wait_ns = counter_increase(experiment, run, "read_wait_ns");
         let read_ms = waits
             .zip(wait_ns)
             .map(|(waits, wait_ns)| wait_ns as f64 / 1e6 / waits as f64);

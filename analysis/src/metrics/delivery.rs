@@ -40,14 +40,14 @@ pub struct Delivery {
     pub disagreements: usize,
     /// Deliveries that came after their event's time limit, or after the master had stopped waiting.
     pub late: u64,
-    /// The missed deliveries, as pairs of the event's index and the node's name. At most [`MISSES_SHOWN`] are listed.
+    /// The missed deliveries, as pairs of the event's index and the node's name. At most `MISSES_SHOWN` are listed.
     pub missing: Vec<(u32, String)>,
     /// One entry per sleep.
     pub sleepers: Vec<Sleeper>,
 }
 
 /// The maximum number of missed deliveries that are listed by name.
-pub const MISSES_SHOWN: usize = 40;
+pub(crate) const MISSES_SHOWN: usize = 40;
 
 /// One sleep of a node, and how the node caught up afterwards.
 #[derive(Debug, Clone, PartialEq)]

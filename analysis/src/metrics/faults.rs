@@ -7,8 +7,7 @@
 //! node are lost, but the counts that it had reported before are included.
 //!
 //! A *setting* is a variant of the experiment with its own faults. A *stay* is a node's time in the cluster, and a
-//! *life* is one start of its process. `LogExtras` holds the parts of the log that `Experiment` lacks, such as the
-//! reflector's records. The module `exposure` finds when and where each fault was in effect.
+//! *life* is one start of its process. The module `exposure` finds when and where each fault was in effect.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +15,7 @@ use event_log::plan::Action;
 use event_log::record::{FaultCounts, MemberState};
 use netem::spec::{Delay, Distribution};
 
-use crate::load::{Change, Experiment, Gone, LogExtras, Run, Stay};
+use crate::load::{Change, Experiment, Gone, Run, Stay};
 use crate::metrics::counters::QueueCounts;
 use crate::metrics::departures::DepartedNode;
 use crate::metrics::exposure;
@@ -91,30 +90,23 @@ impl FaultEvidence {
     /// Collects the evidence of `run`.
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run) -> Self {
-        Self::with_extras(experiment, &LogExtras::without_extensions(&experiment.manifest), run)
-    }
-
-    /// Collects the evidence as [`of`](Self::of) does, but includes the reflector's counts and allows for losses that
-    /// come in bursts.
-    pub(crate) fn with_extras(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Self {
-        let faults = (0..).zip(run.setting.iter().flat_map(|setting| &setting.faults));
-        let inflations = faults.filter_map(|(index, fault)| {
-            let probability = fault.loss?.probability.value();
-            let burst_length = extras.plan.burst(&run.key.setting, index)?.length();
-            Some(burst_inflation(probability, burst_length))
+        let faults = run.setting.iter().flat_map(|setting| &setting.faults);
+        let inflations = faults.filter_map(|fault| match fault.action {
+            Action::Loss(loss, Some(burst)) => Some(burst_inflation(loss.probability.value(), burst.length())),
+            _ => None,
         });
-        Self::collect(experiment, extras, run, inflations.fold(1.0, f64::max))
+        Self::collect(experiment, run, inflations.fold(1.0, f64::max))
     }
 
     /// Collects the evidence of `run`. `inflation` is the factor by which bursts multiply the variance of the number of
     /// losses.
-    fn collect(experiment: &Experiment, extras: &LogExtras, run: &Run, inflation: f64) -> Self {
+    fn collect(experiment: &Experiment, run: &Run, inflation: f64) -> Self {
         let at_nodes: Vec<FaultCounts> = experiment
             .stays
             .iter()
             .filter_map(|stay| counts_in_run(stay, run.index))
             .collect();
-        let in_network = extras
+        let in_network = experiment
             .reflector_records
             .get(&run.index)
             .into_iter()
@@ -138,17 +130,18 @@ impl FaultEvidence {
             });
 
         let faults = run.setting.as_ref().map_or(&[][..], |setting| &setting.faults);
-        let delays = (0..)
-            .zip(faults)
-            .filter_map(|(index, fault)| Some((index, fault.delay?)));
-        let delays: Vec<(u32, Delay)> = delays.collect();
-        let asked_ms = if let [(index, delay)] = delays.as_slice() {
-            let (mean, sd) = asked(delay);
-            // The standard deviation of an exponential distribution equals its mean.
-            let is_exponential = extras.plan.fault_options(&run.key.setting, *index).is_exponential;
-            Some((mean, if is_exponential { mean } else { sd }))
-        } else {
-            None
+        let delays = faults.iter().filter_map(|fault| match fault.action {
+            Action::Delay(delay) => Some(asked(&delay)),
+            Action::ExponentialDelay(mean, _) => {
+                // The standard deviation of an exponential distribution equals its mean.
+                let mean_ms = mean.get().as_secs_f64() * 1e3;
+                Some((mean_ms, mean_ms))
+            }
+            _ => None,
+        });
+        let asked_ms = match Vec::from_iter(delays)[..] {
+            [only_delay] => Some(only_delay),
+            _ => None,
         };
 
         let mut evidence = Self {
@@ -159,7 +152,7 @@ impl FaultEvidence {
             delay: delay_check(&counts, asked_ms),
         };
         let departed = DepartedNode::all_in_run(experiment, run);
-        let records = RunRecords { experiment, extras, run, departed: &departed };
+        let records = RunRecords { experiment, run, departed: &departed };
         evidence.faults = (0..faults.len() as u32)
             .map(|fault| evidence.fault_row(records, fault))
             .collect();
@@ -168,13 +161,13 @@ impl FaultEvidence {
     }
 
     /// Returns the faults that were due and left no evidence.
-    pub fn without_evidence(&self) -> impl Iterator<Item = &FaultRow> {
+    pub(crate) fn without_evidence(&self) -> impl Iterator<Item = &FaultRow> {
         self.faults.iter().filter(|row| !row.happened)
     }
 
     /// Builds the table row for fault number `fault` of the run's setting.
     fn fault_row(&self, records: RunRecords<'_>, fault: u32) -> FaultRow {
-        let RunRecords { experiment, extras, run, .. } = records;
+        let RunRecords { experiment, run, .. } = records;
         let orders = run.orders.iter().filter(|order| order.fault == fault);
         let targets: BTreeSet<&str> = orders.map(|order| order.target.as_str()).collect();
         let applied = run
@@ -188,8 +181,8 @@ impl FaultEvidence {
         let (evidence, happened) = self.describe_evidence(records, fault);
         let is_churn = matches!(run.action(fault), Some(Action::Churn(_)));
         let is_unreported = is_churn || matches!(run.action(fault), Some(Action::Leave | Action::Crash(_)));
-        let text = extras
-            .plan
+        let text = experiment
+            .plan()
             .describe_faults(&run.key.setting)
             .into_iter()
             .nth(fault as usize);
@@ -207,7 +200,7 @@ impl FaultEvidence {
     /// happened.
     fn describe_evidence(
         &self,
-        RunRecords { experiment, extras, run, departed }: RunRecords<'_>,
+        RunRecords { experiment, run, departed }: RunRecords<'_>,
         fault: u32,
     ) -> (String, bool) {
         let order_count = run.orders.iter().filter(|order| order.fault == fault).count();
@@ -219,7 +212,7 @@ impl FaultEvidence {
         };
 
         match run.action(fault) {
-            Some(Action::Loss(loss)) => (
+            Some(Action::Loss(loss, _)) => (
                 format!(
                     "{} of {} datagrams tried were lost",
                     self.counts.loss_dropped, self.counts.loss_trials
@@ -231,7 +224,7 @@ impl FaultEvidence {
                 },
             ),
 
-            Some(Action::Delay(_)) => (
+            Some(Action::Delay(_) | Action::ExponentialDelay(..)) => (
                 format!("{} datagrams were delayed", self.counts.delayed),
                 self.counts.delayed > 0,
             ),
@@ -245,9 +238,9 @@ impl FaultEvidence {
                 )
             }
 
-            Some(Action::Sleep(_)) => self.describe_sleeps(experiment, extras, run, fault),
+            Some(Action::Sleep(_) | Action::Pause(_)) => self.describe_sleeps(experiment, run, fault),
 
-            Some(Action::Partition(_)) => (
+            Some(Action::Partition(_) | Action::CutLinks(_)) => (
                 format!("{} datagrams dropped at the partition", self.counts.partition_dropped),
                 self.counts.partition_dropped > 0,
             ),
@@ -279,8 +272,9 @@ impl FaultEvidence {
                 )
             }
 
-            // A bandwidth limit is an extension of the plan, and has no `Action`.
-            None => match QueueCounts::from_run(experiment, extras, run) {
+            None => (String::new(), false),
+
+            Some(Action::Bandwidth(_)) => match QueueCounts::from_run(experiment, run) {
                 Some(queue) => (
                     format!(
                         "{} datagrams passed a queue, {} found it full",
@@ -294,14 +288,14 @@ impl FaultEvidence {
     }
 
     /// Same as [`Self::describe_evidence`], for a sleep or a pause.
-    fn describe_sleeps(&self, experiment: &Experiment, extras: &LogExtras, run: &Run, fault: u32) -> (String, bool) {
+    fn describe_sleeps(&self, experiment: &Experiment, run: &Run, fault: u32) -> (String, bool) {
         let periods = exposure::applied_periods(experiment, run, fault);
         let ended = periods.iter().filter(|(_, has_end)| *has_end);
         let durations_ms: Vec<f64> = ended.map(|((from, to), _)| ms(to - from)).collect();
         let longest = durations_ms.iter().copied().fold(0.0, f64::max);
 
         // A pause queues datagrams and need not drop any, so the recorded periods are the only sure evidence.
-        if extras.is_pause(run, fault) {
+        if run.is_pause(fault) {
             let text = format!(
                 "pauses: {} began and {} ended, the longest after {longest:.0} ms",
                 periods.len(),
@@ -323,7 +317,6 @@ impl FaultEvidence {
 #[derive(Clone, Copy)]
 struct RunRecords<'a> {
     experiment: &'a Experiment,
-    extras: &'a LogExtras,
     run: &'a Run,
     departed: &'a [DepartedNode],
 }

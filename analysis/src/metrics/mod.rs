@@ -22,7 +22,7 @@ pub mod times;
 pub mod traffic;
 
 use crate::curves::Curve;
-use crate::load::{Experiment, LogExtras, Run};
+use crate::load::{Experiment, Run};
 
 /// All metrics of one run.
 #[derive(Debug, Clone)]
@@ -47,11 +47,6 @@ impl RunMetrics {
     /// Measures `run`. The log's seed and the run's index seed the bootstrap.
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run) -> Self {
-        Self::with_extras(experiment, &LogExtras::without_extensions(&experiment.manifest), run)
-    }
-
-    /// Measures `run` as [`of`](Self::of) does, but also uses `extras`, the parts of the log that `experiment` lacks.
-    pub(crate) fn with_extras(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Self {
         let curves: Vec<Curve> = run
             .events
             .iter()
@@ -62,7 +57,7 @@ impl RunMetrics {
             times: times::Times::of(&curves, experiment.manifest.seed, run.index),
             traffic: traffic::TrafficSummary::of(experiment, run),
             detection: detection::Detection::of(experiment, run),
-            faults: faults::FaultEvidence::with_extras(experiment, extras, run),
+            faults: faults::FaultEvidence::of(experiment, run),
             paths: paths::Paths::of(experiment, run),
             curves,
         }

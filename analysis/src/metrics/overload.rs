@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use event_log::plan::Topology;
 
-use crate::load::{Experiment, LogExtras, Run};
+use crate::load::{Experiment, Run};
 use crate::metrics::RunMetrics;
 use crate::metrics::counters::{MessageCounts, NetworkCounts};
 use crate::stats::median;
@@ -40,10 +40,10 @@ pub(crate) struct Overload {
 
 impl Overload {
     /// Returns the evidence if the machine added a large share of the median event's time, and `None` otherwise.
-    pub(crate) fn detect(experiment: &Experiment, extras: &LogExtras, run: &Run, metrics: &RunMetrics) -> Option<Self> {
-        let read_ms = MessageCounts::from_run(experiment, extras, run).and_then(|messages| messages.read_ms);
+    pub(crate) fn detect(experiment: &Experiment, run: &Run, metrics: &RunMetrics) -> Option<Self> {
+        let read_ms = MessageCounts::from_run(experiment, run).and_then(|messages| messages.read_ms);
         let timer_late_ms = metrics.faults.delay.map(|delay| delay.late_ms);
-        let network_late_ms = NetworkCounts::from_run(experiment, extras, run).and_then(|counts| counts.mean_late_ms());
+        let network_late_ms = NetworkCounts::from_run(experiment, run).and_then(|counts| counts.mean_late_ms());
 
         let per_hop_ms: f64 = [read_ms, timer_late_ms, network_late_ms].into_iter().flatten().sum();
         if per_hop_ms < OVERLOAD_HOP_MS_MIN {
@@ -56,8 +56,8 @@ impl Overload {
         let all_know_ms = if measured_ms.is_finite() { measured_ms } else { limit_ms };
 
         // A setting has a `program` if its nodes run something other than Hearsay.
-        let hops = match extras.plan.program(&run.key.setting) {
-            Some(_) => topology_depth(extras.plan.topology(&run.key.setting), run.key.size),
+        let hops = match experiment.plan().program_of(&run.key.setting) {
+            Some(_) => topology_depth(experiment.plan().topology_of(&run.key.setting), run.key.size),
             None => recorded_hops(run),
         };
         let hops = hops.max(1);

@@ -11,7 +11,7 @@ use crate::load::{Experiment, Run};
 ///
 /// A push is a gossip message, and a pull is the response to one. `Sync` is anti-entropy, and `Message` is a message
 /// between applications.
-pub const VIAS: [(Via, &str); 5] = [
+pub(crate) const VIAS: [(Via, &str); 5] = [
     (Via::Push, "push"),
     (Via::Pull, "pull"),
     (Via::Probe, "probe"),
@@ -62,7 +62,7 @@ impl Paths {
 
     /// Returns the mean number of hops. `None` without deliveries.
     #[must_use]
-    pub fn hops_mean(&self) -> Option<f64> {
+    pub(crate) fn hops_mean(&self) -> Option<f64> {
         let total = self.total();
         let sum: f64 = self
             .hops
@@ -74,7 +74,7 @@ impl Paths {
 
     /// Returns the greatest number of hops, or `None` if there were no deliveries.
     #[must_use]
-    pub fn hops_max(&self) -> Option<u32> {
+    pub(crate) fn hops_max(&self) -> Option<u32> {
         self.hops.keys().next_back().copied()
     }
 }

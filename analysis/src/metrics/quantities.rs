@@ -7,7 +7,7 @@ use event_log::plan::{Measure, PublishedResult, RunKey};
 
 use crate::curves::Curve;
 use crate::estimate::Estimate;
-use crate::load::{Experiment, Gone, LogExtras, Run};
+use crate::load::{Experiment, Gone, Run};
 use crate::metrics::counters::messages_by_type;
 use crate::metrics::departures::DepartedNode;
 use crate::metrics::timely::TimelyDeliveries;
@@ -53,7 +53,7 @@ impl DetectionStage {
 }
 
 impl<'a> Quantity<'a> {
-    /// Returns the quantity of a published result, or `None` if this version cannot measure it.
+    /// Returns the quantity of a published result, or `None` for a redundancy that names no messages.
     pub(crate) fn of_published(result: &'a PublishedResult) -> Option<Self> {
         match result.measure {
             Measure::NodesReached => Some(Self::NodesReached),
@@ -61,7 +61,6 @@ impl<'a> Quantity<'a> {
             Measure::FirstDetection => Some(Self::Detection(DetectionStage::FirstSuspicion)),
             Measure::IdleDatagrams => Some(Self::IdleDatagrams),
             Measure::Redundancy => result.messages.as_deref().map(Self::Redundancy),
-            _ => None,
         }
     }
 
@@ -100,7 +99,7 @@ struct ClusterObservations {
     reached_shares: Vec<f64>,
     /// The number of nodes that the events reached at any time, with their origins, summed over the events.
     receipts: usize,
-    /// For each crash, the seconds until each of [`DetectionStage::ALL`], if that stage was reached.
+    /// For each crash, the seconds until each of `DetectionStage::ALL`, if that stage was reached.
     crashes: Vec<[Option<f64>; 3]>,
     idle_datagrams_per_second: Option<f64>,
     /// The number of messages that a program's nodes sent, by their type.
@@ -112,13 +111,12 @@ impl Observations {
     /// size first, so that its values follow each other. `timely` and `departed` have an entry for each run.
     pub(crate) fn all(
         experiment: &Experiment,
-        extras: &LogExtras,
         timely: &[TimelyDeliveries],
         departed: &[Vec<DepartedNode>],
     ) -> Vec<Self> {
         let mut groups: BTreeMap<&RunKey, Vec<ClusterObservations>> = BTreeMap::new();
         for (index, run) in experiment.runs.iter().enumerate().filter(|(_, run)| run.begun) {
-            let cluster = ClusterObservations::new(experiment, extras, run, &timely[index], &departed[index]);
+            let cluster = ClusterObservations::new(experiment, run, &timely[index], &departed[index]);
             groups.entry(&run.key).or_default().push(cluster);
         }
 
@@ -127,8 +125,8 @@ impl Observations {
             .map(|(key, clusters)| Self { key: key.clone(), clusters })
             .collect();
 
-        let settings = extras.plan.settings();
-        let is_sweep = extras.plan.extensions.sweep.is_some();
+        let settings = &experiment.plan().settings;
+        let is_sweep = experiment.plan().swept_key.is_some();
         all.sort_by_cached_key(|group| {
             let position = settings.iter().position(|setting| setting.name == group.key.setting);
             (is_sweep.then_some(group.key.size), position, group.key.size)
@@ -219,26 +217,20 @@ impl Observations {
 }
 
 impl ClusterObservations {
-    fn new(
-        experiment: &Experiment,
-        extras: &LogExtras,
-        run: &Run,
-        timely: &TimelyDeliveries,
-        departed: &[DepartedNode],
-    ) -> Self {
+    fn new(experiment: &Experiment, run: &Run, timely: &TimelyDeliveries, departed: &[DepartedNode]) -> Self {
         let reached_share = |curve: &Curve| curve.reached_ms.len() as f64 / curve.expected as f64;
         let stage_seconds = |crash| DetectionStage::ALL.map(|stage| stage.time_ms(crash).map(|ms| ms / 1e3));
         let crashes = departed
             .iter()
             .filter(|node| node.departure_kind == Gone::Killed && node.survivors > 0);
-        let idle = IdleTraffic::before_run(experiment, extras, run);
+        let idle = IdleTraffic::before_run(experiment, run);
 
         Self {
             reached_shares: timely.curves.iter().map(reached_share).collect(),
             receipts: run.events.iter().map(|event| 1 + event.learnt.len()).sum(),
             crashes: crashes.map(stage_seconds).collect(),
             idle_datagrams_per_second: idle.map(|idle| idle.datagrams_per_second),
-            messages: messages_by_type(experiment, extras, run),
+            messages: messages_by_type(experiment, run),
         }
     }
 

@@ -6,20 +6,20 @@ use crate::load::Nanos;
 use crate::stats::{Interval, bootstrap_medians, mean_sd, median, percentile_interval, rng};
 
 /// The shares of the nodes for which times are reported.
-pub const SHARES: [f64; 4] = [0.5, 0.9, 0.99, 1.0];
+pub(crate) const SHARES: [f64; 4] = [0.5, 0.9, 0.99, 1.0];
 
 /// The names of the times, in the order of `SHARES`.
-pub const SHARE_NAMES: [&str; 4] = ["t50", "t90", "t99", "t100"];
+pub(crate) const SHARE_NAMES: [&str; 4] = ["t50", "t90", "t99", "t100"];
 
 /// The number of bootstrap replicates behind each interval.
-pub const REPLICATES: usize = 2000;
+pub(crate) const REPLICATES: usize = 2000;
 
 /// The times of one run.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Times {
-    /// Times of each event in the order of [`SHARES`], milliseconds. Infinite if the share was never reached.
+    /// Times of each event in the order of `SHARES`, milliseconds. Infinite if the share was never reached.
     pub events: Vec<[f64; 4]>,
-    /// Summaries over the events, in the order of [`SHARES`]. Empty without events.
+    /// Summaries over the events, in the order of `SHARES`. Empty without events.
     pub summary: Vec<Summary>,
     /// The number of receipts whose timestamp is before the start of their event. A few of them can result from the
     /// error of the clocks.
@@ -42,7 +42,7 @@ pub struct Summary {
 impl Summary {
     /// Returns the upper end of the interval, or the median if that end is infinite.
     #[must_use]
-    pub fn top(&self) -> f64 {
+    pub(crate) fn top(&self) -> f64 {
         if self.interval.high.is_finite() {
             self.interval.high
         } else {
@@ -73,7 +73,7 @@ impl Times {
         Self { events, summary, before_start }
     }
 
-    /// Returns the times of one share (an index into [`SHARES`]) for all events.
+    /// Returns the times of one share (an index into `SHARES`) for all events.
     #[must_use]
     pub fn column(&self, share: usize) -> Vec<f64> {
         self.events.iter().map(|times| times[share]).collect()
@@ -83,7 +83,7 @@ impl Times {
 /// Summarises the times in `column` by their median, its interval and their standard deviation. `seed` and `label` seed
 /// the bootstrap. Returns `None` if the column is empty.
 #[must_use]
-pub fn summarise(column: &[f64], seed: u64, label: &str) -> Option<Summary> {
+pub(crate) fn summarise(column: &[f64], seed: u64, label: &str) -> Option<Summary> {
     let median = median(column)?;
     let medians = bootstrap_medians(column, REPLICATES, &mut rng(seed, label));
     let finite: Vec<f64> = column.iter().copied().filter(|x| x.is_finite()).collect();

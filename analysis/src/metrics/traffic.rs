@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::load::{Experiment, LogExtras, Nanos, Run, Snapshot, Stay, Traffic};
+use crate::load::{Experiment, Nanos, Run, Snapshot, Stay, Traffic};
 use crate::stats::quantile_sorted;
 
 /// The cost of one run, summarised over its nodes.
@@ -164,9 +164,9 @@ const IDLE_TIME_MIN: Nanos = 100_000_000;
 
 impl IdleTraffic {
     /// Measures the traffic in the idle time before `run`. Returns `None` if the log has no such time.
-    pub(crate) fn before_run(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Option<Self> {
+    pub(crate) fn before_run(experiment: &Experiment, run: &Run) -> Option<Self> {
         // `idle_traffic` has each node's counts at the beginning of the idle time, by run and index of the stay.
-        let begins = extras.idle_traffic.range((run.index, 0)..=(run.index, usize::MAX));
+        let begins = experiment.idle_traffic.range((run.index, 0)..=(run.index, usize::MAX));
         let usages: Vec<NodeUsage> = begins
             .filter_map(|((_, id), begin)| {
                 // The idle time ends with the node's first snapshot in the run.

@@ -111,7 +111,7 @@ impl Figure {
 /// Turns `text` into a part of a file name. ASCII letters are put in lower case, digits are kept, and each run of other
 /// characters between them becomes one `-`. If nothing remains, the result is `setting`.
 #[must_use]
-pub fn slug(text: &str) -> String {
+pub(crate) fn slug(text: &str) -> String {
     let mut slug = String::new();
     for c in text.chars() {
         if c.is_ascii_alphanumeric() {

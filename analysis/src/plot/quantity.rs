@@ -1,7 +1,7 @@
 //! Draws reliability, the time of detection, idle traffic or redundancy against N or the swept value, with the plan's
 //! published results as dashed lines.
 
-use event_log::plan::{ExtendedPlan, PublishedResult, RunKey};
+use event_log::plan::{Plan, PublishedResult, RunKey};
 
 use crate::metrics::quantities::{DetectionStage, Observations, Quantity};
 use crate::plot::style::{GREY, qualitative};
@@ -10,7 +10,7 @@ use crate::plot::trend::{Trend, TrendLine, TrendQuantity};
 use crate::plot::{Figure, PlotError, slug};
 
 /// Returns the name of the file of a quantity's figure.
-pub(crate) fn file_name(plan: &ExtendedPlan, quantity: Quantity<'_>) -> String {
+pub(crate) fn file_name(plan: &Plan, quantity: Quantity<'_>) -> String {
     let name = slug(quantity.name());
     match quantity {
         Quantity::NodesReached | Quantity::CompleteEvents | Quantity::IdleDatagrams => name,
@@ -18,7 +18,7 @@ pub(crate) fn file_name(plan: &ExtendedPlan, quantity: Quantity<'_>) -> String {
         Quantity::Redundancy(message_type) => {
             // Different types, such as `a_b` and `a-b`, can have the same slug. The later ones get a number.
             let type_slug = slug(message_type);
-            let published = plan.extensions.published.iter();
+            let published = plan.published.iter();
             let position = published
                 .filter_map(|result| result.messages.as_deref())
                 .filter(|other| slug(other) == type_slug)
@@ -35,7 +35,7 @@ pub(crate) fn file_name(plan: &ExtendedPlan, quantity: Quantity<'_>) -> String {
 /// Draws `quantity` for the sizes and settings that have a measurement of it. Returns `None` if the figure would say no
 /// more than its table, because it has only one position on its axis and no published result.
 pub(crate) fn figure(
-    plan: &ExtendedPlan,
+    plan: &Plan,
     observations: &[Observations],
     quantity: Quantity<'_>,
 ) -> Result<Option<Figure>, PlotError> {
@@ -46,7 +46,6 @@ pub(crate) fn figure(
         .unzip();
 
     let published: Vec<&PublishedResult> = plan
-        .extensions
         .published
         .iter()
         .filter(|result| Quantity::of_published(result) == Some(quantity))
@@ -96,7 +95,7 @@ pub(crate) fn figure(
 
 /// Returns the dashed lines of one published result: one for a constant, and one for each size for a formula.
 fn reference_lines(
-    plan: &ExtendedPlan,
+    plan: &Plan,
     trend: &Trend,
     rows: &[&RunKey],
     result: &PublishedResult,

@@ -21,7 +21,7 @@ use crate::plot::{Figure, PlotError};
 
 /// One panel: the time to inform one share of the nodes.
 #[derive(Debug, Clone)]
-pub struct Panel {
+pub(crate) struct Panel {
     /// Headline, for example "time to inform 50 %".
     pub title: String,
     /// Each cluster size with the summary of its times.
@@ -34,7 +34,7 @@ pub struct Panel {
 
 /// The figure of one setting, with a panel each for 50, 90, 99 and 100 % of the nodes.
 #[derive(Debug, Clone)]
-pub struct Scaling<'a> {
+pub(crate) struct Scaling<'a> {
     /// File name.
     pub name: &'a str,
     /// Name of the setting.
@@ -59,7 +59,7 @@ impl Scaling<'_> {
     ///
     /// # Errors
     /// Returns [`PlotError::Draw`] if the drawing library fails.
-    pub fn figure(&self) -> Result<Figure, PlotError> {
+    pub(crate) fn figure(&self) -> Result<Figure, PlotError> {
         let caption = format!(
             "Time to inform 50, 90, 99 and 100 % of the nodes against N, setting \"{}\": median over events with its 95 % bootstrap \
              interval; weighted least-squares fits of a + b·log2 N (solid) and a + b·log2 log2 N (dashed) with 95 % intervals of the \

@@ -11,7 +11,7 @@ use crate::plot::{Figure, PlotError};
 
 /// The maximum number of thin curves in one figure, since more are not readable. All events still count for the median,
 /// and for the band between the 10 % and 90 % quantiles.
-pub const CURVES_MAX: usize = 100;
+pub(crate) const CURVES_MAX: usize = 100;
 
 /// The number of steps into which the time axis is divided to evaluate a band.
 const BAND_STEPS: u32 = 400;
@@ -21,7 +21,7 @@ const CANVAS_SIZE: (u32, u32) = (1600, 1000);
 
 /// The figure of one cluster size under one setting, with a curve for each event.
 #[derive(Debug, Clone, Copy)]
-pub struct RunSpread<'a> {
+pub(crate) struct RunSpread<'a> {
     /// File name.
     pub name: &'a str,
     /// Number of nodes.
@@ -37,7 +37,7 @@ impl RunSpread<'_> {
     ///
     /// # Errors
     /// Returns [`PlotError::Draw`] if the drawing library fails.
-    pub fn figure(&self) -> Result<Figure, PlotError> {
+    pub(crate) fn figure(&self) -> Result<Figure, PlotError> {
         // `end` is the right end of the time axis. `cut_off_awake` counts the events that reached an awake node later.
         let (end, cut_off_awake) = axis_end(self.curves);
         // `all_ms` has the times at which any node received the event.
@@ -126,7 +126,7 @@ impl RunSpread<'_> {
 
 /// Several runs in one figure: all sizes of a setting, or all settings at a size.
 #[derive(Debug, Clone)]
-pub struct Overlay<'a> {
+pub(crate) struct Overlay<'a> {
     /// File name.
     pub name: String,
     /// A description of what all series have in common, such as their size or setting.
@@ -142,7 +142,7 @@ impl Overlay<'_> {
     ///
     /// # Errors
     /// Returns [`PlotError::Draw`] if the drawing library fails.
-    pub fn figure(&self) -> Result<Figure, PlotError> {
+    pub(crate) fn figure(&self) -> Result<Figure, PlotError> {
         let end = self
             .series
             .iter()
@@ -232,7 +232,7 @@ impl Overlay<'_> {
 
 /// Formats the number of events: "20", or "18 to 20" if the runs differ.
 #[must_use]
-pub fn events_in_words(counts: impl Iterator<Item = usize> + Clone) -> String {
+pub(crate) fn events_in_words(counts: impl Iterator<Item = usize> + Clone) -> String {
     let least = counts.clone().min().unwrap_or(0);
     let most = counts.max().unwrap_or(0);
     if least == most {

@@ -31,9 +31,9 @@ const FONT_FAMILY: &str = "DejaVu Sans, Verdana, Arial, sans-serif";
 const BACKEND_FONT_SCALE: f64 = 1.24;
 
 /// Colour of ordinary text.
-pub const INK: RGBColor = RGBColor(0x22, 0x22, 0x22);
+pub(crate) const INK: RGBColor = RGBColor(0x22, 0x22, 0x22);
 /// Colour of less important text.
-pub const GREY: RGBColor = RGBColor(0x5f, 0x5f, 0x5f);
+pub(crate) const GREY: RGBColor = RGBColor(0x5f, 0x5f, 0x5f);
 /// Colour of the axes.
 const AXIS_COLOR: RGBColor = RGBColor(0x80, 0x80, 0x80);
 /// Colour of the grid lines.
@@ -53,14 +53,14 @@ pub const QUALITATIVE: [RGBColor; 8] = [
 
 /// Returns colour number `index` for series that have no natural order. The palette repeats after its last colour.
 #[must_use]
-pub fn qualitative(index: usize) -> RGBColor {
+pub(crate) fn qualitative(index: usize) -> RGBColor {
     QUALITATIVE[index % QUALITATIVE.len()]
 }
 
 /// Returns the colour for rank `index` of `count` ordered series, such as cluster sizes. The colours are interpolated
 /// from the viridis palette, without its lightest part.
 #[must_use]
-pub fn sequential(index: usize, count: usize) -> RGBColor {
+pub(crate) fn sequential(index: usize, count: usize) -> RGBColor {
     const STOPS: [(u8, u8, u8); 8] = [
         (0x44, 0x01, 0x54),
         (0x46, 0x32, 0x7e),
@@ -91,7 +91,7 @@ pub fn sequential(index: usize, count: usize) -> RGBColor {
 ///
 /// # Errors
 /// Returns the error of the SVG backend.
-pub fn canvas(svg: &mut String, size: (u32, u32), paint: impl FnOnce(&Area<'_>) -> Drawn) -> Drawn {
+pub(crate) fn canvas(svg: &mut String, size: (u32, u32), paint: impl FnOnce(&Area<'_>) -> Drawn) -> Drawn {
     let area = plotters::prelude::SVGBackend::with_string(svg, size).into_drawing_area();
     area.fill(&plotters::style::WHITE)?;
     paint(&area)?;
@@ -116,7 +116,7 @@ fn replace_group_opacity(svg: &str) -> String {
 
 /// Returns a text style with a font size of `pixels`.
 #[must_use]
-pub fn text_style(pixels: f64, color: RGBColor, bold: bool, anchor: Pos) -> TextStyle<'static> {
+pub(crate) fn text_style(pixels: f64, color: RGBColor, bold: bool, anchor: Pos) -> TextStyle<'static> {
     let style = if bold { FontStyle::Bold } else { FontStyle::Normal };
     TextStyle {
         color: color.to_backend_color(),
@@ -126,11 +126,11 @@ pub fn text_style(pixels: f64, color: RGBColor, bold: bool, anchor: Pos) -> Text
 }
 
 /// Anchors a text at its top left corner.
-pub const TOP_LEFT: Pos = Pos { h_pos: HPos::Left, v_pos: VPos::Top };
+pub(crate) const TOP_LEFT: Pos = Pos { h_pos: HPos::Left, v_pos: VPos::Top };
 /// Anchors a text at the middle of its left edge.
-pub const MIDDLE_LEFT: Pos = Pos { h_pos: HPos::Left, v_pos: VPos::Center };
+pub(crate) const MIDDLE_LEFT: Pos = Pos { h_pos: HPos::Left, v_pos: VPos::Center };
 /// Anchors a text at the middle of its top edge.
-pub const TOP_CENTER: Pos = Pos { h_pos: HPos::Center, v_pos: VPos::Top };
+pub(crate) const TOP_CENTER: Pos = Pos { h_pos: HPos::Center, v_pos: VPos::Top };
 
 /// Estimates the width of `text` at a font size of `pixels`, in pixels, from the mean advance width of DejaVu Sans.
 #[must_use]
@@ -214,7 +214,7 @@ pub fn legend<'a>(
 ///
 /// # Errors
 /// Returns the error of the SVG backend.
-pub fn draw_mark(area: &Area<'_>, (x, y): (i32, i32), color: RGBColor, mark: Mark) -> Drawn {
+pub(crate) fn draw_mark(area: &Area<'_>, (x, y): (i32, i32), color: RGBColor, mark: Mark) -> Drawn {
     let ends = vec![(x, y), (x + 50, y)];
     match mark {
         Mark::Line(thick) => area.draw(&PathElement::new(ends, stroke(color, thick))),
@@ -299,7 +299,7 @@ pub fn chart<'a, 'b>(
 ///
 /// # Errors
 /// Returns the error of the SVG backend.
-pub fn mark_sizes(area: &Area<'_>, chart: &Chart<'_, '_>, sizes: &[u32], bottom: f64) -> Drawn {
+pub(crate) fn mark_sizes(area: &Area<'_>, chart: &Chart<'_, '_>, sizes: &[u32], bottom: f64) -> Drawn {
     let (left, top) = area.get_base_pixel();
     let mut free_from_x = i32::MIN;
     for size in sizes {

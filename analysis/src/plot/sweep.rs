@@ -162,7 +162,7 @@ pub(crate) struct Reference {
     /// The name in the legend.
     pub name: String,
     pub color: RGBColor,
-    /// The points, as [`SweepAxis::level`] and [`SweepAxis::curve`] return them.
+    /// The points, as `SweepAxis::level` and `SweepAxis::curve` return them.
     pub points: Vec<(f64, f64)>,
 }
 

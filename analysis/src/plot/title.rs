@@ -8,7 +8,6 @@ use crate::plot::{small, style};
 
 /// The choice between figure files with and without titles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub enum Titles {
     /// The figure keeps its title, as in the HTML report.
     #[default]

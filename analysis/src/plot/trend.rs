@@ -4,7 +4,7 @@
 //! A *row* is one size and setting. A *series* is a setting as the plan's file states it, before a sweep turns it into
 //! one setting for each value. A second swept key makes further series.
 
-use event_log::plan::{ExtendedPlan, RunKey};
+use event_log::plan::{Plan, RunKey};
 
 use crate::estimate::Estimate;
 use crate::label;
@@ -50,8 +50,8 @@ pub(crate) struct TrendQuantity<'a> {
 impl Trend {
     /// Arranges `rows` against the swept value, with a line for each series and size. The largest sizes come first.
     /// Returns `None` if no row has a swept value.
-    pub(crate) fn across_sweep(plan: &ExtendedPlan, rows: &[&RunKey]) -> Option<Self> {
-        let key = plan.extensions.sweep.as_ref()?;
+    pub(crate) fn across_sweep(plan: &Plan, rows: &[&RunKey]) -> Option<Self> {
+        let key = plan.swept_key.as_ref()?;
         let points: Vec<_> = rows.iter().map(|row| plan.sweep_point(&row.setting)).collect();
         let unit = &points.iter().flatten().next()?.unit;
 
@@ -88,7 +88,7 @@ impl Trend {
     }
 
     /// Arranges `rows` against N, with a line for each setting.
-    pub(crate) fn across_sizes(plan: &ExtendedPlan, rows: &[&RunKey]) -> Self {
+    pub(crate) fn across_sizes(plan: &Plan, rows: &[&RunKey]) -> Self {
         let mut sizes: Vec<u32> = Vec::new();
         let mut settings: Vec<&str> = Vec::new();
         let mut lines: Vec<TrendLine> = Vec::new();
@@ -96,7 +96,7 @@ impl Trend {
         for (index, row) in rows.iter().enumerate() {
             let line = position_or_push(&mut settings, &row.setting);
             if line == lines.len() {
-                let name = label::setting(plan.as_released(), &row.setting);
+                let name = label::setting(plan, &row.setting);
                 lines.push(TrendLine { name, points: Vec::new() });
             }
             let value = position_or_push(&mut sizes, row.size);
@@ -162,7 +162,7 @@ impl Trend {
 }
 
 /// Returns the series to which the setting called `setting` belongs.
-pub(crate) fn series_name<'a>(plan: &'a ExtendedPlan, setting: &'a str) -> &'a str {
+pub(crate) fn series_name<'a>(plan: &'a Plan, setting: &'a str) -> &'a str {
     plan.sweep_point(setting).map_or(setting, |point| &point.series)
 }
 

@@ -6,7 +6,7 @@ pub(super) mod fanouts;
 
 use crate::plot::{Figure, PlotError, answer};
 use crate::report::page::ReportPage;
-use crate::result::StudySupplement;
+use crate::study::Study;
 
 /// The rounds that each strategy needs in the models. `experiments/FINDINGS.md` is based on the same table.
 const ROUNDS_CSV: &str = include_str!("../../../experiments/answer/rounds.csv");
@@ -22,14 +22,11 @@ pub(super) fn text() -> String {
 
 /// Returns true if the report should include the answer. That is the case if the experiment measures how Hearsay's time
 /// grows with N: it ran no other program, is not about a published result, and at least one setting has several cluster
-/// sizes. `supplement.groups` has an entry for each size of each setting (a variant of the experiment), ordered by
+/// sizes. `study.groups` has an entry for each size of each setting (a variant of the experiment), ordered by
 /// setting.
-pub(super) fn is_relevant(supplement: &StudySupplement) -> bool {
-    let has_several_sizes = supplement
-        .groups
-        .windows(2)
-        .any(|pair| pair[0].setting == pair[1].setting);
-    has_several_sizes && !supplement.has_programs() && supplement.extras.plan.extensions.published.is_empty()
+pub(super) fn is_relevant(study: &Study) -> bool {
+    let has_several_sizes = study.groups.windows(2).any(|pair| pair[0].setting == pair[1].setting);
+    has_several_sizes && !study.has_programs() && study.experiment.plan().published.is_empty()
 }
 
 /// Draws the models' rounds against N.
@@ -41,8 +38,8 @@ pub(super) fn figure() -> Result<Figure, PlotError> {
 
 /// Adds the section with the models' figure and the table of the simulated fan-outs, if the result has any. Their own
 /// figure takes the place of the models' at the top of the report.
-pub(super) fn add_section(supplement: &StudySupplement, page: &mut ReportPage) -> Result<(), PlotError> {
-    let simulated = supplement.simulated_fanouts();
+pub(super) fn add_section(study: &Study, page: &mut ReportPage) -> Result<(), PlotError> {
+    let simulated = study.simulated_fanouts();
     if simulated.is_empty() {
         return Ok(());
     }

@@ -7,9 +7,9 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use crate::compare::{Comparison, LEVEL, PERMUTATIONS, RunComparison, TimeComparison};
+use crate::plot::PlotError;
 use crate::plot::spread::Overlay;
 use crate::plot::style::qualitative;
-use crate::plot::{PlotError, Titles};
 use crate::report::document::{Block, Report};
 use crate::report::format::{interval, ms, significant};
 use crate::report::page::{Options, ReportError, ReportPage};
@@ -19,46 +19,11 @@ use crate::twosample::{Distance, Unit, ways};
 use crate::unfinished::Unfinished;
 
 /// Writes `comparison.html`, `comparison.md`, `plots/` and `tables/` into `folder`. Returns the HTML page's path.
+/// The page begins with the `verdicts` on whether the second side is slower, and with the `unfinished` events.
 ///
 /// # Errors
 /// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
-pub fn write(comparison: &Comparison, folder: &Path) -> Result<PathBuf, ReportError> {
-    write_judged(comparison, &[], folder)
-}
-
-/// Same as [`write()`], beginning with the verdicts on whether the second side is slower.
-///
-/// # Errors
-/// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
-pub fn write_judged(comparison: &Comparison, verdicts: &[Verdict], folder: &Path) -> Result<PathBuf, ReportError> {
-    write_with(comparison, verdicts, &[], folder, Titles::Shown)
-}
-
-/// Same as [`write_judged`], with the numbers of unfinished events, and with or without titles in the figures' files.
-///
-/// # Errors
-/// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
-pub fn write_with(
-    comparison: &Comparison,
-    verdicts: &[Verdict],
-    unfinished: &[Unfinished],
-    folder: &Path,
-    titles: Titles,
-) -> Result<PathBuf, ReportError> {
-    write_with_options(
-        comparison,
-        verdicts,
-        unfinished,
-        folder,
-        Options { titles, ..Options::default() },
-    )
-}
-
-/// Same as [`write_with`], with all choices for the files.
-///
-/// # Errors
-/// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
-pub fn write_with_options(
+pub fn write(
     comparison: &Comparison,
     verdicts: &[Verdict],
     unfinished: &[Unfinished],
@@ -375,6 +340,6 @@ fn format_signed(value: f64) -> String {
 
 /// Formats a p-value with four decimals, which is the resolution of the permutation tests.
 #[must_use]
-pub fn p_value(p: f64) -> String {
+pub(crate) fn p_value(p: f64) -> String {
     format!("{p:.4}")
 }

@@ -7,31 +7,29 @@
 use event_log::plan::Backend;
 
 use crate::label;
-use crate::load::LogExtras;
 use crate::metrics::counters::MessageCounts;
 use crate::metrics::quantities::Observations;
 use crate::metrics::traffic::IdleTraffic;
 use crate::report::format::bytes;
 use crate::report::page::ReportPage;
 use crate::report::sheet::{Cell, SheetBuilder};
-use crate::result::StudySupplement;
 use crate::study::Study;
 
-/// Adds the section to the report. `supplement` holds what `study` lacks, such as the idle traffic.
-pub(super) fn add_section(study: &Study, supplement: &StudySupplement, page: &mut ReportPage) {
+/// Adds the section to the report.
+pub(super) fn add_section(study: &Study, page: &mut ReportPage) {
     page.add_heading(2, "Cost per node");
-    add_traffic(study, &supplement.extras, page);
-    add_messages(study, &supplement.extras, page);
-    add_message_types(supplement, page);
+    add_traffic(study, page);
+    add_messages(study, page);
+    add_message_types(study, page);
 }
 
 /// Adds the table of datagrams, bytes, processor time and memory.
-fn add_traffic(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
+fn add_traffic(study: &Study, page: &mut ReportPage) {
     let experiment = &study.experiment;
     let traffic_of = |run: usize| {
         Some((
             study.metrics[run].traffic?,
-            IdleTraffic::before_run(experiment, extras, &experiment.runs[run]),
+            IdleTraffic::before_run(experiment, &experiment.runs[run]),
         ))
     };
     // The page shows the size as text with a unit, and the CSV file has the plain number.
@@ -94,14 +92,14 @@ fn add_traffic(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
 }
 
 /// Adds the table of the messages between the nodes of other programs than Hearsay.
-fn add_messages(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
+fn add_messages(study: &Study, page: &mut ReportPage) {
     let experiment = &study.experiment;
     // A simulated program is not polled. An empty heading keeps a column out of the page.
     let has_reads = experiment.manifest.backend != Backend::Sim;
     let reads_heading = if has_reads { "reads" } else { "" };
 
     let sheet = SheetBuilder::for_runs(study, &|run| {
-        MessageCounts::from_run(experiment, extras, &experiment.runs[run])
+        MessageCounts::from_run(experiment, &experiment.runs[run])
             .into_iter()
             .collect()
     })
@@ -129,9 +127,9 @@ fn add_messages(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
 }
 
 /// Adds the table of the programs' messages by their type, with rows for each size and setting.
-fn add_message_types(supplement: &StudySupplement, page: &mut ReportPage) {
+fn add_message_types(study: &Study, page: &mut ReportPage) {
     let mut rows: Vec<(&Observations, &str)> = Vec::new();
-    for group in &supplement.observations {
+    for group in &study.observations {
         rows.extend(group.message_types().into_iter().map(|name| (group, name)));
     }
 
@@ -143,7 +141,7 @@ fn add_message_types(supplement: &StudySupplement, page: &mut ReportPage) {
         .add("N", "size", |(group, _)| Cell::integer(group.key.size as usize))
         .add("setting", "setting", |(group, _)| {
             let setting = &group.key.setting;
-            Cell::text(setting).shown_as(&label::setting(supplement.extras.plan.as_released(), setting))
+            Cell::text(setting).shown_as(&label::setting(study.experiment.plan(), setting))
         })
         .add("type", "type", |(_, message_type)| Cell::text(message_type))
         .add("sent", "messages_sent", |(group, message_type)| {

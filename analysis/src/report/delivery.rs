@@ -9,7 +9,7 @@ pub(super) mod reliability;
 
 use event_log::plan::Action;
 
-use crate::load::{LogExtras, Run};
+use crate::load::Run;
 use crate::metrics::delivery::MISSES_SHOWN;
 use crate::report::document::Block;
 use crate::report::labels::run_label;
@@ -18,7 +18,7 @@ use crate::report::sheet::{Cell, SheetBuilder};
 use crate::study::Study;
 
 /// Adds the section to the report.
-pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
+pub(super) fn add_section(study: &Study, page: &mut ReportPage) {
     page.add_heading(2, "Exactly once");
     page.add_text(
         "A delivery is due to every node that was in the cluster from an event's start until the master stopped \
@@ -27,7 +27,7 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPa
          a node's process.",
     );
 
-    if extras.has_pauses() {
+    if study.experiment.has_pauses() {
         page.add_text(
             "A paused node is not awake, and counts among the sleepers. Its datagrams wait while its queue has room.",
         );
@@ -77,18 +77,18 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPa
         page.blocks.push(Block::List(misses));
     }
 
-    add_sleepers(study, extras, page);
+    add_sleepers(study, page);
 }
 
 /// Adds a table with a row for each sleep or pause of a node: the events that it missed, and how it caught up.
-fn add_sleepers(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
+fn add_sleepers(study: &Study, page: &mut ReportPage) {
     let rows_of = |run: usize| {
-        let kinds = nap_kinds(extras, &study.experiment.runs[run]);
+        let kinds = nap_kinds(&study.experiment.runs[run]);
         study.metrics[run].delivery.sleepers.iter().zip(kinds).collect()
     };
 
-    let unawake = extras.unawake_word();
-    let [node_heading, duration_heading, subject] = if extras.has_pauses() {
+    let unawake = study.experiment.unawake_word();
+    let [node_heading, duration_heading, subject] = if study.experiment.has_pauses() {
         ["node", "lasted ms", "sleep or pause"]
     } else {
         ["sleeper", "slept ms", "sleep"]
@@ -112,7 +112,7 @@ fn add_sleepers(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
         .add(&format!("learnt {unawake}"), "events_learnt_asleep", |(sleeper, _)| {
             Cell::integer(sleeper.learnt_asleep)
         });
-    if extras.has_pauses() {
+    if study.experiment.has_pauses() {
         columns = columns.add("fault", "fault", |(_, kind)| Cell::text(kind));
     }
 
@@ -124,16 +124,12 @@ fn add_sleepers(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
 }
 
 /// Returns "sleep" or "pause" for each period of [`Run::naps`], in the same order.
-fn nap_kinds(extras: &LogExtras, run: &Run) -> Vec<&'static str> {
+fn nap_kinds(run: &Run) -> Vec<&'static str> {
     run.applied
         .iter()
-        .filter(|applied| applied.active && matches!(run.action(applied.fault), Some(Action::Sleep(_))))
-        .map(|applied| {
-            if extras.is_pause(run, applied.fault) {
-                "pause"
-            } else {
-                "sleep"
-            }
+        .filter(|applied| {
+            applied.active && matches!(run.action(applied.fault), Some(Action::Sleep(_) | Action::Pause(_)))
         })
+        .map(|applied| if run.is_pause(applied.fault) { "pause" } else { "sleep" })
         .collect()
 }

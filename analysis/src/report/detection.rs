@@ -1,8 +1,7 @@
 //! Builds the report's section on failure detection: how fast the nodes learnt of crashes and of graceful leaves
 //! ("goodbyes"), and how often they suspected live nodes or declared them dead.
 //!
-//! A setting is a named variant of the experiment. `StudySupplement` and `LogExtras` hold what a `Study` lacks: the
-//! departed nodes of each run, and the program that the nodes of each setting ran. A *false death* is a declaration
+//! A setting is a named variant of the experiment. A *false death* is a declaration
 //! that a living node is dead, which is unavoidable if that node was asleep.
 
 mod crash_times;
@@ -11,7 +10,7 @@ use std::collections::BTreeMap;
 
 use crate::curves::Curve;
 use crate::label;
-use crate::load::{Gone, LogExtras, Run};
+use crate::load::{Experiment, Gone, Run};
 use crate::metrics::RunMetrics;
 use crate::metrics::detection::{Detection, FalseDeath};
 use crate::plot::{Figure, PlotError, departures};
@@ -19,7 +18,6 @@ use crate::report::document::Block;
 use crate::report::labels::run_label;
 use crate::report::page::ReportPage;
 use crate::report::sheet::{Cell, Sheet, SheetBuilder};
-use crate::result::StudySupplement;
 use crate::study::Study;
 
 /// The maximum number of false declarations of death that the report lists one by one.
@@ -29,14 +27,14 @@ const FALSE_DEATHS_LISTED_MAX: usize = 30;
 const CRASHES_LISTED_MAX: usize = 10;
 
 /// Draws the leaves and the crashes of each setting.
-fn figures(study: &Study, supplement: &StudySupplement) -> Result<Vec<Figure>, PlotError> {
+fn figures(study: &Study) -> Result<Vec<Figure>, PlotError> {
     let mut figures = Vec::new();
     for setting in &study.settings {
         for how in [Gone::Left, Gone::Killed] {
             let mut curves: BTreeMap<u32, Vec<Curve>> = BTreeMap::new();
             for run_index in &setting.runs {
                 let size = study.experiment.runs[*run_index].key.size;
-                for departed in &supplement.departed[*run_index] {
+                for departed in &study.departed[*run_index] {
                     if departed.departure_kind == how && departed.survivors > 0 {
                         curves.entry(size).or_default().push(departed.curve());
                     }
@@ -54,16 +52,18 @@ fn figures(study: &Study, supplement: &StudySupplement) -> Result<Vec<Figure>, P
 }
 
 /// Returns what the nodes of a run detected, or `None` if their program does not record the states of members.
-pub(super) fn run_detection<'a>(extras: &LogExtras, run: &Run, metrics: &'a RunMetrics) -> Option<&'a Detection> {
-    extras.has_membership(&run.key.setting).then_some(&metrics.detection)
+pub(super) fn run_detection<'a>(experiment: &Experiment, run: &Run, metrics: &'a RunMetrics) -> Option<&'a Detection> {
+    experiment
+        .has_membership(&run.key.setting)
+        .then_some(&metrics.detection)
 }
 
 /// Summarises the failure detection of all runs in one sentence. Returns `None` if no run's nodes recorded the states
 /// of members.
-pub(super) fn summary(study: &Study, extras: &LogExtras) -> Option<String> {
+pub(super) fn summary(study: &Study) -> Option<String> {
     let runs = study.experiment.runs.iter().zip(&study.metrics);
     let detections: Vec<&Detection> = runs
-        .filter_map(|(run, metrics)| run_detection(extras, run, metrics))
+        .filter_map(|(run, metrics)| run_detection(&study.experiment, run, metrics))
         .collect();
 
     let sum = |count: fn(&Detection) -> usize| detections.iter().map(|detection| count(detection)).sum::<usize>();
@@ -81,25 +81,25 @@ pub(super) fn summary(study: &Study, extras: &LogExtras) -> Option<String> {
         format!(
             "Failure detection: {killed}; living nodes were declared dead {awake} times while awake, {asleep} times \
              while {}.",
-            extras.unawake_word()
+            study.experiment.unawake_word()
         )
     })
 }
 
 /// Adds the section. Does nothing if no setting's nodes record the states of members.
-pub(super) fn add_section(study: &Study, supplement: &StudySupplement, page: &mut ReportPage) -> Result<(), PlotError> {
-    if add_heading(&supplement.extras, page) {
-        crash_times::add(supplement, page)?;
-        page.add_figure_row(figures(study, supplement)?);
-        add_tables(study, &supplement.extras, page);
+pub(super) fn add_section(study: &Study, page: &mut ReportPage) -> Result<(), PlotError> {
+    if add_heading(&study.experiment, page) {
+        crash_times::add(study, page)?;
+        page.add_figure_row(figures(study)?);
+        add_tables(study, page);
     }
     Ok(())
 }
 
 /// Adds the section's heading if any setting's nodes record the states of members. Returns true if it did.
-pub(super) fn add_heading(extras: &LogExtras, page: &mut ReportPage) -> bool {
-    let mut settings = extras.plan.settings().iter();
-    let has_membership = settings.any(|setting| extras.has_membership(&setting.name));
+pub(super) fn add_heading(experiment: &Experiment, page: &mut ReportPage) -> bool {
+    let mut settings = experiment.plan().settings.iter();
+    let has_membership = settings.any(|setting| experiment.has_membership(&setting.name));
     if has_membership {
         page.add_heading(2, "Failure detection");
     }
@@ -107,8 +107,8 @@ pub(super) fn add_heading(extras: &LogExtras, page: &mut ReportPage) -> bool {
 }
 
 /// Adds the tables of the single crashes, of the leaves and of the suspicions.
-pub(super) fn add_tables(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
-    let detection_of = |run: usize| run_detection(extras, &study.experiment.runs[run], &study.metrics[run]);
+pub(super) fn add_tables(study: &Study, page: &mut ReportPage) {
+    let detection_of = |run: usize| run_detection(&study.experiment, &study.experiment.runs[run], &study.metrics[run]);
 
     // `add` takes a column's heading on the page, and the names of its CSV columns, separated by spaces.
     let crashes = SheetBuilder::for_runs(study, &|run| {
@@ -131,7 +131,7 @@ pub(super) fn add_tables(study: &Study, extras: &LogExtras, page: &mut ReportPag
     .add("last death ms", "last_death_ms", |crash| Cell::optional(crash.last_ms))
     .sheet;
     if crashes.values.is_empty() {
-        page.add_text(if extras.plan.has_programs() {
+        page.add_text(if study.experiment.plan().has_programs() {
             "No node of Hearsay was killed."
         } else {
             "No node was killed."
@@ -167,10 +167,10 @@ pub(super) fn add_tables(study: &Study, extras: &LogExtras, page: &mut ReportPag
     let text = "Goodbyes: time from the order to leave to the survivors that recorded the node as having left.";
     page.add_explained_table("", text, "leaves", goodbyes);
 
-    let sheet = suspicions_sheet(study, extras, &|run| detection_of(run).into_iter().collect());
+    let sheet = suspicions_sheet(study, &|run| detection_of(run).into_iter().collect());
     page.add_explained_table("", "Suspicions and false alarms:", "suspicions", sheet);
 
-    let mut deaths = false_death_sentences(study, extras);
+    let mut deaths = false_death_sentences(study);
     let unlisted = deaths.len().saturating_sub(FALSE_DEATHS_LISTED_MAX);
     deaths.truncate(FALSE_DEATHS_LISTED_MAX);
     if !deaths.is_empty() {
@@ -183,13 +183,9 @@ pub(super) fn add_tables(study: &Study, extras: &LogExtras, page: &mut ReportPag
 
 /// Returns the table of suspicions and false declarations of death. `detection_of` returns the detection results of the
 /// run with a given index, or nothing if that run has none.
-fn suspicions_sheet<'a>(
-    study: &Study,
-    extras: &LogExtras,
-    detection_of: &dyn Fn(usize) -> Vec<&'a Detection>,
-) -> Sheet {
-    let unawake = extras.unawake_word();
-    let suspected_heading = if extras.has_pauses() {
+fn suspicions_sheet<'a>(study: &Study, detection_of: &dyn Fn(usize) -> Vec<&'a Detection>) -> Sheet {
+    let unawake = study.experiment.unawake_word();
+    let suspected_heading = if study.experiment.has_pauses() {
         format!("suspected while {unawake}")
     } else {
         "sleepers suspected".to_owned()
@@ -223,11 +219,11 @@ fn suspicions_sheet<'a>(
 }
 
 /// Returns a sentence for each living member that was declared dead.
-fn false_death_sentences(study: &Study, extras: &LogExtras) -> Vec<String> {
+fn false_death_sentences(study: &Study) -> Vec<String> {
     let runs = study.experiment.runs.iter().zip(&study.metrics);
     let deaths = runs.flat_map(|(run, metrics)| metrics.detection.false_deaths.iter().map(move |death| (run, death)));
 
-    let unawake = extras.unawake_word();
+    let unawake = study.experiment.unawake_word();
     let sentence = |(run, death): (&Run, &FalseDeath)| {
         let state = if death.asleep { unawake } else { "awake" };
         let side = if death.at_ms < 0 { "before" } else { "after" };

@@ -68,7 +68,7 @@ impl Table {
     /// Returns true if every cell of the column with index `column` is a number, with an optional unit or a second
     /// number ("3 of 4"), or stands for a missing number. Such a column is aligned to the right.
     #[must_use]
-    pub fn numeric(&self, column: usize) -> bool {
+    pub(crate) fn numeric(&self, column: usize) -> bool {
         let is_number = |cell: &str| {
             let words = cell
                 .split_whitespace()

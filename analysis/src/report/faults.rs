@@ -3,8 +3,6 @@
 //!
 //! The counts come from the *fault shim*, which injects faults inside each node, and from the *reflector*, which
 //! injects them in the network between the nodes. A datagram is *judged* when either of them checks it for faults.
-//! `StudySupplement` and its `LogExtras` hold what a `Study` lacks, such as the reflector's records and the number of
-//! events that spread while each fault was in effect.
 //!
 //! `SheetBuilder::add` adds a column to a table. It takes the heading on the page, the names of the CSV columns
 //! (separated by spaces), and a function that makes a row's cell. `add_explained_table` takes a heading, a text and the
@@ -12,50 +10,30 @@
 
 use event_log::record::APPLICATION_FAULTS;
 
-use crate::load::{LogExtras, Order};
+use crate::load::Order;
 use crate::metrics::counters::{NetworkCounts, QueueCounts};
 use crate::metrics::exposure::FaultExposure;
-use crate::report::detection;
-use crate::report::document::Block;
 use crate::report::format::significant;
 use crate::report::page::ReportPage;
 use crate::report::sheet::{Cell, SheetBuilder};
-use crate::result::StudySupplement;
 use crate::study::Study;
 
 /// Adds the section on faults: what was configured, and what happened.
-pub fn faults(study: &Study, blocks: &mut Vec<Block>) {
-    let mut page = ReportPage::default();
-    add_section(study, &StudySupplement::from_study(study), &mut page);
-    blocks.append(&mut page.blocks);
-}
-
-/// Adds the section on crashes, goodbyes and suspicions.
-pub fn detection(study: &Study, blocks: &mut Vec<Block>) {
-    let mut page = ReportPage::default();
-    let extras = LogExtras::without_extensions(&study.experiment.manifest);
-    if detection::add_heading(&extras, &mut page) {
-        detection::add_tables(study, &extras, &mut page);
-    }
-    blocks.append(&mut page.blocks);
-}
-
-/// Same as [`faults`], but also shows where each fault was injected, and the counters of the reflector.
-pub(super) fn add_section(study: &Study, supplement: &StudySupplement, page: &mut ReportPage) {
+pub(super) fn add_section(study: &Study, page: &mut ReportPage) {
     page.add_heading(2, "Configured faults and what happened");
-    add_configured_faults(study, supplement, page);
+    add_configured_faults(study, page);
     add_losses(study, page);
     add_delays(study, page);
-    add_network(study, &supplement.extras, page);
-    add_queues(study, &supplement.extras, page);
-    add_reflector(study, &supplement.extras, page);
+    add_network(study, page);
+    add_queues(study, page);
+    add_reflector(study, page);
     add_application_faults(study, page);
     add_shim_counts(study, page);
 }
 
 /// Adds the table of the configured faults, each with the evidence that it happened and the events that met it.
-fn add_configured_faults(study: &Study, supplement: &StudySupplement, page: &mut ReportPage) {
-    let plan = &supplement.extras.plan;
+fn add_configured_faults(study: &Study, page: &mut ReportPage) {
+    let plan = study.experiment.plan();
     let runs = &study.experiment.runs;
     let fault_of = |&(run, index): &(usize, usize)| &study.metrics[run].faults.faults[index];
     let sheet = SheetBuilder::for_runs(study, &|run| {
@@ -80,16 +58,15 @@ fn add_configured_faults(study: &Study, supplement: &StudySupplement, page: &mut
     })
     // The place is where the fault is injected: in the node or in the network.
     .add("place", "place", |(run, index)| {
-        Cell::text(&plan.place(&runs[*run].key.setting, *index as u32).to_string())
+        let fault = &plan.faults_of(&runs[*run].key.setting)[*index];
+        Cell::text(&plan.place_of(fault).to_string())
     })
     .add("met by", "events_met events events_met_unnoticed", |(run, index)| {
-        exposure_cell(supplement.exposure[*run][*index], runs[*run].events.len())
+        exposure_cell(study.exposure[*run][*index], runs[*run].events.len())
     })
     .sheet;
 
     if sheet.values.is_empty() {
-        // This is the basic `Plan`, without the keys for which that type has no field.
-        let plan = plan.as_released();
         let networks = plan
             .settings
             .iter()
@@ -177,10 +154,10 @@ fn add_delays(study: &Study, page: &mut ReportPage) {
 }
 
 /// Adds the table of what real nodes did to apply the plan's network.
-fn add_network(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
+fn add_network(study: &Study, page: &mut ReportPage) {
     let experiment = &study.experiment;
     let sheet = SheetBuilder::for_runs(study, &|run| {
-        NetworkCounts::from_run(experiment, extras, &experiment.runs[run])
+        NetworkCounts::from_run(experiment, &experiment.runs[run])
             .into_iter()
             .collect()
     })
@@ -200,10 +177,10 @@ fn add_network(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
 }
 
 /// Adds the table of the queues at the nodes whose bandwidth was limited.
-fn add_queues(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
+fn add_queues(study: &Study, page: &mut ReportPage) {
     let experiment = &study.experiment;
     let sheet = SheetBuilder::for_runs(study, &|run| {
-        QueueCounts::from_run(experiment, extras, &experiment.runs[run])
+        QueueCounts::from_run(experiment, &experiment.runs[run])
             .into_iter()
             .collect()
     })
@@ -225,9 +202,10 @@ fn add_queues(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
 }
 
 /// Adds the table of the frames that the reflector handled, and of the delay that it added.
-fn add_reflector(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
+fn add_reflector(study: &Study, page: &mut ReportPage) {
     let counters_of = |run: usize| {
-        extras
+        study
+            .experiment
             .reflector_records
             .get(&study.experiment.runs[run].index)
             .map(|reflected| &reflected.counters)

@@ -3,10 +3,10 @@
 use crate::stats::Interval;
 
 /// The text that stands for a missing value.
-pub const NONE: &str = "–";
+pub(crate) const NONE: &str = "–";
 
 /// The text that stands for an infinite time.
-pub const NEVER: &str = "not reached";
+pub(crate) const NEVER: &str = "not reached";
 
 /// Formats milliseconds with about three significant digits, or as "not reached" if the time is infinite.
 #[must_use]
@@ -20,7 +20,7 @@ pub fn ms(value: f64) -> String {
 
 /// Formats a number with about three significant digits.
 #[must_use]
-pub fn significant(value: f64) -> String {
+pub(crate) fn significant(value: f64) -> String {
     let magnitude = value.abs();
     // Each threshold is the value from which rounding reaches the next power of ten.
     let text = if magnitude >= 99.95 || magnitude == 0.0 {
@@ -120,7 +120,7 @@ pub fn bytes(value: f64) -> String {
 
 /// Formats `value` with `text`, or returns a dash if there is no value.
 #[must_use]
-pub fn or_none<T>(value: Option<T>, text: impl Fn(T) -> String) -> String {
+pub(crate) fn or_none<T>(value: Option<T>, text: impl Fn(T) -> String) -> String {
     value.map_or_else(|| NONE.to_owned(), text)
 }
 

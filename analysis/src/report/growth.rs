@@ -11,7 +11,6 @@
 use event_log::protocol::FanoutLaw;
 
 use crate::fit::{CAVEAT, Conclusion};
-use crate::load::LogExtras;
 use crate::metrics::times::{SHARE_NAMES, Summary, summarise};
 use crate::plot::PlotError;
 use crate::plot::scaling::{Panel, Scaling, SettingLine, settings};
@@ -64,20 +63,7 @@ fn event_count(study: &Study, runs: &[usize]) -> usize {
 ///
 /// # Errors
 /// Fails if a figure cannot be drawn.
-pub fn growth(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotError> {
-    let mut page = ReportPage::default();
-    add_section(
-        study,
-        &LogExtras::without_extensions(&study.experiment.manifest),
-        &mut page,
-    )?;
-    blocks.append(&mut page.blocks);
-    Ok(())
-}
-
-/// Same as [`growth`], but adds the section to `page`, and leaves out the prediction for settings that `extras` shows
-/// to have run another program.
-pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPage) -> Result<(), PlotError> {
+pub(super) fn add_section(study: &Study, page: &mut ReportPage) -> Result<(), PlotError> {
     page.add_heading(2, "Time against the number of nodes");
     if study.settings.is_empty() {
         page.add_text("There are no events in the log, so there are no times.");
@@ -93,7 +79,7 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPa
         let label = setting_label(study, &setting.name);
         page.add_heading(3, &format!("Growth, setting \"{label}\""));
 
-        let is_hearsay = extras.describe_program(&setting.name).is_none();
+        let is_hearsay = study.experiment.describe_program(&setting.name).is_none();
         let note = if is_hearsay {
             prediction_note(setting)
         } else {
@@ -332,7 +318,7 @@ fn add_prediction(setting: &SettingStudy, note: &str, page: &mut ReportPage) {
 /// Describes in one sentence how well the prediction, which has no fitted parameters, matches t99 at the largest size.
 /// Returns an empty string if there is no prediction.
 #[must_use]
-pub fn agreement(setting: &SettingStudy) -> String {
+pub(crate) fn agreement(setting: &SettingStudy) -> String {
     let Some(size) = setting
         .prediction
         .as_ref()

@@ -9,15 +9,9 @@ use crate::report::document::{Block, Report, ReportLayout, Table};
 /// figures off the first screen.
 const WARNINGS_SHOWN_MAX: usize = 3;
 
-/// Writes `report` as an HTML page.
-#[must_use]
-pub fn render(report: &Report) -> String {
-    render_with_layout(report, &ReportLayout::default())
-}
-
-/// Same as [`render`], but applies `layout`: it highlights the result, collapses further warnings and the appendix,
-/// puts figures side by side, and links each table to its CSV file.
-pub(super) fn render_with_layout(report: &Report, layout: &ReportLayout) -> String {
+/// Writes `report` as an HTML page. With `layout`, it highlights the result, collapses further warnings and the
+/// appendix, puts figures side by side, and links each table to its CSV file.
+pub(super) fn render(report: &Report, layout: &ReportLayout) -> String {
     let mut out = String::new();
     let _ = write!(
         out,
@@ -280,7 +274,7 @@ mod tests {
             blocks: vec![Block::Heading(2, "a & b".into()), Block::Text("\"q\" <b>".into())],
         };
 
-        let page = render(&report);
+        let page = render(&report, &ReportLayout::default());
         assert!(!page.contains("<script") && !page.contains("<b>"), "{page}");
         assert!(page.contains("&lt;script&gt;x&lt;/script&gt;") && page.contains("a &amp; b"));
     }
@@ -288,10 +282,13 @@ mod tests {
     #[test]
     fn equal_headings_get_distinct_anchors_and_level_two_stands_in_the_contents() {
         let heading = |level, text: &str| Block::Heading(level, text.to_owned());
-        let page = render(&Report {
-            title: "t".into(),
-            blocks: vec![heading(2, "A"), heading(3, "b"), heading(2, "A")],
-        });
+        let page = render(
+            &Report {
+                title: "t".into(),
+                blocks: vec![heading(2, "A"), heading(3, "b"), heading(2, "A")],
+            },
+            &ReportLayout::default(),
+        );
 
         assert!(page.contains("<h2 id=\"a\">") && page.contains("<h2 id=\"a-2\">"));
         assert!(page.contains("href=\"#a-2\"") && !page.contains("href=\"#b\""));
@@ -299,7 +296,7 @@ mod tests {
 
     #[test]
     fn the_page_needs_nothing_from_elsewhere() {
-        let page = render(&Report { title: "t".into(), blocks: vec![] });
+        let page = render(&Report { title: "t".into(), blocks: vec![] }, &ReportLayout::default());
         for outside in ["http://", "https://", "<link", "<script", "@import", "url("] {
             assert!(!page.contains(outside), "{outside}");
         }

@@ -1,22 +1,22 @@
 //! Builds the last section of the report from the *manifest*, the first line of an experiment's log. The section shows
 //! where and how the experiment ran (machine, commit, seed), and what its plan asked for.
 //!
-//! A setting is a named variant of the plan. `LogExtras` holds the whole plan, whose *released* part is the part that
-//! the public type `Plan` can express. A *program* is a node implementation that a setting runs instead of Hearsay.
+//! A setting is a named variant of the plan. A *program* is a node implementation that a setting runs instead of
+//! Hearsay.
 
 use std::collections::BTreeSet;
 
-use event_log::plan::{ExtendedPlan, Setting, Start};
+use event_log::plan::{Plan, Setting, Start};
 use event_log::protocol::Protocol;
 
 use crate::label;
-use crate::load::{Experiment, LogExtras};
+use crate::load::Experiment;
 use crate::report::format::{bytes, count, significant};
 use crate::report::page::ReportPage;
 use crate::report::sheet::{Cell, SheetBuilder};
 
 /// Adds the manifest as a table.
-pub(super) fn add_section(experiment: &Experiment, extras: &LogExtras, page: &mut ReportPage) {
+pub(super) fn add_section(experiment: &Experiment, page: &mut ReportPage) {
     let manifest = &experiment.manifest;
     page.add_heading(2, "Manifest");
 
@@ -66,11 +66,11 @@ pub(super) fn add_section(experiment: &Experiment, extras: &LogExtras, page: &mu
         );
     }
 
-    if let Some(program) = &extras.node_program {
+    if let Some(program) = &experiment.manifest.node_program {
         add_row("program", program.name.clone());
         add_row("program SHA-256", program.sha256.clone());
     }
-    add_plan_rows(extras, &mut add_row);
+    add_plan_rows(experiment, &mut add_row);
 
     let sheet = SheetBuilder::new(rows)
         .add("what", "what", |(what, _)| Cell::text(what))
@@ -80,13 +80,13 @@ pub(super) fn add_section(experiment: &Experiment, extras: &LogExtras, page: &mu
 }
 
 /// Adds a row for each thing that the plan asks for, by calling `add_row` with the row's name and value.
-fn add_plan_rows(extras: &LogExtras, add_row: &mut dyn FnMut(&str, String)) {
-    let plan = extras.plan.as_released();
+fn add_plan_rows(experiment: &Experiment, add_row: &mut dyn FnMut(&str, String)) {
+    let plan = experiment.plan();
     if let Some(network) = &plan.network {
         add_row("network", network.to_string());
     }
     // An edge file gives the graph of neighbours for the nodes of a setting.
-    for summary in extras.plan.describe_edge_files() {
+    for summary in experiment.plan().describe_edge_files() {
         add_row("topology", summary);
     }
     if plan.cluster.start == Start::Preloaded {
@@ -97,7 +97,7 @@ fn add_plan_rows(extras: &LogExtras, add_row: &mut dyn FnMut(&str, String)) {
     add_row("sizes", sizes.join(", "));
 
     let events = &plan.events;
-    let payload = describe_payload(&extras.plan);
+    let payload = describe_payload(experiment.plan());
     add_row(
         "events",
         format!("{} per run{payload}, waited for {}", events.count, events.limit),
@@ -106,20 +106,18 @@ fn add_plan_rows(extras: &LogExtras, add_row: &mut dyn FnMut(&str, String)) {
     // The plan's own protocol is shown only if at least one setting runs Hearsay with it. Exclusive traffic overrides
     // the protocol's strategy, so that news travels only on the application's messages.
     let uses_plan_protocol = |setting: &Setting| {
-        extras.describe_program(&setting.name).is_none()
-            && *extras.plan.protocol(&setting.name) == plan.protocol
-            && !extras
-                .plan
-                .traffic(&setting.name)
+        experiment.describe_program(&setting.name).is_none()
+            && *experiment.plan().protocol_of(&setting.name) == plan.protocol
+            && !experiment
+                .plan()
+                .traffic_of(&setting.name)
                 .is_some_and(|traffic| traffic.exclusive)
     };
     if let Ok(config) = plan.protocol.config()
         && plan.settings.iter().any(uses_plan_protocol)
     {
-        // The plan of an old result may name a strategy that no longer exists. Such keys are kept in the text of the
-        // plan's `question`.
-        let (_, retired) = event_log::compat::manifest::split_question(plan);
-        let removed = retired.into_iter().find(|setting| setting.key == "strategy");
+        // The plan of a stored result may name a strategy that was removed.
+        let removed = plan.retired.iter().find(|retired| retired.key == "strategy");
         let strategy = removed.map_or_else(
             || format!("{:?}", config.strategy),
             |removed| format!("{} (removed)", removed.value),
@@ -143,21 +141,21 @@ fn add_plan_rows(extras: &LogExtras, add_row: &mut dyn FnMut(&str, String)) {
     }
 
     for setting in &plan.settings {
-        let text = describe_setting(&extras.plan, setting, extras.describe_program(&setting.name));
+        let text = describe_setting(experiment.plan(), setting, experiment.describe_program(&setting.name));
         add_row("setting", format!("{}: {text}", label::setting(plan, &setting.name)));
     }
 }
 
 /// Returns the words that follow the number of events and give their length, or nothing if they have no payload.
-fn describe_payload(plan: &ExtendedPlan) -> String {
+fn describe_payload(plan: &Plan) -> String {
     // A program's events are numbers, unless a sweep gives them a length.
-    let is_swept = |setting: &str| plan.payload_bytes(setting) != plan.events().payload_bytes;
-    let has_sweep = plan.settings().iter().any(|setting| is_swept(&setting.name));
+    let is_swept = |setting: &str| plan.payload_bytes_of(setting) != plan.events.payload_bytes;
+    let has_sweep = plan.settings.iter().any(|setting| is_swept(&setting.name));
     let lengths: BTreeSet<u32> = plan
-        .settings()
+        .settings
         .iter()
-        .filter(|setting| has_sweep || plan.program(&setting.name).is_none())
-        .map(|setting| plan.payload_bytes(&setting.name))
+        .filter(|setting| has_sweep || plan.program_of(&setting.name).is_none())
+        .map(|setting| plan.payload_bytes_of(&setting.name))
         .collect();
 
     if lengths.is_empty() {
@@ -168,7 +166,7 @@ fn describe_payload(plan: &ExtendedPlan) -> String {
 }
 
 /// Describes a setting in one line: its faults, and any network, protocol, program, traffic or origin of its own.
-fn describe_setting(plan: &ExtendedPlan, setting: &Setting, program: Option<String>) -> String {
+fn describe_setting(plan: &Plan, setting: &Setting, program: Option<String>) -> String {
     let name = &setting.name;
     let mut parts = plan.describe_faults(name);
     if parts.is_empty() {
@@ -176,13 +174,13 @@ fn describe_setting(plan: &ExtendedPlan, setting: &Setting, program: Option<Stri
     }
 
     parts.extend(setting.network.as_ref().map(|network| format!("network: {network}")));
-    let protocol = plan.protocol(name);
-    if *protocol != plan.as_released().protocol && program.is_none() {
+    let protocol = plan.protocol_of(name);
+    if *protocol != plan.protocol && program.is_none() {
         parts.push(format!("protocol: {}", describe_protocol(protocol)));
     }
     parts.extend(program.map(|program| format!("program: {program}")));
-    parts.extend(plan.traffic(name).map(|traffic| format!("traffic: {traffic}")));
-    parts.extend(plan.origin(name).map(|origin| format!("origin: {origin}")));
+    parts.extend(plan.traffic_of(name).map(|traffic| format!("traffic: {traffic}")));
+    parts.extend(plan.origin_of(name).map(|origin| format!("origin: {origin}")));
 
     parts.join("; ")
 }

@@ -5,13 +5,7 @@ use std::fmt::Write as _;
 use crate::report::document::{Block, Report, ReportLayout, Table};
 
 /// Writes `report` as Markdown. Figures are linked as `plots/NAME.svg`.
-#[must_use]
-pub fn render(report: &Report) -> String {
-    render_with_layout(report, &ReportLayout::default())
-}
-
-/// Same as [`render`], with links to the files of the tables.
-pub(super) fn render_with_layout(report: &Report, layout: &ReportLayout) -> String {
+pub(super) fn render(report: &Report, layout: &ReportLayout) -> String {
     let mut out = format!("# {}\n", escape(&report.title));
     for (index, block) in report.blocks.iter().enumerate() {
         out.push('\n');

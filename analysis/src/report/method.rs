@@ -5,15 +5,14 @@
 
 use event_log::plan::Backend;
 
-use crate::load::LogExtras;
 use crate::report::document::Block;
 use crate::report::format::{NEVER, significant};
 use crate::report::labels::run_label;
 use crate::report::page::ReportPage;
 use crate::study::Study;
 
-/// Adds the section on clocks, statistics and joining. `extras` tells which program the nodes of each run ran.
-pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
+/// Adds the section on clocks, statistics and joining.
+pub(super) fn add_section(study: &Study, page: &mut ReportPage) {
     let experiment = &study.experiment;
     page.add_heading(2, "Clock and method");
 
@@ -47,12 +46,12 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPa
         crate::metrics::times::REPLICATES
     ));
 
-    if extras.plan.has_programs() && experiment.manifest.backend == Backend::Sim {
+    if study.experiment.plan().has_programs() && experiment.manifest.backend == Backend::Sim {
         page.add_text(
             "A program's receipt is stamped when the program announces the event. In virtual time, its own work takes \
              no time.",
         );
-    } else if extras.plan.has_programs() {
+    } else if study.experiment.plan().has_programs() {
         page.add_text(
             "A program does not stamp its receipts. The adapter at its node does, when the program announces an event \
              or lists it in the response to a read, so the times include the program's own work.",
@@ -63,7 +62,7 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPa
     let joins: Vec<String> = experiment
         .runs
         .iter()
-        .filter(|run| extras.has_membership(&run.key.setting))
+        .filter(|run| study.experiment.has_membership(&run.key.setting))
         .flat_map(|run| run.converged.iter().map(move |converged| (run, converged)))
         .map(|(run, converged)| {
             format!(

@@ -40,7 +40,6 @@ pub use self::document::{Block, Report, Table};
 pub use self::page::{Options, ReportError};
 use crate::export;
 use crate::report::page::ReportPage;
-use crate::result::StudySupplement;
 use crate::study::Study;
 
 /// Writes the report of `study` into `folder`: `report.html`, `report.md`, `plots/`, `tables/`, `curves.csv`,
@@ -52,19 +51,8 @@ use crate::study::Study;
 ///
 /// # Errors
 /// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
-pub fn write(study: &Study, folder: &Path) -> Result<PathBuf, ReportError> {
-    write_with(study, &StudySupplement::from_study(study), folder, Options::default())
-}
-
-/// Same as [`write()`], but with `options` for the files, and with the data in `supplement` that a `Study` lacks, such
-/// as the times of simulated clusters.
-pub(crate) fn write_with(
-    study: &Study,
-    supplement: &StudySupplement,
-    folder: &Path,
-    options: Options,
-) -> Result<PathBuf, ReportError> {
-    let page = sections::build_page(study, supplement)?;
+pub fn write(study: &Study, folder: &Path, options: Options) -> Result<PathBuf, ReportError> {
+    let page = sections::build_page(study)?;
     let html_path = page.write(sections::title(study), folder, "report", options)?;
 
     let write_csv = |name: &str, export: &dyn Fn(&Path) -> Result<(), csv::Error>| {
@@ -72,13 +60,9 @@ pub(crate) fn write_with(
         export(&path).map_err(|source| ReportError::Csv { path: path.display().to_string(), source })
     };
     // `options.names` says whether to escape names that a spreadsheet would take for formulas.
-    write_csv("curves.csv", &|path| export::curves_with(study, path, options.names))?;
-    write_csv("times.csv", &|path| {
-        export::write_times(study, &supplement.timely, path, options.names)
-    })?;
-    write_csv("departures.csv", &|path| {
-        export::write_departures(study, &supplement.departed, path, options.names)
-    })?;
+    write_csv("curves.csv", &|path| export::curves(study, path, options.names))?;
+    write_csv("times.csv", &|path| export::times(study, path, options.names))?;
+    write_csv("departures.csv", &|path| export::departures(study, path, options.names))?;
 
     Ok(html_path)
 }

@@ -4,7 +4,7 @@
 //! The measured times are compared with the *band*, the range in which 95 % of simulated clusters with the same plan
 //! lie. A row is marked if it is beyond the *limits of chance*, which are at least as wide as the band.
 //!
-//! The data come from the `StudySupplement`, which has the bands, and a `ClusterGroup` for each size and setting.
+//! The data come from the `Study`, which has the bands, and a `ClusterGroup` for each size and setting.
 //! A *program* is other software that the nodes run instead of Hearsay. `published` sets the results of papers beside
 //! the measured ones.
 
@@ -18,9 +18,9 @@ use crate::plot::{Figure, PlotError, quantity};
 use crate::report::format::{ms, significant};
 use crate::report::page::ReportPage;
 use crate::report::sheet::{Cell, Sheet, SheetBuilder};
-use crate::result::StudySupplement;
 use crate::simulated::FALSE_ALARM_RATE;
 use crate::stats::Interval;
+use crate::study::Study;
 
 /// Limits the curves in the figure of informed nodes: it shows at most this many sizes of the first setting, and this
 /// many other settings. A figure that compares settings shows at most twice this number of them.
@@ -28,16 +28,16 @@ const SERIES_MAX: usize = 4;
 
 /// Draws informed nodes against time, and time against N. Returns no figures if the experiment has no events, and only
 /// the first if no time was reached.
-pub(super) fn figures(supplement: &StudySupplement) -> Result<Vec<Figure>, PlotError> {
-    let groups = &supplement.groups;
+pub(super) fn figures(study: &Study) -> Result<Vec<Figure>, PlotError> {
+    let groups = &study.groups;
     if groups.is_empty() {
         return Ok(Vec::new());
     }
 
-    let series = |group| OverviewSeries { group, band: supplement.band(&group.key) };
+    let series = |group| OverviewSeries { group, band: study.band(&group.key) };
     let first_setting: Vec<&ClusterGroup> = groups.iter().filter(|group| group.setting == 0).collect();
     let largest = largest_of_each_setting(groups);
-    let shown: Vec<&ClusterGroup> = if supplement.compares_settings() {
+    let shown: Vec<&ClusterGroup> = if study.compares_settings() {
         largest.into_iter().take(2 * SERIES_MAX).collect()
     } else {
         let largest_sizes = &first_setting[first_setting.len().saturating_sub(SERIES_MAX)..];
@@ -61,19 +61,15 @@ pub(super) fn figures(supplement: &StudySupplement) -> Result<Vec<Figure>, PlotE
 
 /// Adds a row with the figures of `quantities`, except those that the page already has further up.
 pub(super) fn add_quantity_figures(
-    supplement: &StudySupplement,
+    study: &Study,
     quantities: &[Quantity<'_>],
     page: &mut ReportPage,
 ) -> Result<(), PlotError> {
     let mut figures: Vec<Figure> = Vec::new();
     for &wanted in quantities {
-        let name = quantity::file_name(&supplement.extras.plan, wanted);
+        let name = quantity::file_name(study.experiment.plan(), wanted);
         if !page.has_figure(&name) && figures.iter().all(|figure| figure.name != name) {
-            figures.extend(quantity::figure(
-                &supplement.extras.plan,
-                &supplement.observations,
-                wanted,
-            )?);
+            figures.extend(quantity::figure(study.experiment.plan(), &study.observations, wanted)?);
         }
     }
 
@@ -83,44 +79,28 @@ pub(super) fn add_quantity_figures(
 
 /// Starts a table with a row for each size and setting that `is_listed` selects. Its CSV file also has the series and
 /// the number of a sweep, so that the file is enough to draw the figures again.
-pub(super) fn group_sheet(
-    supplement: &StudySupplement,
-    is_listed: fn(&Observations) -> bool,
-) -> SheetBuilder<&Observations> {
-    let plan = &supplement.extras.plan;
+pub(super) fn group_sheet(study: &Study, is_listed: fn(&Observations) -> bool) -> SheetBuilder<&Observations> {
+    let plan = study.experiment.plan();
     let point = |group: &Observations| plan.sweep_point(&group.key.setting);
 
-    SheetBuilder::new(
-        supplement
-            .observations
-            .iter()
-            .filter(|group| is_listed(group))
-            .collect(),
-    )
-    .add("N", "size", |group| Cell::integer(group.key.size as usize))
-    .add("setting", "setting", |group| {
-        Cell::text(&group.key.setting).shown_as(&label::setting(plan.as_released(), &group.key.setting))
-    })
-    .add("", "series", |group| {
-        Cell::maybe(point(group), |point| Cell::text(&point.series))
-    })
-    .add("", "number", |group| {
-        Cell::optional(point(group).and_then(|point| point.number))
-    })
+    SheetBuilder::new(study.observations.iter().filter(|group| is_listed(group)).collect())
+        .add("N", "size", |group| Cell::integer(group.key.size as usize))
+        .add("setting", "setting", |group| {
+            Cell::text(&group.key.setting).shown_as(&label::setting(plan, &group.key.setting))
+        })
+        .add("", "series", |group| {
+            Cell::maybe(point(group), |point| Cell::text(&point.series))
+        })
+        .add("", "number", |group| {
+            Cell::optional(point(group).and_then(|point| point.number))
+        })
 }
 
 /// Returns the table with a row for each size and setting. Optional columns are hidden if they would be empty.
-pub(super) fn summary_sheet(supplement: &StudySupplement) -> Sheet {
-    let groups = &supplement.groups;
-    let banded_rows = groups
-        .iter()
-        .filter(|group| supplement.band(&group.key).is_some())
-        .count();
-    let limits = |group: &ClusterGroup| {
-        supplement
-            .band(&group.key)?
-            .chance_limits(group.clusters.len(), banded_rows)
-    };
+pub(super) fn summary_sheet(study: &Study) -> Sheet {
+    let groups = &study.groups;
+    let banded_rows = groups.iter().filter(|group| study.band(&group.key).is_some()).count();
+    let limits = |group: &ClusterGroup| study.band(&group.key)?.chance_limits(group.clusters.len(), banded_rows);
 
     let tail_head = match groups.iter().filter(|group| group.has_percentile()).count() {
         0 => "slowest, ms",
@@ -128,7 +108,7 @@ pub(super) fn summary_sheet(supplement: &StudySupplement) -> Sheet {
         _ => "99 % or slowest, ms",
     };
     // An empty heading hides a column in the report, but keeps it in the CSV file.
-    let cost_head = |head: &'static str| if shows_cost(supplement) { head } else { "" };
+    let cost_head = |head: &'static str| if shows_cost(study) { head } else { "" };
 
     SheetBuilder::new(groups.iter().collect())
         .add("N", "size", |row| Cell::integer(row.key.size as usize))
@@ -144,7 +124,7 @@ pub(super) fn summary_sheet(supplement: &StudySupplement) -> Sheet {
             Cell::new(ms(row.tail_ms()), &[row.tail_ms(), percentile])
         })
         .add_if_any("simulated, ms", "simulated_low_ms simulated_high_ms", |row| {
-            Cell::maybe(supplement.band(&row.key), |band| range_cell(band.all_know))
+            Cell::maybe(study.band(&row.key), |band| range_cell(band.all_know))
         })
         .add_if_any("band", "band", |row| {
             Cell::maybe(limits(row), |limits| band_cell(row.all_know_ms(), limits))
@@ -171,11 +151,9 @@ pub(super) fn summary_sheet(supplement: &StudySupplement) -> Sheet {
         .add_if_any("messages/event", "messages_per_event", |row| {
             Cell::optional(row.cost.messages_per_event)
         })
-        .add(
-            if supplement.has_programs() { "program" } else { "" },
-            "program",
-            |row| Cell::text(row.program.as_deref().unwrap_or("Hearsay")),
-        )
+        .add(if study.has_programs() { "program" } else { "" }, "program", |row| {
+            Cell::text(row.program.as_deref().unwrap_or("Hearsay"))
+        })
         // The next two columns have values only if the median event finished in some of the clusters, but not in all.
         .add_if_any("finished clusters", "finished_clusters", |row| {
             Cell::maybe(row.partly_finished(), |finished| Cell::integer(finished.count))
@@ -188,8 +166,8 @@ pub(super) fn summary_sheet(supplement: &StudySupplement) -> Sheet {
 
 /// Returns true if the table shows the datagrams and bytes that the nodes sent. A plan that varies one key with
 /// `[sweep]`, and runs only Hearsay, shows them in a table of its own instead.
-fn shows_cost(supplement: &StudySupplement) -> bool {
-    supplement.has_programs() || (supplement.compares_settings() && supplement.extras.plan.extensions.sweep.is_none())
+fn shows_cost(study: &Study) -> bool {
+    study.has_programs() || (study.compares_settings() && study.experiment.plan().swept_key.is_none())
 }
 
 /// Returns a cell that shows an interval as "low–high". A negative lower end is raised to 0.
@@ -219,8 +197,8 @@ fn band_cell(value: f64, limits: Interval) -> Cell {
 }
 
 /// Returns the paragraph that explains the table. It also says why the band or the intervals are missing, if they are.
-pub(super) fn explanation(supplement: &StudySupplement) -> String {
-    let groups = &supplement.groups;
+pub(super) fn explanation(study: &Study) -> String {
+    let groups = &study.groups;
     let mut text = format!(
         "\"All know\" is a cluster's median time until every node that stayed and was awake knew an event; of several \
          clusters, their mean. An event that a node still lacked at the plan's limit counts as infinitely slow. \
@@ -237,7 +215,7 @@ pub(super) fn explanation(supplement: &StudySupplement) -> String {
     if groups.iter().any(|group| group.partly_finished().is_some()) {
         text.push_str("The last two columns leave out the clusters whose median event was unfinished. ");
     }
-    if shows_cost(supplement) {
+    if shows_cost(study) {
         text.push_str(
             "Datagrams and bytes are those that one node sent, including what a loss dropped at the sender. ",
         );
@@ -248,10 +226,10 @@ pub(super) fn explanation(supplement: &StudySupplement) -> String {
 
     let clusters = groups
         .iter()
-        .filter_map(|group| supplement.band(&group.key))
+        .filter_map(|group| study.band(&group.key))
         .map(|band| band.clusters.len())
         .min();
-    text + &match (&supplement.simulated, clusters) {
+    text + &match (&study.simulated, clusters) {
         (Err(absent), _) => absent.to_string(),
         (Ok(_), None) => {
             "There is no band of simulated clusters: simulated.csv has other sizes or settings.".to_owned()

@@ -14,9 +14,8 @@ use crate::report::document::{Block, Report, ReportLayout};
 use crate::report::sheet::{CsvValue, Sheet};
 use crate::report::{html, markdown};
 
-/// Choices for the files of a report. Begin with the default, and set the fields that should differ.
+/// Choices for the files of a report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// Shows or omits the title in each figure's file.
     pub titles: Titles,
@@ -165,11 +164,8 @@ impl ReportPage {
             write_file(name, event_log::sheet::write(&written))?;
         }
 
-        write_file(
-            &format!("{stem}.md"),
-            markdown::render_with_layout(&report, &self.layout),
-        )?;
-        write_file(&format!("{stem}.html"), html::render_with_layout(&report, &self.layout))
+        write_file(&format!("{stem}.md"), markdown::render(&report, &self.layout))?;
+        write_file(&format!("{stem}.html"), html::render(&report, &self.layout))
     }
 }
 

@@ -3,18 +3,14 @@
 //!
 //! This module also builds the table with the headline numbers of each *run*, the measurement of one setting (a variant
 //! of the experiment) on one cluster.
-//!
-//! `StudySupplement` and its `LogExtras` hold what a `Study` lacks, such as the statistics over clusters, the times of
-//! simulated clusters, and the keys of the plan that `Plan` has no field for.
 
-use crate::load::{Experiment, LogExtras, Run};
+use crate::load::Experiment;
 use crate::metrics::RunMetrics;
-use crate::metrics::timely::TimelyDeliveries;
 use crate::metrics::times::SHARE_NAMES;
 use crate::metrics::traffic::TrafficSummary;
 use crate::plot::PlotError;
 use crate::report::delivery::reliability;
-use crate::report::document::{Block, Report, Table};
+use crate::report::document::{Block, Report};
 use crate::report::format::{NEVER, count, ms, or_none};
 use crate::report::labels::setting_label;
 use crate::report::overview::published;
@@ -23,20 +19,17 @@ use crate::report::sheet::{Cell, Sheet, SheetBuilder};
 use crate::report::{
     answer, cost, delivery, detection, faults, growth, manifest, method, overview, sentence, spread, sweep, warnings,
 };
-use crate::result::StudySupplement;
 use crate::stats::median;
 use crate::study::{Study, pooled_times, runs_by_size};
 
-/// Builds the report from `study` alone. The report that [`Analysis`](crate::result::Analysis) writes also has the
-/// times of simulated clusters, the idle traffic, and the counters of the reflector, which injects faults in the
-/// network.
+/// Builds the contents of the report.
 ///
 /// # Errors
 /// Fails if a figure cannot be drawn.
 pub fn report(study: &Study) -> Result<Report, PlotError> {
     Ok(Report {
         title: title(study),
-        blocks: build_page(study, &StudySupplement::from_study(study))?.blocks,
+        blocks: build_page(study)?.blocks,
     })
 }
 
@@ -45,21 +38,20 @@ pub(super) fn title(study: &Study) -> String {
 }
 
 /// Builds all sections of the report, in order.
-pub(super) fn build_page(study: &Study, supplement: &StudySupplement) -> Result<ReportPage, PlotError> {
-    let mut page = build_first_screen(study, supplement)?;
-    let extras = &supplement.extras;
-    answer::add_section(supplement, &mut page)?;
-    reliability::add_section(supplement, &mut page)?;
-    faults::add_section(study, supplement, &mut page);
-    cost::add_section(study, supplement, &mut page);
-    detection::add_section(study, supplement, &mut page)?;
-    delivery::add_section(study, extras, &mut page);
+pub(super) fn build_page(study: &Study) -> Result<ReportPage, PlotError> {
+    let mut page = build_first_screen(study)?;
+    answer::add_section(study, &mut page)?;
+    reliability::add_section(study, &mut page)?;
+    faults::add_section(study, &mut page);
+    cost::add_section(study, &mut page);
+    detection::add_section(study, &mut page)?;
+    delivery::add_section(study, &mut page);
     spread::add_applications_section(study, &mut page)?;
 
     page.layout.appendix = Some(page.blocks.len());
     page.add_heading(2, "Headline numbers of each run");
-    page.blocks.push(Block::List(appendix_summary(study, extras)));
-    page.add_table("runs", runs_sheet(study, extras, &supplement.timely));
+    page.blocks.push(Block::List(appendix_summary(study)));
+    page.add_table("runs", runs_sheet(study));
     page.add_text(
         "Times are medians over the events of a run, milliseconds from the event's start at its origin until that \
          share of the nodes was informed (nodes that were in the cluster and awake throughout), even after the wait \
@@ -68,75 +60,63 @@ pub(super) fn build_page(study: &Study, supplement: &StudySupplement) -> Result<
          the end; \"in time\" counts neither.",
     );
 
-    growth::add_section(study, extras, &mut page)?;
+    growth::add_section(study, &mut page)?;
     spread::add_curves_section(study, &mut page)?;
-    spread::add_paths_section(study, extras, &mut page)?;
-    method::add_section(study, extras, &mut page);
-    manifest::add_section(&study.experiment, extras, &mut page);
+    spread::add_paths_section(study, &mut page)?;
+    method::add_section(study, &mut page);
+    manifest::add_section(&study.experiment, &mut page);
     Ok(page)
 }
 
 /// Builds the top of the report: the question, the result, the warnings, the main figures and the summary table.
-fn build_first_screen(study: &Study, supplement: &StudySupplement) -> Result<ReportPage, PlotError> {
+fn build_first_screen(study: &Study) -> Result<ReportPage, PlotError> {
     let mut page = ReportPage::default();
     // `answer` addresses the laboratory's research question: can gossip inform N nodes in O(log log N) rounds?
-    if answer::is_relevant(supplement) {
+    if answer::is_relevant(study) {
         page.add_text(&answer::text());
     }
 
-    let question = &study.experiment.manifest.plan.question;
+    let question = study.experiment.plan().question_with_retired_keys();
     if !question.is_empty() {
         page.add_text(&format!("Question: {question}"));
     }
 
     page.layout.result = Some(page.blocks.len());
-    page.add_text(&sentence::result_sentence(supplement));
+    page.add_text(&sentence::result_sentence(study));
 
-    let mut figures = overview::figures(supplement)?;
-    let simulated = supplement.simulated_fanouts();
+    let mut figures = overview::figures(study)?;
+    let simulated = study.simulated_fanouts();
     if let Some(summary) = answer::fanouts::summary(simulated) {
         page.add_text(&summary);
         let backend = study.experiment.manifest.backend;
-        figures.push(answer::fanouts::figure(simulated, supplement, backend)?);
-    } else if answer::is_relevant(supplement) {
+        figures.push(answer::fanouts::figure(simulated, study, backend)?);
+    } else if answer::is_relevant(study) {
         figures.push(answer::figure()?);
     }
 
-    let warnings = warnings::collect_warnings(study, supplement);
+    let warnings = warnings::collect_warnings(study);
     page.layout.warnings = page.blocks.len()..page.blocks.len() + warnings.len();
     page.blocks.extend(warnings.into_iter().map(Block::Warning));
 
-    published::add_section(supplement, &mut page)?;
-    sweep::add_section(supplement, &mut page)?;
+    published::add_section(study, &mut page)?;
+    sweep::add_section(study, &mut page)?;
     page.add_figure_row(figures);
     // A group consists of the measured clusters of one setting and size.
-    if !supplement.groups.is_empty() {
-        page.add_table("summary", overview::summary_sheet(supplement));
-        page.add_text(&overview::explanation(supplement));
+    if !study.groups.is_empty() {
+        page.add_table("summary", overview::summary_sheet(study));
+        page.add_text(&overview::explanation(study));
     }
 
     page.add_text(&provenance(
         &study.experiment,
-        supplement.extras.external_nodes.as_deref(),
+        study.experiment.manifest.awaited.as_deref(),
     ));
     Ok(page)
 }
 
-/// Returns the name of a run in tables.
-#[must_use]
-pub fn run_name(run: &Run) -> String {
-    format!("N = {} · {}", run.key.size, run.key.setting)
-}
-
-/// Returns the headline table with one row per run.
-#[must_use]
-pub fn headline(study: &Study) -> Table {
-    let extras = LogExtras::without_extensions(&study.experiment.manifest);
-    runs_sheet(study, &extras, &TimelyDeliveries::of_all_runs(&study.experiment)).table
-}
-
-/// Returns the headline numbers of each run. `timely` has an entry for each run.
-pub(super) fn runs_sheet(study: &Study, extras: &LogExtras, timely: &[TimelyDeliveries]) -> Sheet {
+/// Returns the headline numbers of each run.
+pub(super) fn runs_sheet(study: &Study) -> Sheet {
+    let timely = &study.timely;
     let runs = study.experiment.runs.iter().zip(&study.metrics);
     let runs: Vec<_> = runs
         .zip(timely)
@@ -186,12 +166,12 @@ pub(super) fn runs_sheet(study: &Study, extras: &LogExtras, timely: &[TimelyDeli
             traffic_cell(metrics, |sent| sent.bytes_per_event)
         })
         .add("crashes found", "crashes_found crashes", |(run, metrics, _)| {
-            Cell::maybe(detection::run_detection(extras, run, metrics), |detected| {
+            Cell::maybe(detection::run_detection(&study.experiment, run, metrics), |detected| {
                 Cell::part_of(detected.crashes_found(), detected.crashes.len())
             })
         })
         .add("false deaths", "false_deaths", |(run, metrics, _)| {
-            Cell::maybe(detection::run_detection(extras, run, metrics), |detected| {
+            Cell::maybe(detection::run_detection(&study.experiment, run, metrics), |detected| {
                 Cell::integer(detected.false_deaths_awake())
             })
         })
@@ -220,7 +200,7 @@ fn provenance(experiment: &Experiment, external_nodes: Option<&str>) -> String {
 
 /// Returns the summary at the start of the appendix: an item on exactly-once delivery, one on failure detection, and
 /// one for each setting on how its time grows with N.
-fn appendix_summary(study: &Study, extras: &LogExtras) -> Vec<String> {
+fn appendix_summary(study: &Study) -> Vec<String> {
     let metrics = &study.metrics;
     let with_events: Vec<&RunMetrics> = metrics.iter().filter(|metrics| metrics.delivery.events > 0).collect();
     let sum = |field: fn(&RunMetrics) -> u64| metrics.iter().map(field).sum::<u64>();
@@ -238,7 +218,7 @@ fn appendix_summary(study: &Study, extras: &LogExtras) -> Vec<String> {
         count(sum(|m| m.delivery.missed())),
         count(sum(|m| m.delivery.duplicates))
     )];
-    lines.extend(detection::summary(study, extras));
+    lines.extend(detection::summary(study));
 
     for setting in &study.settings {
         let sizes: Vec<(u32, &[usize])> = runs_by_size(&study.experiment, &setting.runs).collect();

@@ -1,7 +1,7 @@
 //! States the result of an experiment in words, for the top of the report and for the terminal.
 //!
 //! A `ClusterGroup` holds all clusters of one size under one setting (a variant of the experiment). An event is
-//! *unfinished* if a node still lacked it at the plan's time limit. The `StudySupplement` lists these groups, ordered
+//! *unfinished* if a node still lacked it at the plan's time limit. The `Study` lists these groups, ordered
 //! by setting and then by size.
 //!
 //! A group's `all_know_ms` is the median time until all nodes knew an event, averaged over its clusters. It is infinite
@@ -10,7 +10,7 @@
 use crate::clusters::{ClusterGroup, largest_of_each_setting};
 use crate::label::DEFAULT_SETTING;
 use crate::report::format::{count, ms};
-use crate::result::StudySupplement;
+use crate::study::Study;
 
 /// The maximum number of items in the list of settings with unfinished events. If there are more settings, the last
 /// item counts the rest.
@@ -21,8 +21,8 @@ const SETTINGS_NAMED_MAX: usize = 4;
 ///
 /// If the settings are alternatives to be compared, the fastest other setting is named if it is faster than the first
 /// setting, and the slowest one only if it is not.
-pub(super) fn result_sentence(supplement: &StudySupplement) -> String {
-    let groups = &supplement.groups;
+pub(super) fn result_sentence(study: &Study) -> String {
+    let groups = &study.groups;
     let first_setting: Vec<&ClusterGroup> = groups.iter().filter(|group| group.setting == 0).collect();
     let (Some(smallest), Some(largest)) = (first_setting.first(), first_setting.last()) else {
         return "There is no result: the log has no events.".to_owned();
@@ -57,11 +57,10 @@ pub(super) fn result_sentence(supplement: &StudySupplement) -> String {
         text.push_str(&format!(" {} {}", reach_verb(largest), describe_outcome(largest)));
     }
 
-    let is_faster =
-        |other: &&&ClusterGroup| supplement.compares_settings() && other.all_know_ms() < largest.all_know_ms();
+    let is_faster = |other: &&&ClusterGroup| study.compares_settings() && other.all_know_ms() < largest.all_know_ms();
     let fastest = others.first().filter(is_faster);
     // A sweep often has several settings without a time, and a second one of them would say nothing new.
-    let is_sweep = supplement.extras.plan.extensions.sweep.is_some();
+    let is_sweep = study.experiment.plan().swept_key.is_some();
     let has_news = !is_sweep || largest.all_know_ms().is_finite();
     let slowest = others.last().filter(|other| has_news && !is_faster(other));
     for other in fastest.into_iter().chain(slowest) {
@@ -85,8 +84,8 @@ pub(super) fn result_sentence(supplement: &StudySupplement) -> String {
     }
     let lost = sum(|group| group.lost_to_sleepers);
     if lost > 0 {
-        let were_unawake = if supplement.extras.has_pauses() {
-            format!("were {}", supplement.extras.unawake_word())
+        let were_unawake = if study.experiment.has_pauses() {
+            format!("were {}", study.experiment.unawake_word())
         } else {
             "slept".to_owned()
         };

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use plotters::style::RGBColor;
 
 use crate::curves::Curve;
-use crate::load::{LogExtras, Run};
+use crate::load::Run;
 use crate::metrics::paths::{Paths, VIAS};
 use crate::plot::spread::{Overlay, RunSpread};
 use crate::plot::style::{QUALITATIVE, qualitative, sequential};
@@ -203,15 +203,16 @@ fn add_side_by_side(study: &Study, page: &mut ReportPage) -> Result<(), PlotErro
 }
 
 /// Adds the section on which kinds of message brought the events to the nodes, and over how many hops. It covers only
-/// the settings that ran Hearsay. `extras` tells which settings ran another program.
-pub(super) fn add_paths_section(study: &Study, extras: &LogExtras, page: &mut ReportPage) -> Result<(), PlotError> {
+/// the settings that ran Hearsay.
+pub(super) fn add_paths_section(study: &Study, page: &mut ReportPage) -> Result<(), PlotError> {
     let settings: Vec<_> = study
         .settings
         .iter()
-        .filter(|setting| extras.describe_program(&setting.name).is_none())
+        .filter(|setting| study.experiment.describe_program(&setting.name).is_none())
         .collect();
     let is_hearsay = |run: usize| {
-        extras
+        study
+            .experiment
             .describe_program(&study.experiment.runs[run].key.setting)
             .is_none()
     };

@@ -2,7 +2,7 @@
 //! several values. They show time and cost against the value of the first key.
 //!
 //! A *series* is a setting as the plan's file states it, with the value of the second key if there is one. The data
-//! come from the `StudySupplement`, which has the plan, and a `ClusterGroup` for each cluster size and setting.
+//! come from the `Study`, which has the plan, and a `ClusterGroup` for each cluster size and setting.
 
 use event_log::plan::RunKey;
 
@@ -14,20 +14,20 @@ use crate::report::delivery::reliability;
 use crate::report::overview::{add_quantity_figures, range_cell};
 use crate::report::page::ReportPage;
 use crate::report::sheet::{Cell, SheetBuilder};
-use crate::result::StudySupplement;
+use crate::study::Study;
 
 /// Adds the figures and the table, if the plan has a sweep.
-pub(super) fn add_section(supplement: &StudySupplement, page: &mut ReportPage) -> Result<(), PlotError> {
-    let plan = &supplement.extras.plan;
-    let groups = &supplement.groups;
+pub(super) fn add_section(study: &Study, page: &mut ReportPage) -> Result<(), PlotError> {
+    let plan = study.experiment.plan();
+    let groups = &study.groups;
     let keys: Vec<&RunKey> = groups.iter().map(|group| &group.key).collect();
-    let (Some(key), Some(trend)) = (&plan.extensions.sweep, Trend::across_sweep(plan, &keys)) else {
+    let (Some(key), Some(trend)) = (&plan.swept_key, Trend::across_sweep(plan, &keys)) else {
         return Ok(());
     };
 
     // Unfinished events have no time, so reliability may be all that the sweep has to show.
-    if supplement.has_unfinished_events() {
-        add_quantity_figures(supplement, &reliability::QUANTITIES, page)?;
+    if study.has_unfinished_events() {
+        add_quantity_figures(study, &reliability::QUANTITIES, page)?;
     }
     page.add_figure_row(figures(&trend, groups)?);
 

@@ -4,7 +4,6 @@
 use crate::report::document::Table;
 use crate::report::overview::published::PublishedComparison;
 use crate::report::{answer, overview, sections, sentence, warnings};
-use crate::result::StudySupplement;
 use crate::study::Study;
 
 /// Short column names for narrow terminals, in the order of the headline table.
@@ -34,19 +33,19 @@ const WARNINGS_SHOWN_MAX: usize = 10;
 /// The maximum number of repeated runs that the terminal lists one by one.
 const RUNS_SHOWN_MAX: usize = 100;
 
-/// Formats the headline table as text, with a line that explains the units.
+/// Formats the tables, the result and the warnings.
 #[must_use]
 pub fn render(study: &Study) -> String {
-    format_runs(sections::headline(study))
+    render_runs(study) + &render_first_screen(study)
 }
 
-/// Same as [`render`], but also uses `supplement`, the data that a `Study` does not hold. The rows of very many
+/// Formats the headline table, with a line that explains the units. The rows of very many
 /// repetitions are left out, because the summary that follows them has their statistics.
-pub(crate) fn render_runs(study: &Study, supplement: &StudySupplement) -> String {
-    let table = sections::runs_sheet(study, &supplement.extras, &supplement.timely).table;
+fn render_runs(study: &Study) -> String {
+    let table = sections::runs_sheet(study).table;
 
     let runs = table.rows.len();
-    let is_summarised = (1..runs).contains(&supplement.groups.len());
+    let is_summarised = (1..runs).contains(&study.groups.len());
     if runs > RUNS_SHOWN_MAX && is_summarised {
         return format!("{runs} runs, which tables/runs.csv lists one by one\n");
     }
@@ -66,32 +65,28 @@ fn format_runs(mut table: Table) -> String {
 }
 
 /// Formats the top of the report: the times by size and setting, the result, the answer to whether gossip can take
-/// O(log log N) rounds, the published results, and the warnings. `supplement` has the statistics over clusters, which
-/// `study` lacks.
-pub(crate) fn render_first_screen(study: &Study, supplement: &StudySupplement) -> String {
+/// O(log log N) rounds, the published results, and the warnings.
+fn render_first_screen(study: &Study) -> String {
     let mut out = String::from("\n");
-    if !supplement.groups.is_empty() {
-        out.push_str(&format!(
-            "{}\n",
-            render_table(&overview::summary_sheet(supplement).table)
-        ));
+    if !study.groups.is_empty() {
+        out.push_str(&format!("{}\n", render_table(&overview::summary_sheet(study).table)));
     }
 
-    out.push_str(&format!("{}\n", sentence::result_sentence(supplement)));
+    out.push_str(&format!("{}\n", sentence::result_sentence(study)));
     // The answer is shown only if the experiment measures how Hearsay's time grows with N.
-    if answer::is_relevant(supplement) {
+    if answer::is_relevant(study) {
         out.push_str(&format!("{}\n", answer::text()));
     }
-    if let Some(summary) = answer::fanouts::summary(supplement.simulated_fanouts()) {
+    if let Some(summary) = answer::fanouts::summary(study.simulated_fanouts()) {
         out.push_str(&format!("{summary}\n"));
     }
 
-    for comparison in PublishedComparison::all(supplement) {
+    for comparison in PublishedComparison::all(study) {
         let table = render_table(&comparison.sheet().table);
         out.push_str(&format!("\n{}\n{table}", comparison.verdict()));
     }
 
-    let warnings = warnings::collect_warnings(study, supplement);
+    let warnings = warnings::collect_warnings(study);
     for warning in warnings.iter().take(WARNINGS_SHOWN_MAX) {
         out.push_str(&format!("warning: {warning}\n"));
     }
@@ -106,7 +101,7 @@ pub(crate) fn render_first_screen(study: &Study, supplement: &StudySupplement) -
 }
 
 /// Formats the table with aligned columns.
-pub(crate) fn render_table(table: &Table) -> String {
+fn render_table(table: &Table) -> String {
     let char_count = |text: &str| text.chars().count();
     let widths: Vec<usize> = (0..table.head.len())
         .map(|column| {

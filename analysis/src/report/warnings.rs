@@ -1,13 +1,12 @@
 //! Collects the warnings that appear at the top of a report and on the terminal. They say that the log is incomplete,
 //! that a fault had little or no effect, or that something may have distorted the measurements.
 //!
-//! A run measures one setting (a variant of the experiment) on one cluster. `StudySupplement` and its `LogExtras` hold
-//! what a `Study` lacks, such as the planned runs, the deliveries made in time, and the times of simulated clusters.
+//! A run measures one setting (a variant of the experiment) on one cluster.
 
-use event_log::plan::{Action, Crash, ExtendedPlan, Place};
+use event_log::plan::{Action, Crash, Place, Plan};
 
 use crate::clusters::ClusterGroup;
-use crate::load::{LogExtras, Outcome, Run};
+use crate::load::{Experiment, Outcome, Run};
 use crate::metrics::RunMetrics;
 use crate::metrics::counters::NetworkCounts;
 use crate::metrics::exposure::FaultExposure;
@@ -16,7 +15,6 @@ use crate::metrics::quantities::Quantity;
 use crate::metrics::timely::TimelyDeliveries;
 use crate::report::format::{count, significant};
 use crate::report::labels::run_label;
-use crate::result::StudySupplement;
 use crate::simulated::NoBandReason;
 use crate::study::Study;
 
@@ -35,7 +33,7 @@ const UNTIMELY_RUNS_NAMED_MAX: usize = 3;
 
 /// Returns all warnings: first about the whole log, then about each size and setting, and then about each run. The
 /// notes on the log itself come last.
-pub(super) fn collect_warnings(study: &Study, supplement: &StudySupplement) -> Vec<String> {
+pub(super) fn collect_warnings(study: &Study) -> Vec<String> {
     let experiment = &study.experiment;
     let mut warnings = Vec::new();
 
@@ -46,8 +44,8 @@ pub(super) fn collect_warnings(study: &Study, supplement: &StudySupplement) -> V
         );
     }
 
-    let planned = supplement.extras.planned_runs.len();
-    if let Some(part) = supplement.extras.part {
+    let planned = study.experiment.planned_runs.len();
+    if let Some(part) = study.experiment.manifest.part {
         warnings.push(format!(
             "This is part {part}, with {} of the plan's {planned} runs. Join all parts with gossip-analysis merge.",
             experiment.runs.len()
@@ -60,19 +58,19 @@ pub(super) fn collect_warnings(study: &Study, supplement: &StudySupplement) -> V
     }
 
     // The band is the range in which 95 % of the simulated clusters lie. The report checks the real ones against it.
-    if let Err(NoBandReason::Unusable(reason)) = &supplement.simulated {
+    if let Err(NoBandReason::Unusable(reason)) = &study.simulated {
         warnings.push(reason.clone());
     }
 
-    warnings.extend(supplement.fanouts.as_ref().err().cloned());
+    warnings.extend(study.fanouts.as_ref().err().cloned());
 
-    warnings.extend(untimely_warnings(study, supplement));
-    for group in &supplement.groups {
-        warnings.extend(seldom_met_warnings(study, supplement, group));
+    warnings.extend(untimely_warnings(study));
+    for group in &study.groups {
+        warnings.extend(seldom_met_warnings(study, group));
     }
     for (run_index, (run, metrics)) in experiment.runs.iter().zip(&study.metrics).enumerate() {
         warnings.extend(run_warnings(study, run, metrics));
-        warnings.extend(distortion_warnings(study, supplement, run_index));
+        warnings.extend(distortion_warnings(study, run_index));
     }
 
     warnings.extend(experiment.notes.iter().cloned());
@@ -80,14 +78,14 @@ pub(super) fn collect_warnings(study: &Study, supplement: &StudySupplement) -> V
 }
 
 /// Warns of deliveries that were late or never made.
-fn untimely_warnings(study: &Study, supplement: &StudySupplement) -> Vec<String> {
-    let plan = &supplement.extras.plan;
+fn untimely_warnings(study: &Study) -> Vec<String> {
+    let plan = study.experiment.plan();
     let studies_reliability = |run: &Run| published_quantities(plan, run).any(Quantity::is_share);
     // In a study of reliability, missed deliveries are the result. Late ones still show that the limit is too short.
     let is_worth_a_warning = |(run, timely): &(&Run, &TimelyDeliveries)| {
         timely.late > 0 || (timely.in_time < timely.due && !studies_reliability(run))
     };
-    let runs = study.experiment.runs.iter().zip(&supplement.timely);
+    let runs = study.experiment.runs.iter().zip(&study.timely);
     let runs: Vec<(&Run, &TimelyDeliveries)> = runs.filter(is_worth_a_warning).collect();
 
     let describe = |runs: &[(&Run, &TimelyDeliveries)]| {
@@ -97,7 +95,7 @@ fn untimely_warnings(study: &Study, supplement: &StudySupplement) -> Vec<String>
             sum(|timely| timely.in_time),
             sum(|timely| timely.due),
             sum(|timely| timely.late),
-            plan.events().limit,
+            plan.events.limit,
             sum(|timely| timely.due - timely.in_time - timely.late)
         )
     };
@@ -116,8 +114,8 @@ fn untimely_warnings(study: &Study, supplement: &StudySupplement) -> Vec<String>
 }
 
 /// Returns the quantities of the published results that apply to `run`.
-fn published_quantities<'a>(plan: &'a ExtendedPlan, run: &'a Run) -> impl Iterator<Item = Quantity<'a>> {
-    let published = plan.extensions.published.iter();
+fn published_quantities<'a>(plan: &'a Plan, run: &'a Run) -> impl Iterator<Item = Quantity<'a>> {
+    let published = plan.published.iter();
     published
         .filter(|result| result.applies_to(plan, &run.key.setting))
         .filter_map(Quantity::of_published)
@@ -126,28 +124,23 @@ fn published_quantities<'a>(plan: &'a ExtendedPlan, run: &'a Run) -> impl Iterat
 /// Warns of faults that fewer than half of the events in `group` met, because the median then describes events that the
 /// fault did not affect. An event meets a fault if it spreads while the fault is in effect. Faults that differ only in
 /// their nodes and times are *alike*. They count together, but each of them must meet at least one event.
-fn seldom_met_warnings(study: &Study, supplement: &StudySupplement, group: &ClusterGroup) -> Vec<String> {
+fn seldom_met_warnings(study: &Study, group: &ClusterGroup) -> Vec<String> {
     let events = group.events.curves.len();
     let first_run = group.runs[0];
     let run = &study.experiment.runs[first_run];
     let studies_detection =
-        published_quantities(&supplement.extras.plan, run).any(|quantity| matches!(quantity, Quantity::Detection(_)));
+        published_quantities(study.experiment.plan(), run).any(|quantity| matches!(quantity, Quantity::Detection(_)));
 
     let mut warnings = Vec::new();
-    for (fault, exposure) in supplement.exposure[first_run].iter().enumerate() {
+    for (fault, exposure) in study.exposure[first_run].iter().enumerate() {
         // In a study of detection, the crashes are what is measured, and need not disturb any event.
         if studies_detection && matches!(run.action(fault as u32), Some(Action::Crash(_))) {
             continue;
         }
 
-        let sum = |field: fn(&FaultExposure) -> usize| {
-            group
-                .runs
-                .iter()
-                .map(|run| field(&supplement.exposure[*run][fault]))
-                .sum()
-        };
-        let others_alike = supplement.exposure[first_run]
+        let sum =
+            |field: fn(&FaultExposure) -> usize| group.runs.iter().map(|run| field(&study.exposure[*run][fault])).sum();
+        let others_alike = study.exposure[first_run]
             .iter()
             .filter(|other| other.first_alike == fault)
             .count()
@@ -263,7 +256,7 @@ fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
 
 /// Warns of a run's measurements that are complete but may mislead: a flood of suspicions, an unlikely number of
 /// losses, an overloaded machine, or problems of the reflector, which injects faults in the network.
-fn distortion_warnings(study: &Study, supplement: &StudySupplement, run_index: usize) -> Vec<String> {
+fn distortion_warnings(study: &Study, run_index: usize) -> Vec<String> {
     let run = &study.experiment.runs[run_index];
     let metrics = &study.metrics[run_index];
     let name = run_label(study, run);
@@ -291,11 +284,11 @@ fn distortion_warnings(study: &Study, supplement: &StudySupplement, run_index: u
         ));
     }
 
-    if let Some(overload) = Overload::detect(&study.experiment, &supplement.extras, run, metrics) {
+    if let Some(overload) = Overload::detect(&study.experiment, run, metrics) {
         warnings.push(format!("Run {name}: {}", overload_warning(overload)));
     }
 
-    let network = NetworkCounts::from_run(&study.experiment, &supplement.extras, run);
+    let network = NetworkCounts::from_run(&study.experiment, run);
     if let Some(network) = network.filter(|network| network.queue_dropped > 0) {
         warnings.push(format!(
             "Run {name}: the nodes dropped {} datagrams, because too many were waiting for the network's latency. The \
@@ -304,7 +297,7 @@ fn distortion_warnings(study: &Study, supplement: &StudySupplement, run_index: u
         ));
     }
 
-    warnings.extend(reflector_warnings(&supplement.extras, run).map(|text| format!("Run {name}: {text}")));
+    warnings.extend(reflector_warnings(&study.experiment, run).map(|text| format!("Run {name}: {text}")));
     warnings
 }
 
@@ -341,9 +334,9 @@ fn overload_warning(overload: Overload) -> String {
 
 /// Returns warnings if the reflector, which injects faults in the network, lost frames by itself or let packets bypass
 /// the faults.
-fn reflector_warnings(extras: &LogExtras, run: &Run) -> impl Iterator<Item = String> {
+fn reflector_warnings(experiment: &Experiment, run: &Run) -> impl Iterator<Item = String> {
     let counter = |name| {
-        extras
+        experiment
             .reflector_records
             .get(&run.index)?
             .counters
@@ -351,8 +344,11 @@ fn reflector_warnings(extras: &LogExtras, run: &Run) -> impl Iterator<Item = Str
             .filter(|value| **value > 0)
             .map(|value| count(*value))
     };
-    let faults = run.setting.as_ref().map_or(0, |setting| setting.faults.len() as u32);
-    let has_faults = (0..faults).any(|fault| extras.plan.place(&run.key.setting, fault) == Place::Network);
+    let plan = experiment.plan();
+    let has_faults = plan
+        .faults_of(&run.key.setting)
+        .iter()
+        .any(|fault| plan.place_of(fault) == Place::Network);
 
     let dropped = counter("frames_dropped")
         .map(|frames| format!("the reflector lost {frames} frames that no fault asked it to drop."));

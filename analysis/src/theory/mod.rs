@@ -1,15 +1,12 @@
-//! Predicts how fast gossip spreads, with models that have no fitted parameters. The report shows these predictions
+//! Predicts how fast gossip spreads, with a model that has no fitted parameters. The report shows these predictions
 //! beside the measured times.
 //!
-//! - [`chain`] models synchronous rounds on the complete graph as an exact Markov chain. It is a reference and a check,
-//!   and is never compared with an unsynchronised cluster.
-//! - [`phases`] models a fixed gossip interval in which each node calls at its own random phase, as real nodes do. It
-//!   gives the growth rate from an eigenvalue equation, and simulates the spread of an event node by node.
+//! [`phases`] models a fixed gossip interval in which each node calls at its own random phase, as real nodes do. It
+//! gives the growth rate from an eigenvalue equation, and simulates the spread of an event node by node.
 //!
 //! A prediction is made only for what the model of phases covers: any strategy with unsynchronised rounds, either
 //! without faults or with loss and delay at all nodes.
 
-pub mod chain;
 pub mod phases;
 
 use std::time::Duration;
@@ -26,10 +23,10 @@ use phases::{How, Model, Probes};
 /// # Errors
 /// Returns a sentence for the report that says why the model does not cover this setting.
 pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
-    // A plan of an earlier release may ask for behaviour that the protocol no longer has.
-    if let Some(removed) = event_log::compat::manifest::removed(plan) {
+    // The plan of a stored result may ask for behaviour that the protocol no longer has.
+    if let Some(removed) = plan.removed_behaviour() {
         return Err(format!(
-            "No prediction is drawn: {removed} was removed (see docs/compatibility.md)."
+            "No prediction is drawn: {removed} was removed (see docs/upgrading.md)."
         ));
     }
 
@@ -86,11 +83,11 @@ pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
 
     for fault in &setting.faults {
         let is_everywhere_from_start = fault.nodes == Nodes::All && fault.at.get().is_zero();
-        match fault.action() {
-            Ok(Action::Loss(loss)) if is_everywhere_from_start && model.loss == 0.0 => {
+        match fault.action {
+            Action::Loss(loss, _) if is_everywhere_from_start && model.loss == 0.0 => {
                 model.loss = loss.probability.value();
             }
-            Ok(Action::Delay(delay)) if is_everywhere_from_start && model.delay.is_none() => model.delay = Some(delay),
+            Action::Delay(delay) if is_everywhere_from_start && model.delay.is_none() => model.delay = Some(delay),
             _ => {
                 return Err(format!(
                     "No prediction is drawn for setting \"{}\": the model knows loss and delay at all nodes from the start, \

@@ -120,7 +120,7 @@ impl Model {
 
     /// Returns the mean one-way latency, milliseconds.
     #[must_use]
-    pub fn latency_ms(&self) -> f64 {
+    pub(crate) fn latency_ms(&self) -> f64 {
         self.delay.map_or(0.0, |delay| delay.mean.get().as_secs_f64() * 1e3)
     }
 
@@ -128,7 +128,7 @@ impl Model {
     /// probes. That time is T_g·ln 2 / x, where x is the rate from [`growth`]. Returns `None` if that rate does not
     /// exist, and for every strategy but push-pull with idle calls and a fixed fan-out.
     #[must_use]
-    pub fn doubling_ms(&self) -> Option<f64> {
+    pub(crate) fn doubling_ms(&self) -> Option<f64> {
         let (How::PushPull, true, Fanout::Fixed(fanout)) = (self.how, self.idle_calls, self.fanout) else {
             return None;
         };
@@ -184,7 +184,7 @@ impl Model {
 ///
 /// Returns `None` for ℓ ≥ ½, where an answer comes after the next call, for p = 1, and for k = 0.
 #[must_use]
-pub fn growth(fanout: u32, loss: f64, latency: f64) -> Option<f64> {
+pub(crate) fn growth(fanout: u32, loss: f64, latency: f64) -> Option<f64> {
     if !(0.0..0.5).contains(&latency) || !(0.0..1.0).contains(&loss) || fanout == 0 {
         return None;
     }

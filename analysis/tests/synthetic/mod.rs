@@ -50,6 +50,9 @@ pub fn manifest(plan: Plan) -> Manifest {
         started_ns: START,
         trace_hash: None,
         simulation: None,
+        part: None,
+        awaited: None,
+        node_program: None,
     }
 }
 
@@ -127,7 +130,7 @@ pub fn simulate(plan: &Plan) -> Script {
     let mut next_index = 0;
     let mut now = START;
 
-    for (run, key) in (0u32..).zip(plan.runs()) {
+    for (run, key) in (0u32..).zip(plan.runs().into_iter().map(|run| run.key)) {
         let joined = key.size - nodes.len() as u32;
         while nodes.len() < key.size as usize {
             let index = next_index;
@@ -225,22 +228,22 @@ impl SyntheticRun<'_> {
                 };
                 self.script.record_master(run, at, order);
 
-                match spec.action().expect("checked by the plan") {
-                    Action::Loss(spec) => loss = spec.probability.value(),
+                match spec.action {
+                    Action::Loss(spec, _) => loss = spec.probability.value(),
                     Action::Delay(spec) => delay = spec.mean.get().as_secs_f64() * 1e3,
                     Action::Sleep(spec) => sleeps.push((place, at, at + spec.duration.get().as_nanos() as u64)),
                     Action::Leave => leavers.push((place, at)),
                     Action::Crash(_) => killed.push((place, at)),
-                    Action::DropNext(_) | Action::Partition(_) | Action::Churn(_) => {
+                    _ => {
                         unimplemented!("not in the synthetic cluster")
                     }
                 }
 
-                if !matches!(spec.action(), Ok(Action::Crash(_) | Action::Leave)) {
+                if !matches!(spec.action, Action::Crash(_) | Action::Leave) {
                     self.script
                         .record_node(run, index, at + MS, RecordBody::FaultApplied { fault, active: true });
                 }
-                if let Ok(Action::Sleep(spec)) = spec.action() {
+                if let Action::Sleep(spec) = spec.action {
                     let wake = at + MS + spec.duration.get().as_nanos() as u64;
                     self.script
                         .record_node(run, index, wake, RecordBody::FaultApplied { fault, active: false });
@@ -281,6 +284,7 @@ impl SyntheticRun<'_> {
             Nodes::All => self.nodes.len(),
             Nodes::Random(count) => *count as usize,
             Nodes::Named(names) => names.len(),
+            Nodes::Share(_) => unimplemented!("not in the synthetic cluster"),
         }
     }
 

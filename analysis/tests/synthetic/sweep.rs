@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use event_log::manifest::{ExtendedManifest, Manifest, NodeProgram};
-use event_log::plan::{Backend, ExtendedPlan, Part, node_name};
+use event_log::manifest::{Manifest, NodeProgram};
+use event_log::plan::{Backend, Part, Plan, node_name};
 use event_log::record::{EventKey, RecordBody, Via};
 use tempfile::TempDir;
 
@@ -17,7 +17,7 @@ use super::{MS, START, Script, addr, manifest};
 /// Each cluster in the log is new, but reuses the node names, addresses, event keys and timestamps of the previous
 /// cluster, whose nodes never record a stop. A real log looks like this after a reboot.
 pub struct Sweep {
-    pub plan: ExtendedPlan,
+    pub plan: Plan,
     /// The part of the plan's runs that this log covers, if the plan was split with `--part`.
     pub part: Option<Part>,
     pub backend: Backend,
@@ -58,7 +58,7 @@ impl Sweep {
         let text = format!(
             "name = \"p\"\n{head}\n[cluster]\nsizes = [{size}]\n[events]\ncount = {events}\nlimit = \"1500ms\"\n{rest}"
         );
-        let plan = ExtendedPlan::parse("plan.toml", &text).expect("a plan");
+        let plan = Plan::parse("plan.toml", &text).expect("a plan");
         Self {
             plan,
             part: None,
@@ -92,7 +92,7 @@ impl Sweep {
         script.record_master(run, BEGIN, RecordBody::RunStarted { key, faults: Vec::new() });
         (0..size).for_each(|node| script.record_node(run, node, BEGIN, traffic(1_015)));
 
-        for index in 0..self.plan.plan.events.count {
+        for index in 0..self.plan.events.count {
             let event = EventKey::new(addr(0), index.into());
             script.record_node(
                 run,
@@ -151,10 +151,10 @@ impl Sweep {
     pub fn write(&self) -> PathBuf {
         let manifest = Manifest {
             backend: self.backend,
-            ..manifest(self.plan.plan.clone())
+            part: self.part,
+            node_program: self.node_program.clone(),
+            ..manifest(self.plan.clone())
         };
-        let mut manifest = ExtendedManifest::new(manifest, self.plan.extensions.clone(), self.part);
-        manifest.node_program.clone_from(&self.node_program);
 
         let lines = self
             .script

@@ -19,8 +19,9 @@ use criterion::{BenchmarkId, Criterion, Throughput, criterion_group};
 use foca::{
     Codec, Foca, Header, Member, Message as FocaMessage, NoCustomBroadcast, Notification, Runtime, State, Timer,
 };
+use gossip_core::raw::Input;
 use gossip_core::wire::{Message, Sender};
-use gossip_core::{Input, Instant, Node};
+use gossip_core::{Instant, Node};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use timers::timed;
 

@@ -10,8 +10,9 @@ use std::time::{Duration, Instant as Clock};
 
 use benches::{SIZES, address, datagram, drain, introduce, settled_node, update};
 use foca::{Message as FocaMessage, Notification, Runtime, Timer};
+use gossip_core::raw::{Input, Setup};
 use gossip_core::wire::{Encoder, Message, Sender, decode};
-use gossip_core::{ClusterTag, Config, Event, Input, Instant, Node, Setup};
+use gossip_core::{ClusterTag, Config, Event, Instant, Node};
 
 use crate::{FocaNode, address_v4, alive_members, foca_datagram_from, settled_foca};
 

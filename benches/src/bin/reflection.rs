@@ -10,8 +10,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use benches::{address, datagram};
+use gossip_core::raw::{Command, Input, MemberTable, Setup};
 use gossip_core::wire::{Item, Message, Part, Response, Sender, Update};
-use gossip_core::{Claim, Command, Config, Input, Instant, MemberState, MemberTable, Node, Setup};
+use gossip_core::{Claim, Config, Instant, MemberState, Node};
 
 /// The index of the forged address. Depending on the case, it was never a member's, or belongs to a member that has
 /// left.

@@ -9,10 +9,9 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::model::event::{Event, What};
+use crate::model::event::Event;
 use crate::model::host::Host;
 use crate::model::job::{Job, JobId, NewJob, Stage, Task};
-use crate::model::options::JobOptions;
 use crate::session::{Hello, TaskResult, ToHost};
 
 /// The maximum number of tasks that may be open, that is unfinished, at once.
@@ -62,15 +61,6 @@ pub enum Input {
         /// The facts as JSON.
         json: String,
     },
-    /// Records an event in the history about something that happened outside the engine.
-    Note {
-        /// The account that caused the event.
-        who: String,
-        /// The kind of event.
-        what: What,
-        /// Explanation for people.
-        detail: String,
-    },
     /// Gossip membership has changed its opinion of a host. A host that membership does not know counts as alive.
     Membership {
         /// The host.
@@ -103,7 +93,7 @@ pub enum Request {
         /// Account that asks.
         who: String,
         /// The ended job as the database has it.
-        job: SavedJob,
+        job: Box<SavedJob>,
     },
     /// Enrols a machine as a host. The driver has checked the join token.
     Enrol(Enrolment),
@@ -124,40 +114,6 @@ pub enum Request {
         /// The labels.
         labels: BTreeMap<String, String>,
     },
-    /// Opens the session of an agent that the driver has identified by its key.
-    ///
-    /// After [`Answer::Done`] the driver sends `Welcome`, and passes on the agent's messages. If the stream is gone by
-    /// then, [`Input::Closed`] follows. After a refusal the driver closes the stream.
-    Open {
-        /// The host.
-        host: String,
-        /// Hash of the agent's key. The engine checks it again, because another machine may just have taken the host's
-        /// place.
-        key_hash: String,
-        /// The agent's first message.
-        hello: Hello,
-        /// The tasks of the agent's open orders, as the database has them.
-        former: Vec<Former>,
-    },
-}
-
-/// A request for [`Engine::call`](crate::engine::Engine::call). It is answered like a [`Request`].
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub enum Call {
-    /// [`Request::Submit`] with options.
-    Submit(Submission, JobOptions),
-    /// [`Request::Plan`] with options.
-    Plan(NewJob, JobOptions),
-    /// [`Request::Retry`] for a job that may have options.
-    Retry {
-        /// Account that asks.
-        who: String,
-        /// The ended job as the database has it.
-        job: SavedJob,
-        /// The job's options as the database has them.
-        options: JobOptions,
-    },
     /// Changes some labels of a host, and keeps the others.
     Relabel {
         /// Account that asks.
@@ -175,6 +131,21 @@ pub enum Call {
         host: String,
         /// Its new cluster.
         cluster: String,
+    },
+    /// Opens the session of an agent that the driver has identified by its key.
+    ///
+    /// After [`Answer::Done`] the driver sends `Welcome`, and passes on the agent's messages. If the stream is gone by
+    /// then, [`Input::Closed`] follows. After a refusal the driver closes the stream.
+    Open {
+        /// The host.
+        host: String,
+        /// Hash of the agent's key. The engine checks it again, because another machine may just have taken the host's
+        /// place.
+        key_hash: String,
+        /// The agent's first message.
+        hello: Hello,
+        /// The tasks of the agent's open orders, as the database has them.
+        former: Vec<Former>,
     },
 }
 
@@ -255,10 +226,12 @@ pub enum Change {
     Host(Host),
     /// Deletes the host with this name.
     RemoveHost(String),
+    /// Inserts a job with all its rows. The later changes concern only its progress.
+    NewJob(Box<SavedJob>),
     /// Writes a job.
     Job(Job),
     /// Writes a stage.
-    Stage(Stage),
+    Stage(Box<Stage>),
     /// Writes a task.
     Task(Task),
     /// Appends an event.
@@ -331,10 +304,12 @@ pub struct Saved {
 }
 
 /// A job with all its rows.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedJob {
     /// The job.
     pub job: Job,
+    /// True if a failure stops only its own host.
+    pub keep_going: bool,
     /// Its stages.
     pub stages: Vec<Stage>,
     /// The tasks of all its stages.

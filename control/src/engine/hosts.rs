@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::{Answer, Change, Effect, Engine, Enrolment, HostEntry, Problem, Refusal, TaskPlace, Timer, refuse};
 use crate::model::action::Action;
-use crate::model::event::What;
+use crate::model::event;
 use crate::model::host::LABELS_MAX;
 use crate::model::job::{JobId, Task};
 use crate::model::step::Step;
@@ -96,7 +96,7 @@ impl Engine {
         };
 
         self.save(Change::Host(row.clone()));
-        self.record_event(now, &name, What::HostEnrolled, None, Some(&name), String::new());
+        self.record_event(now, &name, event::HOST_ENROLLED, None, Some(&name), String::new());
         self.hosts.insert(name, HostEntry::new(now, row));
         Ok(Answer::Done)
     }
@@ -104,7 +104,7 @@ impl Engine {
     pub(super) fn remove_host(&mut self, now: Now, who: &str, name: &str) -> Result<Answer, Refusal> {
         self.find_host(name)?;
         self.drop_host(now, name, "was removed");
-        self.record_event(now, who, What::HostRemoved, None, Some(name), String::new());
+        self.record_event(now, who, event::HOST_REMOVED, None, Some(name), String::new());
         Ok(Answer::Done)
     }
 
@@ -145,7 +145,7 @@ impl Engine {
         } else {
             changes.join(", ")
         };
-        self.record_event(now, who, What::HostLabelled, None, Some(name), detail);
+        self.record_event(now, who, event::HOST_LABELLED, None, Some(name), detail);
         Ok(Answer::Done)
     }
 
@@ -192,7 +192,7 @@ impl Engine {
         let detail = format!("moved from the cluster {} to {cluster}", row.cluster);
         row.cluster = cluster;
         self.save_host(name);
-        self.record_event(now, who, What::HostLabelled, None, Some(name), detail);
+        self.record_event(now, who, event::HOST_LABELLED, None, Some(name), detail);
         Ok(Answer::Done)
     }
 
@@ -264,7 +264,7 @@ impl Engine {
 
         host.is_dead = !is_alive;
         self.update_dead_timer(now, name);
-        let what = if is_alive { What::HostAlive } else { What::HostDead };
+        let what = if is_alive { event::HOST_ALIVE } else { event::HOST_DEAD };
         self.record_event(now, "membership", what, None, Some(name), String::new());
     }
 
@@ -287,7 +287,7 @@ impl Engine {
         let Some(host) = self.hosts.get(name) else { return };
         let is_reboot = |place: &TaskPlace| {
             let stage = &self.jobs[&place.job].stages[place.stage];
-            matches!(stage.row.action, Action::Reboot(_)) || matches!(stage.step, Some(Step::Reboot(_)))
+            matches!(stage.row.action, Action::Reboot(_) | Action::Step(Step::Reboot(_)))
         };
         let running: BTreeSet<TaskPlace> = host
             .running

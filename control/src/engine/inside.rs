@@ -24,7 +24,7 @@ impl Engine {
         self.effects.push_back(Effect::Answer { id, answer });
     }
 
-    /// Allocates the number for an event of a kind that [`What`](crate::model::event::What) cannot express.
+    /// Allocates the number for an event that the fleet saves itself.
     pub(crate) fn allocate_event_id(&mut self) -> u64 {
         self.last_event += 1;
         self.last_event
@@ -58,7 +58,7 @@ impl Engine {
     /// Returns whether the present stage of a job installs an update.
     pub(crate) fn is_installing(&self, id: JobId) -> bool {
         let stage = self.jobs.get(&id).and_then(|job| job.stages.get(job.current_stage));
-        stage.is_some_and(|stage| matches!(stage.step, Some(Step::Install(_))))
+        stage.is_some_and(|stage| matches!(stage.row.action.step(), Some(Step::Install(_))))
     }
 
     /// Returns the step of a job's running stage, and the hosts that wait for their turn in it. Returns `None` unless
@@ -66,7 +66,7 @@ impl Engine {
     pub(crate) fn waiting_for_turns(&self, id: JobId) -> Option<(&Step, BTreeSet<&str>)> {
         let job = self.jobs.get(&id).filter(|job| !job.is_cancelled())?;
         let stage = job.stages.get(job.current_stage)?;
-        let step = stage.step.as_ref().filter(|step| step.takes_turns())?;
+        let step = stage.row.action.step().filter(|step| step.takes_turns())?;
 
         let waiting = stage.tasks.iter().filter(|task| is_waiting(task));
         (stage.row.state == State::Running).then(|| (step, waiting.map(|task| &*task.host).collect()))
@@ -104,8 +104,9 @@ impl Engine {
             .stages
             .iter()
             .find(|stage| stage.row.number == task.stage)?
-            .step
-            .as_ref()
+            .row
+            .action
+            .step()
     }
 
     /// Makes a job fail: no further task starts, and its active tasks are cancelled. Tasks that are

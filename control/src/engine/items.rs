@@ -4,39 +4,27 @@
 //! has all their output. An *order* is the numbered message that tells a host to run a task, and a *session* is the
 //! connection of a host's agent to the server.
 
-use super::submit::new_job;
 use super::{Answer, Engine, Refusal, TaskPlace};
 use crate::model::job::{self, JobId, Task};
-use crate::model::options::{HostOptions, JobOptions, StageOptions};
 use crate::model::time::Now;
 use crate::session::TaskResult;
 
 impl Engine {
     /// Starts the job of an item on a host that has a session, and returns the job's number.
-    pub(crate) fn submit_item(
-        &mut self,
-        now: Now,
-        author: &str,
-        name: String,
-        (stage, options): (job::Stage, HostOptions),
-        host: &str,
-    ) -> JobId {
+    pub(crate) fn submit_item(&mut self, now: Now, author: &str, name: String, stage: job::Stage, host: &str) -> JobId {
         // The job is marked before it is created, so that its creation records no event.
         self.item_jobs.insert(self.last_job + 1);
 
-        let stages = vec![StageOptions { host: options, ..StageOptions::default() }];
         let request_key = None;
         let exclusive = false;
-        let row = new_job(now, author.to_owned(), name, request_key, exclusive);
-        self.create_job(
+        self.submit_stages(
             now,
-            row,
+            author,
+            name,
+            request_key,
+            exclusive,
             vec![(stage, vec![host.to_owned()])],
-            JobOptions { stages, ..JobOptions::default() },
-        );
-
-        self.advance_jobs(now);
-        self.last_job
+        )
     }
 
     /// Marks a job that was loaded from the database as the job of an item.

@@ -9,23 +9,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Answer, Change, Effect, Engine, JobEntry, Problem, Refusal, StageEntry, TaskPlace, refuse};
-use crate::model::event::What;
+use crate::model::event;
 use crate::model::job::{self, JobId, State, Task};
-use crate::model::options::JobOptions;
 use crate::model::reason;
 use crate::model::step::Step;
 use crate::model::time::Now;
 
 impl JobEntry {
     /// Creates the in-memory state of a job, positioned at its first open stage.
-    pub(super) fn new(row: job::Job, stages: Vec<StageEntry>, options: JobOptions) -> Self {
+    pub(super) fn new(row: job::Job, keep_going: bool, stages: Vec<StageEntry>) -> Self {
         let mut job = Self {
             row,
             stages,
             current_stage: 0,
             is_stopped: false,
             halt_reason: None,
-            options,
+            keep_going,
             dropped_hosts: BTreeMap::new(),
         };
 
@@ -48,7 +47,7 @@ impl JobEntry {
         for task in stage
             .tasks
             .iter()
-            .filter(|task| self.options.keep_going && task.state != State::Successful)
+            .filter(|task| self.keep_going && task.state != State::Successful)
         {
             self.dropped_hosts.entry(task.host.clone()).or_insert(stage.row.number);
         }
@@ -119,7 +118,6 @@ impl StageEntry {
         let failed = count(|task| !task.state.is_open() && task.state != State::Successful);
         let skipped = count(|task| task.state == State::Canceled && task.start_by.is_none());
         Self {
-            step: row.action.view().into_step(),
             row,
             tasks,
             next_task: 0,
@@ -132,7 +130,7 @@ impl StageEntry {
 
     /// Returns whether a started task of this stage keeps its full time limit even if it is cancelled.
     pub(super) fn is_uninterruptible(&self) -> bool {
-        self.step.as_ref().is_some_and(Step::is_uninterruptible)
+        self.row.action.step().is_some_and(Step::is_uninterruptible)
     }
 
     /// Returns whether so many tasks have failed that the job stops. With `keep_going`, a `tolerate` of 0 means no
@@ -161,7 +159,7 @@ impl StageEntry {
     /// reached, or if the fleet gives the turns of this stage.
     fn take_next_task(&mut self) -> Option<usize> {
         let is_full = self.row.parallel != 0 && self.active >= self.row.parallel as usize;
-        if is_full || self.step.as_ref().is_some_and(Step::takes_turns) {
+        if is_full || self.row.action.step().is_some_and(Step::takes_turns) {
             return None;
         }
 
@@ -197,7 +195,7 @@ impl Engine {
                 return;
             }
             // The event concerns no single host, and has no detail.
-            self.record_event(now, "server", What::JobStarted, Some(id), None, String::new());
+            self.record_event(now, "server", event::JOB_STARTED, Some(id), None, String::new());
         }
 
         while let Some(job) = self.jobs.get_mut(&id) {
@@ -216,10 +214,10 @@ impl Engine {
 
             if stage.row.state == State::Pending {
                 stage.row.state = State::Running;
-                let change = Change::Stage(stage.row.clone());
+                let change = Change::Stage(Box::new(stage.row.clone()));
                 self.save(change);
                 self.skip_dropped_hosts(now, id);
-            } else if stage.stops_job(job.options.keep_going) {
+            } else if stage.stops_job(job.keep_going) {
                 return self.stop_job(now, id);
             } else if let Some(task) = stage.take_next_task() {
                 let place = TaskPlace { job: id, stage: job.current_stage, task };
@@ -227,8 +225,8 @@ impl Engine {
             } else if stage.open > 0 {
                 return;
             } else {
-                stage.row.state = stage.outcome(job.options.keep_going);
-                let change = Change::Stage(stage.row.clone());
+                stage.row.state = stage.outcome(job.keep_going);
+                let change = Change::Stage(Box::new(stage.row.clone()));
                 job.leave_stage();
                 self.save(change);
             }
@@ -297,7 +295,8 @@ impl Engine {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         for stage in job.stages.iter_mut().filter(|stage| predicate(&stage.row)) {
             stage.row.state = state;
-            self.effects.push_back(Effect::Save(Change::Stage(stage.row.clone())));
+            self.effects
+                .push_back(Effect::Save(Change::Stage(Box::new(stage.row.clone()))));
         }
     }
 
@@ -331,7 +330,7 @@ impl Engine {
             true
         });
 
-        self.record_event(now, "server", What::JobEnded, Some(id), None, detail);
+        self.record_event(now, "server", event::JOB_ENDED, Some(id), None, detail);
     }
 
     /// Cancels an open job and its active tasks. Cancelling it a second time changes nothing.
@@ -357,7 +356,7 @@ impl Engine {
             row.reason = Some(reason.clone());
             true
         });
-        self.record_event(now, who, What::JobCancelled, Some(id), None, String::new());
+        self.record_event(now, who, event::JOB_CANCELLED, Some(id), None, String::new());
 
         for place in active {
             self.cancel_task(now, place, &reason);

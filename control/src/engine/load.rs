@@ -3,12 +3,9 @@
 //! A task with an order number has been sent to its host, and is running. A task with only `start_by` is *due*: its
 //! turn has come, and it waits until that time for a session, the connection of its host's agent.
 
-use std::collections::BTreeMap;
-
 use super::tasks::GRACE_PERIOD;
 use super::{Engine, HostEntry, JobEntry, Saved, SavedJob, StageEntry, TaskPlace, Timer};
-use crate::model::job::{JobId, NewStage, Task};
-use crate::model::options::JobOptions;
+use crate::model::job::{NewStage, Task};
 use crate::model::time::Now;
 
 impl Engine {
@@ -16,18 +13,6 @@ impl Engine {
     /// engine without hosts and jobs.
     #[must_use]
     pub fn load(now: Now, saved: Saved) -> Self {
-        Self::load_with(now, saved, BTreeMap::new())
-    }
-
-    /// Declares that all jobs submitted from now on are new. If the database turns out to be an old backup, an earlier
-    /// server can have run only the jobs before them.
-    pub(crate) fn begin_new_jobs(&mut self) {
-        self.last_loaded_job = Some(self.last_job);
-    }
-
-    /// Like [`load`](Self::load), with the options that were saved for the open jobs.
-    #[must_use]
-    pub fn load_with(now: Now, saved: Saved, mut options: BTreeMap<JobId, JobOptions>) -> Self {
         let Saved { hosts, jobs, last_job, last_event } = saved;
         let hosts = hosts
             .into_iter()
@@ -36,16 +21,21 @@ impl Engine {
         let mut engine = Self { hosts, last_job, last_event, ..Self::default() };
 
         for job in jobs {
-            let options = options.remove(&job.job.id).unwrap_or_default();
-            engine.load_job(now, job, options);
+            engine.load_job(now, job);
         }
 
         engine.advance_jobs(now);
         engine
     }
 
-    fn load_job(&mut self, now: Now, saved: SavedJob, options: JobOptions) {
-        let SavedJob { job: row, mut stages, mut tasks } = saved;
+    /// Declares that all jobs submitted from now on are new. If the database turns out to be an old backup, an earlier
+    /// server can have run only the jobs before them.
+    pub(crate) fn begin_new_jobs(&mut self) {
+        self.last_loaded_job = Some(self.last_job);
+    }
+
+    fn load_job(&mut self, now: Now, saved: SavedJob) {
+        let SavedJob { job: row, keep_going, mut stages, mut tasks } = saved;
 
         stages.sort_by_key(|stage| stage.number);
         tasks.sort_by(|a, b| a.host.cmp(&b.host));
@@ -57,7 +47,7 @@ impl Engine {
             })
             .collect();
 
-        let job = JobEntry::new(row, stages, options);
+        let job = JobEntry::new(row, keep_going, stages);
         let open = job.open_tasks(|_| true);
         self.open_tasks += open.len();
         self.add_job(job);

@@ -12,6 +12,7 @@
 //! The module `inside` has the functions that only the *fleet* uses, the layer above the engine that builds updates,
 //! services and batches from jobs. `tests/states/` has a test case for each rule.
 
+mod agents;
 mod api;
 mod hosts;
 mod inside;
@@ -25,8 +26,8 @@ mod tasks;
 mod timers;
 
 pub use api::{
-    Answer, Call, Change, Effect, Enrolment, Former, Input, OPEN_TASKS_MAX, Plan, Problem, Refusal, Request, Saved,
-    SavedJob, Submission,
+    Answer, Change, Effect, Enrolment, Former, Input, OPEN_TASKS_MAX, Plan, Problem, Refusal, Request, Saved, SavedJob,
+    Submission,
 };
 
 pub(crate) use submit::{StageHosts, list_hosts};
@@ -34,12 +35,10 @@ pub(crate) use submit::{StageHosts, list_hosts};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::model::event::{Event, What};
+use crate::model::event::Event;
 use crate::model::host;
 use crate::model::job::{self, JobId, Task};
-use crate::model::options::JobOptions;
 use crate::model::secret::Secret;
-use crate::model::step::Step;
 use crate::model::time::Now;
 use crate::session::{TaskResult, ToHost};
 use timers::{Timer, Timers};
@@ -55,10 +54,6 @@ use timers::{Timer, Timers};
 ///
 /// If the transaction fails, discard the engine, close all sessions, refuse the pending requests, and
 /// [`load`](Self::load) the engine again. Nothing was sent, so nothing is lost.
-///
-/// A driver that passes options to [`call`](Self::call) must also take the options of new jobs with
-/// [`poll_options`](Self::poll_options), write them in the same transaction, and restart with
-/// [`load_with`](Self::load_with).
 ///
 /// # What it keeps
 /// The engine keeps all hosts and the open jobs in memory. An input about an ended job brings that job's rows from the
@@ -87,8 +82,6 @@ pub struct Engine {
     last_event: u64,
     timers: Timers,
     effects: VecDeque<Effect>,
-    /// Options of new jobs that the driver has yet to save.
-    new_options: VecDeque<(JobId, JobOptions)>,
 }
 
 /// A host's database row, and its state in memory.
@@ -126,17 +119,15 @@ struct JobEntry {
     is_stopped: bool,
     /// The reason for which the fleet, the layer above the engine, has halted the job.
     halt_reason: Option<String>,
-    options: JobOptions,
-    /// The hosts that failed in an earlier stage, with the number of that stage. It is used with the option
-    /// `keep_going`, under which a failure stops only its own host.
+    /// True if a failure stops only its own host.
+    keep_going: bool,
+    /// The hosts that failed in an earlier stage, with the number of that stage. It is used with `keep_going`.
     dropped_hosts: BTreeMap<String, u32>,
 }
 
 #[derive(Debug)]
 struct StageEntry {
     row: job::Stage,
-    /// The stage's action, if that is a step (work that the agent's own program does).
-    step: Option<Step>,
     /// The tasks, sorted by host name.
     tasks: Vec<Task>,
     /// Tasks before this index have had their turn.
@@ -175,35 +166,10 @@ impl Engine {
             // Facts are what a host reports about itself, such as its operating system.
             Input::Facts { host, json } => self.on_facts(now, &host, json),
             Input::Membership { host, is_alive } => self.on_membership(now, &host, is_alive),
-            // A note is about something that happened outside the engine. Its event has no job and no host.
-            Input::Note { who, what, detail } => self.record_event(now, &who, what, None, None, detail),
             Input::Timeout => self.on_timeout(now),
         }
 
         self.advance_jobs(now);
-    }
-
-    /// Processes a request that [`Request`] cannot express. [`Effect::Answer`] answers it once, with this `id`.
-    pub fn call(&mut self, now: Now, id: u64, call: Call) {
-        self.forget_saved_jobs();
-
-        let answer = match call {
-            Call::Submit(submission, options) => self.submit(now, submission, options),
-            // A plan says on which hosts a job would run, and starts nothing.
-            Call::Plan(job, options) => self.plan(now, job, &options),
-            Call::Retry { who, job, options } => self.retry(now, who, job, &options),
-            Call::Move { who, host, cluster } => self.move_host(now, &who, &host, cluster),
-            Call::Relabel { who, host, changes } => self.change_labels(now, &who, &host, changes),
-        };
-
-        self.effects.push_back(Effect::Answer { id, answer });
-        self.advance_jobs(now);
-    }
-
-    /// Takes the options of the next new job. The driver saves them after the job's rows, in the same transaction. They
-    /// never change.
-    pub fn poll_options(&mut self) -> Option<(JobId, JobOptions)> {
-        self.new_options.pop_front()
     }
 
     /// Drops the ended jobs from memory once their end has been saved.
@@ -231,13 +197,15 @@ impl Engine {
 
     fn on_request(&mut self, now: Now, id: u64, request: Request) {
         let answer = match request {
-            Request::Submit(submission) => self.submit(now, submission, JobOptions::default()),
-            Request::Plan(job) => self.plan(now, job, &JobOptions::default()),
+            Request::Submit(submission) => self.submit(now, submission),
+            Request::Plan(job) => self.plan(now, job),
             Request::Cancel { who, job } => self.cancel_with_event(now, &who, job),
-            Request::Retry { who, job } => self.retry(now, who, job, &JobOptions::default()),
+            Request::Retry { who, job } => self.retry(now, who, *job),
             Request::Enrol(enrolment) => self.enrol(now, enrolment),
             Request::Remove { who, host } => self.remove_host(now, &who, &host),
             Request::Label { who, host, labels } => self.replace_labels(now, &who, &host, labels),
+            Request::Relabel { who, host, changes } => self.change_labels(now, &who, &host, changes),
+            Request::Move { who, host, cluster } => self.move_host(now, &who, &host, cluster),
             // An agent asks to open a session.
             Request::Open { host, key_hash, hello, former } => {
                 let checked = self.check_hello(&host, &key_hash, &hello);
@@ -290,7 +258,7 @@ impl Engine {
         &mut self,
         now: Now,
         who: &str,
-        what: What,
+        what: &str,
         job: Option<JobId>,
         host: Option<&str>,
         detail: String,
@@ -304,7 +272,7 @@ impl Engine {
             id: self.last_event,
             at: now.wall,
             who: who.to_owned(),
-            what,
+            what: what.to_owned(),
             job,
             host: host.map(str::to_owned),
             detail,

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use super::hosts::ORDER_NUMBER_MAX;
 use super::{Answer, Change, Engine, Former, HostSession, OPEN_TASKS_MAX, Problem, Refusal, refuse};
-use crate::model::event::What;
+use crate::model::event;
 use crate::model::job::State;
 use crate::model::step::Step;
 use crate::model::text;
@@ -110,7 +110,7 @@ impl Engine {
         }
 
         self.save_host(name);
-        self.record_event(now, name, What::HostConnected, None, Some(name), String::new());
+        self.record_event(now, name, event::HOST_CONNECTED, None, Some(name), String::new());
         // A host with a session is not given up as dead, whatever gossip says, so this stops the host's timer.
         self.update_dead_timer(now, name);
 
@@ -186,7 +186,7 @@ impl Engine {
                 "{name} has orders that the database does not have: {}, from number {first} on",
                 orders.len()
             );
-            self.record_event(now, name, What::OrderUnknown, None, Some(name), detail);
+            self.record_event(now, name, event::ORDER_UNKNOWN, None, Some(name), detail);
         }
         for order in orders {
             self.send(name, ToHost::Cancel(order));
@@ -201,7 +201,7 @@ impl Engine {
         host.disconnected_at = now.steady;
 
         self.save_host(name);
-        self.record_event(now, name, What::HostDisconnected, None, Some(name), String::new());
+        self.record_event(now, name, event::HOST_DISCONNECTED, None, Some(name), String::new());
         self.update_dead_timer(now, name);
     }
 
@@ -247,8 +247,9 @@ impl Engine {
             // A survey is a step that reports a text even when it succeeds, such as how far a Redis primary's data
             // goes. The text is kept as the task's reason, from where the next stage gets it.
             let is_survey = self.jobs[&place.job].stages[place.stage]
-                .step
-                .as_ref()
+                .row
+                .action
+                .step()
                 .is_some_and(Step::is_survey);
             let (state, reason) = match result.outcome {
                 Outcome::Successful => (State::Successful, is_survey.then_some(description)),
@@ -267,7 +268,7 @@ impl Engine {
                     self.change_task(place, |row| row.clone_from(&task));
                 }
                 let detail = format!("{name} came back: {description}");
-                self.record_event(now, name, What::TaskLate, Some(task.job), Some(name), detail);
+                self.record_event(now, name, event::TASK_LATE, Some(task.job), Some(name), detail);
                 self.save(Change::Task(task));
             }
         } else {

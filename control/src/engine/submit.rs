@@ -1,7 +1,6 @@
 //! Checks and creates new jobs: submissions, dry runs, and retries of ended jobs.
 //!
-//! A host's *facts* are the JSON in which its agent describes the host and itself. A stage's `tolerate` is the number
-//! of its tasks that may fail without failing the stage.
+//! A stage's `tolerate` is the number of its tasks that may fail without failing the stage.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,11 +9,10 @@ use super::{
     Answer, Change, Engine, HostEntry, JobEntry, OPEN_TASKS_MAX, Plan, Problem, Refusal, SavedJob, StageEntry,
     Submission, refuse,
 };
-use crate::model::action::{Action, ActionView};
-use crate::model::event::What;
-use crate::model::job::{self, JobId, NewJob, NewStage, State, Task};
-use crate::model::options::{HostOptions, JobOptions};
-use crate::model::step::{Step, transfer};
+use crate::model::event;
+use crate::model::job::{self, JobId, NewJob, State, Task};
+use crate::model::options::HostOptions;
+use crate::model::step::Step;
 use crate::model::text;
 use crate::model::time::Now;
 
@@ -28,16 +26,17 @@ const LISTED_HOSTS_MAX: usize = 100;
 pub(crate) type StageHosts = (job::Stage, Vec<String>);
 
 impl Engine {
-    pub(super) fn submit(&mut self, now: Now, submission: Submission, options: JobOptions) -> Result<Answer, Refusal> {
+    pub(super) fn submit(&mut self, now: Now, submission: Submission) -> Result<Answer, Refusal> {
         let Submission { author, job: new, key, former: stored_duplicate } = submission;
         if let Some(id) = self.find_duplicate(&author, key.as_ref(), stored_duplicate)? {
             return Ok(Answer::Job(id));
         }
 
         let name = new.name.clone();
-        let (exclusive, stages) = self.resolve_job(new, &options)?;
+        let keep_going = new.keep_going;
+        let (exclusive, stages) = self.resolve_job(new)?;
         let row = new_job(now, author, name, key, exclusive);
-        Ok(self.create_job(now, row, stages, options))
+        Ok(self.create_job(now, row, keep_going, stages))
     }
 
     /// Returns the job that this author has already submitted under this idempotency key, if any. Refuses the request
@@ -71,9 +70,8 @@ impl Engine {
         }
     }
 
-    /// Starts a job of steps (work that the agent's own program does), and returns its number. The caller has checked
-    /// the hosts.
-    pub(crate) fn submit_steps(
+    /// Starts a job that the fleet has built, and returns its number. The caller has checked the hosts.
+    pub(crate) fn submit_stages(
         &mut self,
         now: Now,
         author: &str,
@@ -82,21 +80,9 @@ impl Engine {
         exclusive: bool,
         stages: Vec<StageHosts>,
     ) -> JobId {
-        self.submit_steps_with(now, author, name, key, exclusive, (stages, JobOptions::default()))
-    }
-
-    /// Like [`submit_steps`](Self::submit_steps), for stages with options.
-    pub(crate) fn submit_steps_with(
-        &mut self,
-        now: Now,
-        author: &str,
-        name: String,
-        key: Option<(String, String)>,
-        exclusive: bool,
-        (stages, options): (Vec<StageHosts>, JobOptions),
-    ) -> JobId {
         let row = new_job(now, author.to_owned(), name, key, exclusive);
-        self.create_job(now, row, stages, options);
+        let keep_going = false;
+        self.create_job(now, row, keep_going, stages);
         self.advance_jobs(now);
         self.last_job
     }
@@ -120,8 +106,8 @@ impl Engine {
     }
 
     /// Returns the hosts on which a job would run and what it would wait for, without starting it.
-    pub(super) fn plan(&self, now: Now, new: NewJob, options: &JobOptions) -> Result<Answer, Refusal> {
-        let (exclusive, stages) = self.resolve_job(new, options)?;
+    pub(super) fn plan(&self, now: Now, new: NewJob) -> Result<Answer, Refusal> {
+        let (exclusive, stages) = self.resolve_job(new)?;
         let hosts: Vec<Vec<String>> = stages.into_iter().map(|(_, hosts)| hosts).collect();
 
         let jobs = self
@@ -144,7 +130,7 @@ impl Engine {
     }
 
     /// Checks a new job. Returns whether it is exclusive, and its stages with their hosts.
-    fn resolve_job(&self, new: NewJob, options: &JobOptions) -> Result<(bool, Vec<StageHosts>), Refusal> {
+    fn resolve_job(&self, new: NewJob) -> Result<(bool, Vec<StageHosts>), Refusal> {
         text::check("`name`", &new.name, TEXT_BYTES_MAX).map_err(|detail| refuse(Problem::Invalid, detail))?;
         if new.stage.is_empty() {
             return Err(refuse(
@@ -160,17 +146,7 @@ impl Engine {
         let mut task_count = 0;
         for (i, stage) in new.stage.into_iter().enumerate() {
             let invalid = |detail| refuse(Problem::Invalid, format!("stage {}: {detail}", i + 1));
-            let options = options.stage(i);
-            stage
-                .action
-                .check()
-                .and_then(|()| options.check(&stage.action))
-                .map_err(invalid)?;
-            if stage.timeout.is_zero() {
-                return Err(invalid(
-                    "`timeout` is 0: leave it out, or give the action some time".to_owned(),
-                ));
-            }
+            stage.check().map_err(invalid)?;
 
             let hosts = stage
                 .on
@@ -178,27 +154,9 @@ impl Engine {
                 .map_err(invalid)?;
             task_count += hosts.len();
             self.check_task_limit(task_count)?;
-            self.check_agents(&hosts, &stage.action, &options.host)?;
-            self.check_stage_secrets(i, &hosts, &options.host)?;
-
-            let NewStage { on: _, parallel, tolerate, wait, timeout, action } = stage;
-            let percent_of_hosts = |percent| {
-                u32::try_from(hosts.len() * percent as usize / 100)
-                    .unwrap_or(u32::MAX)
-                    .max(1)
-            };
-            let parallel = options.parallel_percent.map_or(parallel, percent_of_hosts);
-            let row = job::Stage {
-                job: 0,
-                number: 0,
-                state: State::Pending,
-                action,
-                parallel,
-                tolerate,
-                wait,
-                timeout,
-            };
-            stages.push((row, hosts));
+            self.check_agents_for_action(&hosts, &stage.action, &stage.options)?;
+            self.check_stage_secrets(i, &hosts, &stage.options)?;
+            stages.push((stage.into_stage(hosts.len()), hosts));
         }
 
         Ok((exclusive, stages))
@@ -210,91 +168,14 @@ impl Engine {
             .map_err(|detail| refuse(Problem::Conflict, format!("stage {}: {detail}", index + 1)))
     }
 
-    /// Refuses an action or option that the agent of one of the hosts does not implement. A host that has not sent its
-    /// facts passes this check, and refuses the order itself if it must.
-    pub(crate) fn check_agents(&self, hosts: &[String], action: &Action, options: &HostOptions) -> Result<(), Refusal> {
-        // Putting a single file is the only step that also works on a host reached by SSH. The option `parents` asks
-        // for missing parent folders to be created.
-        let is_one_file = matches!(action.view(), ActionView::Step(Step::Put(put), _) if !put.folder && !put.parents);
-
-        // An agent announces in its facts which level of each feature it implements.
-        let (fact, level, what) = match action.view() {
-            ActionView::Step(step, _) => {
-                if !is_one_file {
-                    self.refuse_ssh_hosts(hosts, &format!("`{step}`"))?;
-                }
-                let (fact, level) = step.required_level();
-                (fact, level, step.to_string())
-            }
-            ActionView::File(_) if options.parents => {
-                self.refuse_ssh_hosts(hosts, "`parents`")?;
-                ("files", transfer::LEVEL, "parents".to_owned())
-            }
-            ActionView::Command(_) if options.stdout_only => {
-                self.refuse_ssh_hosts(hosts, "`stdout_only`")?;
-                ("stdout_only", 1, "stdout_only".to_owned())
-            }
-            ActionView::Command(_) | ActionView::File(_) | ActionView::Reboot => match options.names() {
-                names if names.is_empty() => return Ok(()),
-                names => ("options", options.required_level(), names.join("`, `")),
-            },
-        };
-
-        let is_old = |name: &&str| {
-            let facts = self
-                .hosts
-                .get(*name)
-                .and_then(|host| serde_json::from_str(&host.row.facts).ok());
-            let can_put_by_ssh = |facts: &serde_json::Value| is_one_file && facts["ssh_put"].is_u64();
-            facts.is_some_and(|facts: serde_json::Value| {
-                facts[fact].as_u64().unwrap_or(0) < level && !can_put_by_ssh(&facts)
-            })
-        };
-        let Some(old_hosts) = list_hosts(hosts.iter().map(String::as_str).filter(is_old)) else {
-            return Ok(());
-        };
-
-        let detail = format!(
-            "the agent is too old for `{what}` on {old_hosts}: upgrade it there, or exclude those hosts with `!NAME`. \
-             Nothing was started"
-        );
-        Err(refuse(Problem::Conflict, detail))
-    }
-
-    /// Refuses hosts that are reached only by SSH, because `what` needs an agent on the host itself.
-    pub(crate) fn refuse_ssh_hosts(&self, hosts: &[String], what: &str) -> Result<(), Refusal> {
-        let is_by_ssh = |name: &&String| {
-            let facts = self
-                .hosts
-                .get(*name)
-                .and_then(|host| serde_json::from_str(&host.row.facts).ok());
-            facts.is_some_and(|facts: serde_json::Value| facts["ssh"].is_string())
-        };
-        let Some(hosts) = list_hosts(hosts.iter().filter(is_by_ssh)) else {
-            return Ok(());
-        };
-
-        let detail = format!(
-            "{what} needs an agent on the host itself, and there is only SSH to {hosts}: install it there, or exclude \
-             those hosts with `!NAME`. Nothing was started"
-        );
-        Err(refuse(Problem::Conflict, detail))
-    }
-
     /// Starts a new job for the tasks that did not succeed in an ended job, from its first unsuccessful stage on.
-    pub(super) fn retry(
-        &mut self,
-        now: Now,
-        who: String,
-        old: SavedJob,
-        old_options: &JobOptions,
-    ) -> Result<Answer, Refusal> {
-        let SavedJob { job: old, stages: old_stages, tasks } = old;
+    pub(super) fn retry(&mut self, now: Now, who: String, old: SavedJob) -> Result<Answer, Refusal> {
+        let SavedJob { job: old, keep_going, stages: old_stages, tasks } = old;
 
         if let Some(step) = old_stages
             .iter()
-            .filter_map(|stage| stage.action.view().into_step())
-            .find(Step::is_update)
+            .filter_map(|stage| stage.action.step())
+            .find(|step| step.is_update())
         {
             let owner = match step {
                 Step::Service(_) => "a service: repeat the `hearsay service` command",
@@ -310,11 +191,6 @@ impl Engine {
         }
 
         let mut stages: Vec<StageHosts> = Vec::new();
-        let mut options = JobOptions {
-            // With `keep_going`, a failure stops only its own host.
-            keep_going: old_options.keep_going,
-            stages: Vec::new(),
-        };
         for (i, stage) in old_stages
             .into_iter()
             .enumerate()
@@ -332,10 +208,9 @@ impl Engine {
             }
             if !hosts.is_empty() {
                 let hosts: Vec<String> = hosts.into_iter().collect();
-                self.check_agents(&hosts, &stage.action, &old_options.stage(i).host)?;
-                self.check_stage_secrets(i, &hosts, &old_options.stage(i).host)?;
+                self.check_agents_for_action(&hosts, &stage.action, &stage.options)?;
+                self.check_stage_secrets(i, &hosts, &stage.options)?;
                 stages.push((stage, hosts));
-                options.stages.push(old_options.stage(i).clone());
             }
         }
 
@@ -363,7 +238,7 @@ impl Engine {
             ..old
         };
         self.check_task_limit(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
-        Ok(self.create_job(now, row, stages, options))
+        Ok(self.create_job(now, row, keep_going, stages))
     }
 
     /// Returns the retry of a job, as long as that is open or unsaved.
@@ -387,36 +262,36 @@ impl Engine {
 
     /// Creates and saves a job, with a task for each host of each stage. It assigns the numbers of the job and its
     /// stages.
-    pub(super) fn create_job(
-        &mut self,
-        now: Now,
-        mut row: job::Job,
-        stages: Vec<StageHosts>,
-        options: JobOptions,
-    ) -> Answer {
+    fn create_job(&mut self, now: Now, mut row: job::Job, keep_going: bool, stages: Vec<StageHosts>) -> Answer {
         self.open_tasks += stages.iter().map(|(_, hosts)| hosts.len()).sum::<usize>();
         self.last_job += 1;
         let id = self.last_job;
         row.id = id;
 
-        self.save(Change::Job(row.clone()));
-        self.record_event(now, &row.author, What::JobSubmitted, Some(id), None, row.name.clone());
-        if !options.is_empty() {
-            // The options have their own queue, from which the caller of the engine takes them to save them.
-            self.new_options.push_back((id, options.clone()));
-        }
-
-        let mut job = JobEntry::new(row, Vec::new(), options);
+        let mut saved = SavedJob {
+            job: row.clone(),
+            keep_going,
+            stages: Vec::new(),
+            tasks: Vec::new(),
+        };
+        let mut job = JobEntry::new(row, keep_going, Vec::new());
         for (number, (stage, hosts)) in (1..).zip(stages) {
-            let row = job::Stage { job: id, number, state: State::Pending, ..stage };
-            self.save(Change::Stage(row.clone()));
+            let stage = job::Stage { job: id, number, state: State::Pending, ..stage };
             let tasks: Vec<Task> = hosts.into_iter().map(|host| new_task(id, number, host)).collect();
-            for task in &tasks {
-                self.save(Change::Task(task.clone()));
-            }
-            job.stages.push(StageEntry::new(row, tasks));
+            saved.stages.push(stage.clone());
+            saved.tasks.extend_from_slice(&tasks);
+            job.stages.push(StageEntry::new(stage, tasks));
         }
 
+        self.save(Change::NewJob(Box::new(saved)));
+        self.record_event(
+            now,
+            &job.row.author,
+            event::JOB_SUBMITTED,
+            Some(id),
+            None,
+            job.row.name.clone(),
+        );
         self.add_job(job);
         Answer::Job(id)
     }
@@ -447,13 +322,7 @@ pub(crate) fn list_hosts<T: AsRef<str>>(mut hosts: impl Iterator<Item = T>) -> O
 }
 
 /// Returns the row of a pending job, whose number `Engine::create_job` assigns later.
-pub(super) fn new_job(
-    now: Now,
-    author: String,
-    name: String,
-    key: Option<(String, String)>,
-    exclusive: bool,
-) -> job::Job {
+fn new_job(now: Now, author: String, name: String, key: Option<(String, String)>, exclusive: bool) -> job::Job {
     let (request_key, request_hash) = key.unzip();
     job::Job {
         id: 0,

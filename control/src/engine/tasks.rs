@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::{Change, Engine, TaskPlace, Timer};
-use crate::model::event::What;
+use crate::model::event;
 use crate::model::job::{NewStage, State, Task};
 use crate::model::options::Work;
 use crate::model::step::Step;
@@ -79,7 +79,7 @@ impl Engine {
         self.record_event(
             now,
             "server",
-            What::TaskStarted,
+            event::TASK_STARTED,
             Some(task.job),
             Some(&task.host),
             detail,
@@ -95,7 +95,7 @@ impl Engine {
         let stage = &job.stages[place.stage];
         let host = self.hosts.get(&stage.tasks[place.task].host)?;
 
-        match self.resolve_secrets(&job.options.stage(place.stage).host, &host.row.cluster) {
+        match self.resolve_secrets(&stage.row.options, &host.row.cluster) {
             Ok(options) => Some(Work::order_json(&stage.row.action, &options)),
             Err(reason) => {
                 self.end_task(now, place, State::Failed, Some(reason));
@@ -115,7 +115,7 @@ impl Engine {
         // passed on in an environment variable.
         let survey_stage = job.stages[..place.stage]
             .last()
-            .filter(|previous| previous.step.as_ref().is_some_and(Step::is_survey));
+            .filter(|previous| previous.row.action.step().is_some_and(Step::is_survey));
         let survey = survey_stage
             .and_then(|previous| Some((lineage::VARIABLE.to_owned(), previous.tasks.first()?.reason.clone()?)));
 
@@ -236,7 +236,14 @@ impl Engine {
                 || state.name().to_owned(),
                 |reason| format!("{}: {reason}", state.name()),
             );
-            self.record_event(now, "server", What::TaskEnded, Some(task.job), Some(&task.host), detail);
+            self.record_event(
+                now,
+                "server",
+                event::TASK_ENDED,
+                Some(task.job),
+                Some(&task.host),
+                detail,
+            );
         }
 
         self.save(Change::Task(task));

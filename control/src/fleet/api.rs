@@ -7,14 +7,13 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::component::Component;
+use crate::model::event::Event;
 use crate::model::job::JobId;
 use crate::model::step::Ticket;
-use crate::model::time::Time;
 use crate::model::update::{Inherited, NewUpdate, SavedUpdate, Update, UpdateHost};
 
 /// A request about an update. The answer is [`Answer::Job`](crate::engine::Answer::Job) with the update's number.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub enum Request {
     /// Starts an update.
     Start(Box<Start>),
@@ -25,18 +24,8 @@ pub enum Request {
         /// The update.
         update: JobId,
     },
-    /// Like [`RollBackHosts`](Self::RollBackHosts), but without the host rows of the later updates. A later update
-    /// therefore blocks the rollback on all hosts or on none.
-    RollBack {
-        /// Account that asks.
-        who: String,
-        /// The update as the database has it.
-        update: Box<SavedUpdate>,
-        /// The later updates of the same component that share a host with this update.
-        later: Vec<Update>,
-    },
     /// Rolls back an update that has ended.
-    RollBackHosts {
+    RollBack {
         /// Account that asks.
         who: String,
         /// The update as the database has it.
@@ -48,7 +37,6 @@ pub enum Request {
 
 /// A request to start an update.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Start {
     /// Account that starts it.
     pub author: String,
@@ -85,16 +73,11 @@ impl Start {
 
 /// A change of the database. Rows replace those with the same key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-#[allow(
-    clippy::large_enum_variant,
-    reason = "a box would break the programs that match on `UpdateHost`"
-)]
 pub enum Change {
     /// Writes an update.
     Update(Box<Update>),
     /// Writes a host of the update with this number.
-    UpdateHost(JobId, UpdateHost),
+    UpdateHost(JobId, Box<UpdateHost>),
     /// Writes a component.
     Component(HostComponent),
     /// Deletes a component.
@@ -112,7 +95,6 @@ pub enum Change {
 
 /// A component on a host: one row of the table `component`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct HostComponent {
     /// The host.
     pub host: String,
@@ -130,25 +112,4 @@ impl HostComponent {
     pub fn new(host: String, component: Component, update: Option<JobId>) -> Self {
         Self { host, component, update }
     }
-}
-
-/// An event of any kind in the server's history. [`model::event::Event`](crate::model::event::Event) has the same JSON,
-/// but can only express the engine's kinds.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Event {
-    /// The event's number. Later events have higher numbers.
-    pub id: u64,
-    /// The time at which the event happened.
-    pub at: Time,
-    /// Account or host that caused it, or `server`.
-    pub who: String,
-    /// The kind of event. The fleet's kinds begin with `update.`, `patch.`, `component.`, `service.` or `batch.`.
-    pub what: String,
-    /// Job or update to which it belongs.
-    pub job: Option<JobId>,
-    /// Host to which it belongs.
-    pub host: Option<String>,
-    /// Explanation for people. May be empty.
-    pub detail: String,
 }

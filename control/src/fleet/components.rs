@@ -21,7 +21,7 @@ use crate::model::{release, text};
 const TEXT_BYTES_MAX: usize = 256;
 
 /// Returns the facts of a host, or `None` if it has sent none. Facts that cannot be parsed count as empty.
-pub(super) fn parse_facts(host: &Host) -> Option<Facts> {
+fn parse_facts(host: &Host) -> Option<Facts> {
     (!host.facts.is_empty()).then(|| serde_json::from_str(&host.facts).unwrap_or_default())
 }
 
@@ -59,8 +59,7 @@ impl Fleet {
         }
 
         let known = self.components.get(host).cloned().unwrap_or_default();
-        // If the agent sends no list, as older agents do, the known components become unknown rather than staying
-        // healthy.
+        // If the agent cannot read its components, the known ones become unknown rather than staying healthy.
         let as_unknown = |row: &HostComponent| Component {
             state: Health::Unknown,
             reason: Some("the agent does not report its components".to_owned()),

@@ -7,17 +7,14 @@ use std::collections::BTreeMap;
 
 use super::batches::{self, SavedBatch, Wanted};
 use super::{Begin, Change, HostComponent, Request, ServiceChange};
-use crate::engine::{self, Call, Effect};
+use crate::engine::{self, Effect};
 use crate::model::batch::BatchId;
-use crate::model::job::JobId;
-use crate::model::options::JobOptions;
 use crate::model::secret::Secret;
 use crate::model::update::SavedUpdate;
 use crate::services::{Operation, Service};
 
 /// The rows that the fleet needs after a start, in addition to the engine's rows.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Saved {
     /// The open updates.
     pub updates: Vec<SavedUpdate>,
@@ -32,7 +29,6 @@ pub struct Saved {
     /// The highest number of a batch that ever existed.
     pub last_batch: BatchId,
     /// The named secrets, by name.
-    #[doc(hidden)]
     pub secrets: BTreeMap<String, Secret>,
 }
 
@@ -40,12 +36,9 @@ pub struct Saved {
 ///
 /// A request has a number that the driver chose. [`Effect::Answer`] answers it once, with that number.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub enum Input {
     /// An input of the engine.
     Engine(engine::Input),
-    /// A request for [`Engine::call`](engine::Engine::call).
-    Call(u64, Call),
     /// A request about an update.
     Update(u64, Request),
     /// A request for an operation of a service.
@@ -55,13 +48,11 @@ pub enum Input {
     /// The batch items that the fleet has just asked for, each with its number.
     Items(Wanted, Vec<(u32, String)>),
     /// The secret of this name is set, or with `None` removed. The driver saves that itself, in the next transaction.
-    #[doc(hidden)]
     Secret(String, Option<Secret>),
 }
 
 /// All that the fleet has decided since the last [`drain`](super::Fleet::drain).
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Decisions {
     /// The changes that the driver writes in one transaction, in this order.
     pub saves: Vec<Save>,
@@ -69,14 +60,11 @@ pub struct Decisions {
     pub effects: Vec<Effect>,
 }
 
-/// A change of the database. A driver that meets a variant it does not know must fail the transaction.
+/// A change of the database.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub enum Save {
     /// A change of hosts, jobs or history.
     Engine(engine::Change),
-    /// The options of a new job.
-    Options(JobId, JobOptions),
     /// A change of updates, components, batches or history.
     Fleet(Change),
     /// A change of services.

@@ -22,7 +22,6 @@
 
 mod api;
 pub mod batches;
-mod compat;
 mod components;
 mod driving;
 mod patches;
@@ -31,18 +30,16 @@ mod requests;
 mod restores;
 mod rollback;
 mod rollback_check;
-#[doc(hidden)]
 pub mod rolled_back;
 mod rollout;
 mod services;
 pub mod sync;
-#[doc(hidden)]
 pub mod tested;
 #[cfg(test)]
 mod tests;
 mod turns;
 
-pub use api::{Change, Event, HostComponent, Request, Start};
+pub use api::{Change, HostComponent, Request, Start};
 pub use driving::{Decisions, Input, Save, Saved};
 pub use services::{Begin, ServiceChange};
 
@@ -51,7 +48,7 @@ use std::iter::from_fn;
 use std::time::Duration;
 
 use crate::engine::{self, Effect, Engine};
-use crate::model::event::What;
+use crate::model::event::{self, Event};
 use crate::model::job::{self, JobId};
 use crate::model::time::Now;
 use batches::Wanted;
@@ -136,7 +133,6 @@ impl Fleet {
     pub fn handle_input(&mut self, now: Now, input: impl Into<Input>) {
         match input.into() {
             Input::Engine(input) => self.on_engine_input(now, input),
-            Input::Call(id, call) => self.engine.call(now, id, call),
             Input::Update(id, request) => self.on_update_request(now, id, request),
             Input::Service(id, begin) => self.on_service_request(now, id, *begin),
             Input::Batch(id, request) => self.on_batch_request(now, id, request),
@@ -165,14 +161,12 @@ impl Fleet {
             }
         }
 
-        // The options of new jobs are saved after the jobs' rows.
-        saves.extend(from_fn(|| self.engine.poll_options()).map(|(job, options)| Save::Options(job, options)));
         saves.extend(from_fn(|| self.next_change()).map(Save::Fleet));
         saves.extend(from_fn(|| self.services.next_change()).map(Save::Service));
         Ok(Decisions { saves, effects })
     }
 
-    /// Records an event in the history whose kind [`What`] cannot express, and returns the event's number.
+    /// Records an event in the history, and returns the event's number.
     pub fn note(&mut self, now: Now, who: &str, what: &str, job: Option<JobId>, detail: String) -> u64 {
         let id = self.engine.allocate_event_id();
         self.changes.push_back(Change::Event(Event {
@@ -189,14 +183,12 @@ impl Fleet {
 
     /// Returns the retry of a job, as long as that is open or unsaved. A driver can so save an event about a new retry
     /// in the same transaction.
-    #[doc(hidden)]
     #[must_use]
     pub fn loaded_retry_of(&self, job: JobId) -> Option<JobId> {
         self.engine.loaded_retry_of(job)
     }
 
     /// Records an event about a host in the history, in the name of the server.
-    #[doc(hidden)]
     pub fn note_host(&mut self, now: Now, what: &str, host: &str, detail: String) {
         self.record_event(now, "server", what, None, Some(host), detail);
     }
@@ -253,16 +245,7 @@ impl Fleet {
         let update = match request {
             Request::Start(start) => self.start_update(now, *start),
             Request::Cancel { who, update } => self.cancel_update(now, &who, update),
-            // `later` has the later updates that share a host with this one. In this request they lack their host rows,
-            // so each is assumed to have treated all hosts of this update alike.
-            Request::RollBack { who, update, later } => {
-                let later: Vec<_> = later
-                    .into_iter()
-                    .map(|row| rollback::with_assumed_hosts(&update, row))
-                    .collect();
-                self.roll_back_update(now, &who, *update, &later)
-            }
-            Request::RollBackHosts { who, update, later } => self.roll_back_update(now, &who, *update, &later),
+            Request::RollBack { who, update, later } => self.roll_back_update(now, &who, *update, &later),
         };
         self.engine.queue_answer(id, update.map(engine::Answer::Job));
     }
@@ -339,10 +322,10 @@ impl Fleet {
                     }
                 }
                 engine::Change::Event(event) => {
-                    let handler: fn(&mut Self, Now, &str) = match event.what {
-                        What::HostConnected | What::HostDisconnected => Self::on_session_changed,
-                        What::HostEnrolled => Self::on_host_enrolled,
-                        What::HostRemoved => Self::on_host_removed,
+                    let handler: fn(&mut Self, Now, &str) = match event.what.as_str() {
+                        event::HOST_CONNECTED | event::HOST_DISCONNECTED => Self::on_session_changed,
+                        event::HOST_ENROLLED => Self::on_host_enrolled,
+                        event::HOST_REMOVED => Self::on_host_removed,
                         _ => continue,
                     };
                     let host = event.host.clone().unwrap_or_default();

@@ -63,7 +63,7 @@ impl Fleet {
         let exclusive = false;
         let job = self
             .engine
-            .submit_steps(now, &update.author, name, idempotency_key, exclusive, stages);
+            .submit_stages(now, &update.author, name, idempotency_key, exclusive, stages);
 
         self.reboot_jobs.insert(job, id);
         self.change_update_host(id, host, |row| row.reboot_job = Some(job));

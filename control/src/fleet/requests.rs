@@ -2,24 +2,24 @@
 //! hosts, as one exclusive job.
 //!
 //! Its *release* describes what to install, and a *rollout* is an update that is open. A *step* is the work of one
-//! stage on a host, and a *restore* returns a host to its old version. In its facts, an agent announces which *level*
-//! (version) of each feature it implements. A *ticket* is the random name by which the hosts know an update.
+//! stage on a host, and a *restore* returns a host to its old version. A *ticket* is the random name by which the hosts
+//! know an update.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::components::parse_facts;
 use super::services::Placement;
 use super::turns::{member_rules, time_for_members};
 use super::{Change, Fleet, Start};
 use crate::engine::{Problem, Refusal, StageHosts, list_hosts, refuse};
+use crate::model::action::Action;
 use crate::model::component::Health;
 use crate::model::job::{self, JobId};
 use crate::model::patch;
-use crate::model::release::{self, Kind, Release};
+use crate::model::release::{Kind, Release};
 use crate::model::report::Notes;
 use crate::model::spec::Parallel;
-use crate::model::step::{self, Step, Target};
+use crate::model::step::{Step, Target};
 use crate::model::time::Now;
 use crate::model::update::{HostState, NewUpdate, Preview, SavedUpdate, State, Update, UpdateHost};
 
@@ -126,54 +126,16 @@ impl Fleet {
             return row.notes.warnings.push(warning);
         }
 
-        let facts = self.engine.host_row(&row.host).and_then(parse_facts);
-        if facts.is_some_and(|facts| facts.updates < release::LEVEL) {
-            let warning = format!("the agent is too old to ask whether {listed} can spare its member: upgrade it");
-            row.notes.warnings.push(warning);
-        }
         row.services = names;
     }
 
     /// Refuses the update if one of these connected hosts cannot take part in it.
     fn check_update_hosts(&self, hosts: &[String], release: &Release) -> Result<(), Refusal> {
-        let step_level = |host: &String| {
-            self.engine
-                .host_row(host)
-                .and_then(parse_facts)
-                .map(|facts| facts.steps)
-        };
-        refuse_if_any(hosts.iter().filter(|host| step_level(host).is_none()), |hosts| {
+        let lacks_facts = |host: &&String| self.engine.host_row(host).is_none_or(|row| row.facts.is_empty());
+        refuse_if_any(hosts.iter().filter(lacks_facts), |hosts| {
             format!("just enrolled, and not ready yet: {hosts}. Try again in a moment")
         })?;
-        self.engine.refuse_ssh_hosts(hosts, "an update")?;
-        refuse_if_any(
-            hosts.iter().filter(|host| step_level(host) < Some(step::LEVEL)),
-            |hosts| {
-                format!(
-                    "the agent is too old for updates on {hosts}: upgrade it there, or exclude those hosts with `!NAME`"
-                )
-            },
-        )?;
-
-        // These are the fields in use that an agent below the level would ignore.
-        let (level, fields) = release.required_level();
-        let fields = fields.join("`, `");
-        let update_level = |host: &String| {
-            self.engine
-                .host_row(host)
-                .and_then(parse_facts)
-                .map(|facts| facts.updates)
-        };
-        refuse_if_any(
-            hosts
-                .iter()
-                .filter(|host| !fields.is_empty() && update_level(host) < Some(level)),
-            |hosts| {
-                format!(
-                    "the agent is too old for `{fields}` on {hosts}: upgrade it there, or exclude those with `!NAME`"
-                )
-            },
-        )?;
+        self.engine.check_agents(hosts, Some("an update"))?;
 
         for (id, rollout) in &self.rollouts {
             let noun = rollout.row.release.noun();
@@ -262,7 +224,9 @@ impl Fleet {
         let title = row.release.title();
         let name = format!("{} {title}", if row.release.is_patch() { "apply" } else { "update" });
         let exclusive = true;
-        let id = self.engine.submit_steps(now, &row.author, name, key, exclusive, stages);
+        let id = self
+            .engine
+            .submit_stages(now, &row.author, name, key, exclusive, stages);
         let event = format!("{}.started", row.release.noun());
         self.record_event(now, &row.author, &event, Some(id), None, title);
 
@@ -291,7 +255,7 @@ impl Fleet {
             saved
                 .hosts
                 .iter()
-                .map(|row| Change::UpdateHost(saved.update.id, row.clone())),
+                .map(|row| Change::UpdateHost(saved.update.id, Box::new(row.clone()))),
         );
         self.add_update(saved);
     }
@@ -321,8 +285,7 @@ fn update_stages(update: &Update, hosts: &[UpdateHost], placement: &Placement) -
     // An install step may wait for the host's lock, then install, and then restore.
     let install_timeout = release.timeout * 2 + ready + release.soak + restore_timeout(release) + members_time * 2;
 
-    // For an update of Hearsay itself, `with_agent_check` adds a check that the agent is running.
-    let prepare = Step::Prepare(ticket.clone(), Box::new(super::compat::with_agent_check(release)));
+    let prepare = Step::Prepare(ticket.clone(), Box::new(release.clone()));
     let prepare_timeout = release.timeout + members_time + TIMEOUT_MARGIN;
     let install = Step::Install(target.clone());
     // Hosts that take turns share one stage, because their canaries are chosen only after they have prepared.
@@ -349,14 +312,8 @@ pub(super) fn restore_timeout(release: &Release) -> Duration {
 /// Returns a stage that runs a step on these hosts, and tolerates no failure. A `parallel` of 0 means no limit.
 pub(super) fn step_stage(step: &Step, parallel: u32, timeout: Duration, hosts: Vec<String>) -> StageHosts {
     let row = job::Stage {
-        job: 0,
-        number: 0,
-        state: job::State::Pending,
-        action: step.to_action(),
         parallel,
-        tolerate: 0,
-        wait: None,
-        timeout,
+        ..job::Stage::new(Action::Step(step.clone()), timeout)
     };
     (row, hosts)
 }

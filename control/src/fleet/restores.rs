@@ -154,7 +154,7 @@ impl Fleet {
         let exclusive = false;
         let job = self
             .engine
-            .submit_steps(now, &row.author, name, idempotency_key, exclusive, stages);
+            .submit_stages(now, &row.author, name, idempotency_key, exclusive, stages);
 
         if let Some(member) = rollout.hosts.get_mut(host) {
             member.is_restoring = true;

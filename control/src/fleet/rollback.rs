@@ -74,6 +74,10 @@ impl Fleet {
             row.reason = None;
         }
 
+        let owing = saved.hosts.iter().filter(|row| row.state == HostState::Owed);
+        self.engine
+            .check_agents(owing.map(|row| &row.host), Some("a rollback"))?;
+
         let reason = format!("requested by {who}");
         let event = format!("{noun}.rolling_back");
         self.record_event(now, who, &event, Some(id), None, reason.clone());
@@ -197,16 +201,4 @@ fn has_changed(row: &UpdateHost) -> bool {
         HostState::Inconsistent => true,
         _ => !row.unchanged,
     }
-}
-
-/// Supplies host rows for a later update that is known without its hosts, as if it had treated all hosts of `earlier`
-/// alike.
-pub(super) fn with_assumed_hosts(earlier: &SavedUpdate, update: Update) -> SavedUpdate {
-    let row = |row: &UpdateHost| UpdateHost {
-        state: HostState::Updated,
-        unchanged: update.unchanged,
-        ..row.clone()
-    };
-    let hosts = earlier.hosts.iter().map(row).collect();
-    SavedUpdate::new(update, hosts)
 }

@@ -6,10 +6,8 @@
 //! that only asks. If that job fails, the update is SUCCESSFUL again, and no host has changed.
 
 use super::Fleet;
-use super::components::parse_facts;
 use super::requests::{TIMEOUT_MARGIN, step_stage};
 use crate::model::job::{self, Job, JobId};
-use crate::model::release;
 use crate::model::step::{Step, Target};
 use crate::model::time::Now;
 use crate::model::update::{HostState, SavedUpdate, State, UpdateHost};
@@ -23,13 +21,9 @@ impl Fleet {
         }
 
         let placement = self.placement();
-        let can_respond = |host: &str| {
-            let facts = self.engine.host_row(host).and_then(parse_facts);
-            self.engine.absent_since(host).is_none() && facts.is_some_and(|facts| facts.updates >= release::LEVEL)
-        };
         let is_asked = |row: &&UpdateHost| {
             let will_change = row.state == HostState::Owed && !row.unchanged;
-            will_change && !placement.members_on(&row.host).is_empty() && can_respond(&row.host)
+            will_change && !placement.members_on(&row.host).is_empty() && self.engine.absent_since(&row.host).is_none()
         };
         let hosts = Vec::from_iter(saved.hosts.iter().filter(is_asked).map(|row| row.host.clone()));
         if hosts.is_empty() {
@@ -46,7 +40,7 @@ impl Fleet {
         let exclusive = false;
         Some(
             self.engine
-                .submit_steps(now, who, name, idempotency_key, exclusive, stages),
+                .submit_stages(now, who, name, idempotency_key, exclusive, stages),
         )
     }
 

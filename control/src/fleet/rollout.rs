@@ -320,7 +320,8 @@ impl Fleet {
         let before = member.row.clone();
         change(&mut member.row);
         if member.row != before {
-            self.changes.push_back(Change::UpdateHost(id, member.row.clone()));
+            self.changes
+                .push_back(Change::UpdateHost(id, Box::new(member.row.clone())));
         }
     }
 }

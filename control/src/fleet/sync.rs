@@ -25,7 +25,6 @@ use crate::model::version::is_newer;
 
 /// The latest release among some hosts, and how the version of each host compares with it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Plan {
     /// The update that introduced the release. If that update was rolled back, this is the update that repeated it.
     pub source: JobId,
@@ -52,24 +51,13 @@ pub struct Plan {
 /// is lagging.
 ///
 /// `updates` and `components` must be those of the component `name`, with the newest update first. `requester` is the
-/// author and the ticket of the new update.
+/// author and the ticket of the new update. `history` holds the updates and patches that were
+/// [withdrawn](super::rolled_back::is_withdrawn), and those that have succeeded since, so that no version is spread
+/// which was rolled back.
 ///
 /// # Errors
 /// No update has succeeded on these hosts, or a new host would lack what the others have inherited.
 pub fn plan(
-    name: &str,
-    hosts: &[String],
-    updates: &[SavedUpdate],
-    components: &[HostComponent],
-    requester: (String, Ticket),
-) -> Result<(Plan, Option<Start>), Refusal> {
-    plan_after_rollbacks(name, hosts, updates, &[], components, requester)
-}
-
-/// Like [`plan`], but does not spread versions that were rolled back. `history` holds the updates and patches that were
-/// [withdrawn](super::rolled_back::is_withdrawn), and those that have succeeded since.
-#[doc(hidden)]
-pub fn plan_after_rollbacks(
     name: &str,
     hosts: &[String],
     updates: &[SavedUpdate],

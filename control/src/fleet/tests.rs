@@ -5,8 +5,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::engine::{Answer, Call, Enrolment, Submission};
-use crate::model::spec::JobSpec;
+use crate::engine::{Answer, Enrolment, Submission};
+use crate::model::job::NewJob;
 use crate::model::time::Time;
 
 const NOW: Now = Now { wall: Time(1000), steady: Duration::ZERO };
@@ -33,7 +33,7 @@ fn fleet_with_job() -> Fleet {
     fleet.drain().unwrap();
 
     let job = json!({ "keep_going": true, "stage": [{ "on": "h1", "exec": { "command": ["true"] } }] });
-    let JobSpec { job, options, .. } = serde_json::from_value(job).unwrap();
+    let job: NewJob = serde_json::from_value(job).unwrap();
     let submission = Submission {
         author: "olga".to_owned(),
         job,
@@ -42,7 +42,13 @@ fn fleet_with_job() -> Fleet {
         former: None,
     };
     // 2 is the number of the request, which its answer repeats.
-    fleet.handle_input(NOW, Input::Call(2, Call::Submit(submission, options)));
+    fleet.handle_input(
+        NOW,
+        engine::Input::Request {
+            id: 2,
+            request: engine::Request::Submit(submission),
+        },
+    );
     fleet
 }
 
@@ -51,17 +57,17 @@ fn one_drain_takes_all_in_the_order_of_the_transaction() {
     let mut fleet = fleet_with_job();
     let event_id = fleet.note(NOW, "olga", "inbox.refused", None, String::new());
 
-    // The job is saved first, then its options (under the job's number 1), and last the event that `note` recorded.
+    // The job is saved first, and last the event that `note` recorded.
     let Decisions { saves, effects } = fleet.drain().unwrap();
     let [
-        Save::Engine(engine::Change::Job(_)),
+        Save::Engine(engine::Change::NewJob(saved)),
         ..,
-        Save::Options(1, _),
         Save::Fleet(Change::Event(event)),
     ] = &saves[..]
     else {
         panic!("{saves:?}")
     };
+    assert!(saved.keep_going);
     assert_eq!(event.id, event_id);
     assert!(
         matches!(effects[..], [Effect::Answer { id: 2, answer: Ok(Answer::Job(1)) }]),

@@ -80,7 +80,7 @@ struct OpenOrder<S: System> {
 impl<S: System> OpenOrder<S> {
     fn new(state: OrderState<S>, order: Option<&Order>) -> Self {
         let work = order.and_then(|order| Work::from_json(&order.action).ok());
-        let step = work.and_then(|work| work.action.view().into_step());
+        let step = work.as_ref().and_then(|work| work.action.step());
         let is_update = step.is_some_and(|step| step.is_update() || matches!(step, Step::Scan(_)));
         Self {
             state,

@@ -23,11 +23,9 @@ mod succession;
 mod surroundings;
 mod tracker;
 
-#[doc(hidden)]
 pub use members::{HostMember, MemberCheck, Sparing};
-#[doc(hidden)]
 pub use reboot::{prepare_reboot, resume};
-pub use record::{FORMAT, FORMAT_NEWEST, FORMAT_WITH_OPTIONS, Findings, Phase, Record, Side, current, unfinished};
+pub use record::{FORMAT, Findings, Phase, Record, Side, current, unfinished};
 pub use surroundings::Surroundings;
 pub use tracker::{Duty, Tracker, Verdict, describe};
 
@@ -44,7 +42,6 @@ pub const RECOVERIES_MAX: u32 = 3;
 ///
 /// This text is a format: a step runs as a process of its own, and the agent, which may be of another release,
 /// recognises a cancellation by it.
-#[doc(hidden)]
 pub const CANCELLED: &str = "cancelled";
 
 /// The number of recent records that are always kept, so that a repeated restore still finds its record.
@@ -55,13 +52,11 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The outcome of a step that did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Failure {
     /// The step should be repeated later, because another step is installing or restoring, or because a service cannot
     /// spare its member on this host.
     Later,
     /// The restore has done nothing, because a member on this host leads its service, and other hosts should go first.
-    #[doc(hidden)]
     Yielded,
     /// The step failed for this reason.
     Failed(String),
@@ -97,7 +92,7 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
     let release = &succession::successor_release(host, current.map(|record| &record.release), release)?;
 
     let mut record = Record {
-        format: record::format_for(release),
+        format: FORMAT,
         ticket: ticket.clone(),
         number: records.first().map_or(1, |newest| newest.number + 1),
         phase: Phase::Prepared,
@@ -303,7 +298,6 @@ pub async fn verify(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(),
 ///
 /// # Errors
 /// It would, or the host cannot tell.
-#[doc(hidden)]
 pub async fn check_restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), Failure> {
     let record = find_record(&host.records().await?, ticket)?;
     if record.phase == Phase::Installed && !record.findings.is_identical {

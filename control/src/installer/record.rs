@@ -10,29 +10,8 @@ use super::HostMember;
 use crate::model::release::Release;
 use crate::model::step::Ticket;
 
-/// Format version of a [`Record`].
-pub const FORMAT: u32 = 1;
-
-/// Format version of a record whose release has [newer fields](Release::newer_fields). An older agent, which would
-/// ignore those fields, refuses this format.
-pub const FORMAT_WITH_OPTIONS: u32 = 2;
-
-/// The newest format version of a record. It is written only if the release has fields that an agent of release 0.1.3
-/// would ignore.
-#[doc(hidden)]
-pub const FORMAT_NEWEST: u32 = 3;
-
-/// Returns the oldest format that can hold the record of a release. An agent refuses a format that it does not know, so
-/// it never acts on a record whose options it would ignore.
-pub(super) fn format_for(release: &Release) -> u32 {
-    if !release.level_3_fields().is_empty() {
-        FORMAT_NEWEST
-    } else if !release.newer_fields().is_empty() {
-        FORMAT_WITH_OPTIONS
-    } else {
-        FORMAT
-    }
-}
+/// The format version in which a [`Record`] is written. Versions 1 and 2 only lack optional fields, and are read too.
+pub const FORMAT: u32 = 3;
 
 /// Progress of an update on one host.
 ///
@@ -44,7 +23,6 @@ pub(super) fn format_for(release: &Release) -> u32 {
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Phase {
     /// Both versions are stored, and nothing has changed.
     Prepared,
@@ -64,7 +42,6 @@ pub enum Phase {
 
 /// One of the two versions of an update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Side {
     /// The version that the host had before the update.
     Old,
@@ -74,7 +51,6 @@ pub enum Side {
 
 /// The information that a host gathers while it prepares an update.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Findings {
     /// The installed version, if there is one.
     pub previous: Option<String>,
@@ -86,9 +62,8 @@ pub struct Findings {
 
 /// The saved state of one update on one host.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Record {
-    /// The version of the format, from [`FORMAT`] on. It depends on the options that the release uses.
+    /// The version of the format, at most [`FORMAT`].
     pub format: u32,
     /// The random name that identifies the update.
     pub ticket: Ticket,
@@ -110,7 +85,6 @@ pub struct Record {
     /// Number of restores that the agent began by itself.
     pub recoveries: u32,
     /// The members of services that were healthy on this host before the change, and must be healthy after it.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<HostMember>,
 }

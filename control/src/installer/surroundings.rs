@@ -98,74 +98,62 @@ pub trait Surroundings {
     async fn check(&mut self, record: &Record, side: Side) -> Result<(), String>;
 
     /// Changes the notes that the host reports to the server about this update.
-    #[doc(hidden)]
     fn note(&mut self, _change: impl FnOnce(&mut Notes)) {}
 
     /// Returns the members of services that have been started on this host. There are none if the step ignores
     /// services.
-    #[doc(hidden)]
     async fn members(&mut self) -> Result<Vec<HostMember>, String> {
         Ok(Vec::new())
     }
 
     /// Checks the health of a member once.
-    #[doc(hidden)]
     async fn check_member(&mut self, _member: &HostMember) -> MemberCheck {
         MemberCheck::Passed
     }
 
     /// Returns whether a member leads its service, according to its `leader.sh`.
-    #[doc(hidden)]
     async fn is_leader(&mut self, _member: &HostMember) -> bool {
         false
     }
 
     /// Returns how the server wants this step to treat the members.
-    #[doc(hidden)]
     fn member_rules(&self) -> MemberRules {
         MemberRules::default()
     }
 
     /// Runs a member's `safe.sh`, if it has one.
-    #[doc(hidden)]
     async fn ask_to_spare(&mut self, _member: &HostMember) -> Sparing {
         Sparing::Safe
     }
 
     /// Returns whether [`keep`](Self::keep) would restart anything.
-    #[doc(hidden)]
     async fn has_restarts(&mut self, _record: &Record) -> Result<bool, String> {
         Ok(false)
     }
 
     /// Returns the members whose restart the release asks for. Installing, keeping and restoring leave these restarts
     /// to the caller.
-    #[doc(hidden)]
     fn take_stale_members(&mut self) -> Vec<HostMember> {
         Vec::new()
     }
 
     /// Restarts a member, without waiting for its health.
-    #[doc(hidden)]
     async fn restart_member(&mut self, _member: &HostMember) -> Result<(), String> {
         Ok(())
     }
 
     /// Fails if a restore would delete a file that a member runs. [`confirm_harmless`](Self::confirm_harmless) includes
     /// this.
-    #[doc(hidden)]
     async fn confirm_members_keep_programs(&mut self, _record: &Record) -> Result<(), String> {
         Ok(())
     }
 
     /// Saves durably which units must run again after a reboot. Fails if this host would not return from one.
-    #[doc(hidden)]
     async fn save_boot_state(&mut self, _record: &Record) -> Result<(), String> {
         Ok(())
     }
 
     /// Checks once that the units which ran before the reboot run again.
-    #[doc(hidden)]
     async fn check_boot(&mut self, _record: &Record) -> Result<(), String> {
         Ok(())
     }

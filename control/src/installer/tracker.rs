@@ -31,7 +31,6 @@ const PARALLEL_CHECKS_MAX: usize = 4;
 
 /// The outcome of a component's latest checks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Verdict {
     /// Number and phase of the record that last changed the component. Another change makes the verdict obsolete.
     change: Option<(u64, Phase)>,
@@ -136,7 +135,6 @@ pub fn describe(records: &[Record], verdict: &Verdict, is_changing: bool) -> Opt
 
 /// Work that an agent does for a component by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Duty {
     /// A health check.
     Check,

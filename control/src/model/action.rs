@@ -1,8 +1,9 @@
-//! The actions that a stage of a job can perform on each host: run a command, write a file, or reboot.
-//!
-//! A *step*, which is work that the agent's own program does, has no variant of its own and is encoded as a command.
+//! The actions that a stage of a job can perform on each host: run a command, write a file, reboot, or do a *step*,
+//! which is work of the agent's own program.
 
-use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::step::Step;
 use super::text;
@@ -10,14 +11,25 @@ use super::text;
 /// Something that a task does. Its JSON is in the API, in the database and in the orders that the server sends to
 /// hosts:
 /// `{"exec":{"command":["uname","-r"]}}`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(from = "ActionJson<'static>")]
 pub enum Action {
     /// Runs a command.
     Exec(Exec),
     /// Writes a file.
     File(File),
     /// Restarts the machine, and succeeds when it is back.
+    Reboot(Reboot),
+    /// Does work of the agent's own program.
+    Step(Step),
+}
+
+/// The JSON of an [`Action`], in which a step is the command that runs it.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "Action", rename_all = "lowercase")]
+enum ActionJson<'a> {
+    Exec(Cow<'a, Exec>),
+    File(Cow<'a, File>),
     Reboot(Reboot),
 }
 
@@ -61,45 +73,15 @@ pub struct File {
 #[serde(deny_unknown_fields)]
 pub struct Reboot {}
 
-/// An [`Action`] in which steps are distinguished from commands. A step is encoded as an `exec`, so a match on the
-/// action itself would mistake it for a command.
-///
-/// This enum is exhaustive on purpose, so that the compiler lists every place that must handle a new kind of action.
-#[doc(hidden)]
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ActionView<'a> {
-    /// An ordinary command, which is not a step.
-    Command(&'a Exec),
-    /// A file whose content is in the action.
-    File(&'a File),
-    /// A restart of the machine.
-    Reboot,
-    /// Work of the agent's own program, with the command that carries it.
-    Step(Step, &'a Exec),
-}
-
 impl Action {
     /// The maximum size of an action, as the total bytes of its strings.
     pub const BYTES_MAX: usize = 128 * 1024;
 
-    /// Returns a view of the action in which steps are distinguished from commands.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn view(&self) -> ActionView<'_> {
-        match self {
-            Self::Exec(exec) => {
-                Step::from_exec(exec).map_or(ActionView::Command(exec), |step| ActionView::Step(step, exec))
-            }
-            Self::File(file) => ActionView::File(file),
-            Self::Reboot(_) => ActionView::Reboot,
-        }
-    }
-
-    /// Returns the name of its kind.
+    /// Returns the name of its kind, which is its key in JSON.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Exec(_) => "exec",
+            Self::Exec(_) | Self::Step(_) => "exec",
             Self::File(_) => "file",
             Self::Reboot(_) => "reboot",
         }
@@ -109,10 +91,26 @@ impl Action {
     /// jobs with which it shares a host.
     #[must_use]
     pub fn is_exclusive(&self) -> bool {
-        match self.view() {
-            ActionView::Command(_) => false,
-            ActionView::Reboot => true,
-            view @ (ActionView::File(_) | ActionView::Step(..)) => view.file().is_some_and(|file| !file.dry_run),
+        matches!(self, Self::Reboot(_)) || self.file().is_some_and(|file| !file.dry_run)
+    }
+
+    /// Returns the step, if the action is one.
+    #[must_use]
+    pub fn step(&self) -> Option<&Step> {
+        match self {
+            Self::Step(step) => Some(step),
+            Self::Exec(_) | Self::File(_) | Self::Reboot(_) => None,
+        }
+    }
+
+    /// Returns the file that the action writes, whether its content is in the action or in an artifact, which is a file
+    /// stored at the server.
+    #[must_use]
+    pub fn file(&self) -> Option<&File> {
+        match self {
+            Self::File(file) => Some(file),
+            Self::Step(Step::Put(put)) => Some(&put.file),
+            Self::Exec(_) | Self::Reboot(_) | Self::Step(_) => None,
         }
     }
 
@@ -131,29 +129,37 @@ impl Action {
             Self::Exec(exec) => exec.check(),
             Self::File(file) => file.check(),
             Self::Reboot(_) => Ok(()),
+            Self::Step(step) => step.to_exec().check(),
         }
     }
 }
 
-impl ActionView<'_> {
-    /// Returns the file that the action writes, whether its content is in the action or in an artifact, which is a file
-    /// stored at the server.
-    #[must_use]
-    pub fn file(&self) -> Option<&File> {
-        match self {
-            Self::File(file) => Some(file),
-            Self::Step(Step::Put(put), _) => Some(&put.file),
-            Self::Command(_) | Self::Reboot | Self::Step(..) => None,
+impl From<Exec> for Action {
+    /// Returns the step that the command runs, or else the command itself.
+    fn from(exec: Exec) -> Self {
+        Step::from_exec(&exec).map_or(Self::Exec(exec), Self::Step)
+    }
+}
+
+impl From<ActionJson<'_>> for Action {
+    fn from(json: ActionJson<'_>) -> Self {
+        match json {
+            ActionJson::Exec(exec) => exec.into_owned().into(),
+            ActionJson::File(file) => Self::File(file.into_owned()),
+            ActionJson::Reboot(reboot) => Self::Reboot(reboot),
         }
     }
+}
 
-    /// Returns the step, if the action is one.
-    #[must_use]
-    pub fn into_step(self) -> Option<Step> {
-        match self {
-            Self::Step(step, _) => Some(step),
-            Self::Command(_) | Self::File(_) | Self::Reboot => None,
-        }
+impl Serialize for Action {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let json = match self {
+            Self::Exec(exec) => ActionJson::Exec(Cow::Borrowed(exec)),
+            Self::File(file) => ActionJson::File(Cow::Borrowed(file)),
+            Self::Reboot(reboot) => ActionJson::Reboot(reboot.clone()),
+            Self::Step(step) => ActionJson::Exec(Cow::Owned(step.to_exec())),
+        };
+        json.serialize(serializer)
     }
 }
 
@@ -232,16 +238,47 @@ mod tests {
             env_file: None,
         };
         let body = json!({ "name": "web", "version": "2", "ticket": "0123456789abcdef" }).to_string();
+        let read = |exec: &Exec| serde_json::from_value::<Action>(json!({ "exec": exec })).unwrap();
         let carrier = exec(&["/proc/self/exe", "step", "install", &body]);
-        let step = Step::parse("install", &body).unwrap();
 
-        assert_eq!(Action::Exec(carrier.clone()).view(), ActionView::Step(step, &carrier));
+        assert_eq!(read(&carrier), Action::Step(Step::parse("install", &body).unwrap()));
 
         for other in [
             exec(&["hearsay", "step", "install", &body]),
             exec(&["/proc/self/exe", "step", "install", "{}"]),
+            Exec {
+                env_file: Some("/etc/secrets".to_owned()),
+                ..carrier
+            },
         ] {
-            assert_eq!(Action::Exec(other.clone()).view(), ActionView::Command(&other));
+            assert_eq!(read(&other), Action::Exec(other));
+        }
+    }
+
+    /// Databases, orders and the hashes of requests have this JSON.
+    #[test]
+    fn a_step_keeps_the_json_of_its_command() {
+        let digest = "ab".repeat(32);
+        // Release 0.1.2 stored the steps of services without `operation` and `pass`.
+        let of_0_1_2 = json!({
+            "config": digest, "stack": digest, "package": null, "restart": false, "role": "", "service": "notes",
+            "manner": { "force": false, "ready": "1m", "skip_absent": false, "soak": "1s", "timeout": "10m" },
+            "ticket": "0123456789abcdef", "verb": "prepare",
+        });
+        let mut current = of_0_1_2.clone();
+        current["operation"] = "add".into();
+        current["pass"] = "all".into();
+
+        for (verb, body) in [
+            ("get", json!({ "path": "/etc/motd" })),
+            ("service", of_0_1_2),
+            ("service", current),
+        ] {
+            let text = json!({ "exec": { "command": ["/proc/self/exe", "step", verb, body.to_string()] } }).to_string();
+            let action: Action = serde_json::from_str(&text).unwrap();
+
+            assert!(action.step().is_some(), "{text}");
+            assert_eq!(action.to_json(), text);
         }
     }
 }

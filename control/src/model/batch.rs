@@ -18,7 +18,6 @@ use super::select::Select;
 use super::text;
 use super::time::Time;
 use template::Replacement;
-#[doc(hidden)]
 pub use template::Template;
 
 /// The number of a batch. Batches are numbered separately from jobs.
@@ -34,7 +33,7 @@ pub const ITEM_BYTES_MAX: usize = 4096;
 pub const LIST_BYTES_MAX: usize = 256 << 20;
 
 /// The maximum number of times that an item may be retried.
-pub const RETRIES_MAX: u32 = 100;
+const RETRIES_MAX: u32 = 100;
 
 /// The text in an argument that stands for the item.
 pub const PLACEHOLDER: &str = "{}";
@@ -49,7 +48,6 @@ pub(crate) fn failed_items_reason(missing: u32, count: u32) -> String {
 }
 
 /// Returns whether a batch's reason says only how many of its items did not succeed.
-#[doc(hidden)]
 #[must_use]
 pub fn is_failed_items_reason(reason: &str) -> bool {
     reason.ends_with(FAILED_ITEMS_SUFFIX)
@@ -69,7 +67,6 @@ const SHELLS: [&str; 12] = [
 /// A user's request for a batch. It has exactly one of `count`, `items` and `artifact`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct NewBatch {
     /// The hosts.
     pub on: Select,
@@ -109,7 +106,6 @@ pub struct NewBatch {
 
 /// The part of a batch that never changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Batch {
     /// The batch's number. Later batches have higher numbers.
     pub id: BatchId,
@@ -149,7 +145,6 @@ pub struct Batch {
 
 /// The state of a batch, and the number of its items in each state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Progress {
     /// State. A batch is successful only if all its items are.
     pub state: State,
@@ -177,7 +172,6 @@ pub struct Progress {
 
 /// An item that has started at least once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Item {
     /// The item's position in the batch, from 0.
     pub number: u32,
@@ -219,7 +213,6 @@ impl NewBatch {
     }
 
     /// Returns the command as a template for items. The batch must have passed its check.
-    #[doc(hidden)]
     #[must_use]
     pub fn template(&self) -> Template<'_> {
         Template {
@@ -425,7 +418,7 @@ impl Batch {
             // The command cannot get a prefix here, because its first word is the script's name.
             options.env.insert(ITEM_VARIABLE.to_owned(), item.to_owned());
         } else {
-            // Setting the variable through `env` works with agents of every version.
+            // Unlike the values of `options.env`, the command is shown with the job, and so is its item.
             command.splice(..0, ["env".to_owned(), format!("{ITEM_VARIABLE}={item}")]);
         }
         (Action::Exec(Exec { command, env_file: self.env_file.clone() }), options)

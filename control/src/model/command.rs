@@ -144,6 +144,7 @@ impl From<Command> for NewJob {
         Self {
             name: name.chars().take(60).collect(),
             exclusive,
+            keep_going: false,
             stage: vec![NewStage::new(on, action)],
         }
     }

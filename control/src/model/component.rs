@@ -1,8 +1,7 @@
 //! Components, the named pieces of software that updates install on hosts.
 //!
 //! An agent reports the version and the health of each component in its *facts*, the JSON that describes its host to
-//! the server. A *step* is one part of an update on a host, such as installing. A *level* is the version of a feature
-//! that an agent implements.
+//! the server. A *step* is one part of an update on a host, such as installing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +17,6 @@ pub const COMPONENTS_MAX: usize = 100;
 /// Health of a component on a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Health {
     /// At least one of the last two checks passed.
     Healthy,
@@ -46,7 +44,6 @@ impl Health {
 
 /// A component of a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Component {
     /// Name.
     pub name: String,
@@ -70,10 +67,7 @@ impl Component {
 /// The keys of a host's facts that concern updates.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Facts {
-    /// The [level](super::step::LEVEL) of steps that the host's agent implements.
-    pub steps: u64,
     /// The host's components, or `None` if the agent cannot read them.
     pub components: Option<Vec<Component>>,
     /// The version that the host had before the newest update of each component, by the ticket that identifies the
@@ -81,8 +75,6 @@ pub struct Facts {
     pub previous: BTreeMap<Ticket, String>,
     /// The tickets of those newest updates that found exactly their release already installed.
     pub unchanged: BTreeSet<Ticket>,
-    /// The [level](super::release::LEVEL) of update options that the host's agent implements.
-    pub updates: u64,
     /// The host's report on the update whose step ran last.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub report: Option<Report>,

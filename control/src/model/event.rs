@@ -6,7 +6,7 @@ use super::job::JobId;
 use super::time::Time;
 
 /// One line of history: one row of the table `event`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     /// The event's number. Later events have higher numbers.
     pub id: u64,
@@ -14,9 +14,9 @@ pub struct Event {
     pub at: Time,
     /// The account or host that caused the event, or `server`, or `membership` for the gossip protocol.
     pub who: String,
-    /// Kind.
-    pub what: What,
-    /// Job to which it belongs.
+    /// The kind, such as [`JOB_ENDED`] or `update.started`.
+    pub what: String,
+    /// Job or update to which it belongs.
     pub job: Option<JobId>,
     /// Host to which it belongs.
     pub host: Option<String>,
@@ -24,67 +24,43 @@ pub struct Event {
     pub detail: String,
 }
 
-/// Kind of an event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum What {
-    /// A job was submitted.
-    #[serde(rename = "job.submitted")]
-    JobSubmitted,
-    /// A job started.
-    #[serde(rename = "job.started")]
-    JobStarted,
-    /// Somebody cancelled a job.
-    #[serde(rename = "job.cancelled")]
-    JobCancelled,
-    /// A job ended.
-    #[serde(rename = "job.ended")]
-    JobEnded,
-    /// A task started.
-    #[serde(rename = "task.started")]
-    TaskStarted,
-    /// A task ended.
-    #[serde(rename = "task.ended")]
-    TaskEnded,
-    /// A host reported the end of a task on which the server had already given up.
-    #[serde(rename = "task.late")]
-    TaskLate,
-    /// A host has orders, which are numbered messages to run tasks, that the server's database does not know.
-    #[serde(rename = "order.unknown")]
-    OrderUnknown,
-    /// A host was enrolled.
-    #[serde(rename = "host.enrolled")]
-    HostEnrolled,
-    /// A host was removed.
-    #[serde(rename = "host.removed")]
-    HostRemoved,
-    /// The labels of a host changed.
-    #[serde(rename = "host.labelled")]
-    HostLabelled,
-    /// The agent of a host opened a session.
-    #[serde(rename = "host.connected")]
-    HostConnected,
-    /// The session of a host ended.
-    #[serde(rename = "host.disconnected")]
-    HostDisconnected,
-    /// The gossip protocol reports that a host is alive.
-    #[serde(rename = "host.alive")]
-    HostAlive,
-    /// The gossip protocol reports that a host is dead.
-    #[serde(rename = "host.dead")]
-    HostDead,
-    /// An account was added.
-    #[serde(rename = "account.added")]
-    AccountAdded,
-    /// An account got a password or roles.
-    #[serde(rename = "account.changed")]
-    AccountChanged,
-    /// An account was removed.
-    #[serde(rename = "account.removed")]
-    AccountRemoved,
-    /// Somebody created a token for a program or for new hosts.
-    #[serde(rename = "token.added")]
-    TokenAdded,
-    /// Somebody removed a token.
-    #[serde(rename = "token.removed")]
-    TokenRemoved,
-}
+/// A job was submitted.
+pub const JOB_SUBMITTED: &str = "job.submitted";
+/// A job started.
+pub const JOB_STARTED: &str = "job.started";
+/// Somebody cancelled a job.
+pub const JOB_CANCELLED: &str = "job.cancelled";
+/// A job ended.
+pub const JOB_ENDED: &str = "job.ended";
+/// A task started.
+pub const TASK_STARTED: &str = "task.started";
+/// A task ended.
+pub const TASK_ENDED: &str = "task.ended";
+/// A host reported the end of a task on which the server had already given up.
+pub const TASK_LATE: &str = "task.late";
+/// A host has orders, which are numbered messages to run tasks, that the server's database does not know.
+pub const ORDER_UNKNOWN: &str = "order.unknown";
+/// A host was enrolled.
+pub const HOST_ENROLLED: &str = "host.enrolled";
+/// A host was removed.
+pub const HOST_REMOVED: &str = "host.removed";
+/// The labels of a host changed.
+pub const HOST_LABELLED: &str = "host.labelled";
+/// The agent of a host opened a session.
+pub const HOST_CONNECTED: &str = "host.connected";
+/// The session of a host ended.
+pub const HOST_DISCONNECTED: &str = "host.disconnected";
+/// The gossip protocol reports that a host is alive.
+pub const HOST_ALIVE: &str = "host.alive";
+/// The gossip protocol reports that a host is dead.
+pub const HOST_DEAD: &str = "host.dead";
+/// An account was added.
+pub const ACCOUNT_ADDED: &str = "account.added";
+/// An account got a password or roles.
+pub const ACCOUNT_CHANGED: &str = "account.changed";
+/// An account was removed.
+pub const ACCOUNT_REMOVED: &str = "account.removed";
+/// Somebody created a token for a program or for new hosts.
+pub const TOKEN_ADDED: &str = "token.added";
+/// Somebody removed a token.
+pub const TOKEN_REMOVED: &str = "token.removed";

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::time::Time;
 
 /// The maximum number of labels on a host.
-#[doc(hidden)]
 pub const LABELS_MAX: usize = 64;
 
 /// A machine with an agent: one row of the table `host`.

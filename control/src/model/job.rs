@@ -8,12 +8,17 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::action::Action;
+use super::options::HostOptions;
 use super::select::Select;
-use super::spec::{JobSpec, StageSpec};
+use super::spec::{JobFields, Parallel, StageFields};
+use super::text;
 use super::time::Time;
 
 /// Number of a job.
 pub type JobId = u64;
+
+/// The maximum length of a stage's name, in bytes.
+const STAGE_NAME_BYTES_MAX: usize = 256;
 
 /// State of a job, stage or task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,42 +58,44 @@ impl State {
 
 /// A job that a user asks for: the body of a request, or the content of a job file.
 ///
-/// A [`Command`](super::command::Command) also deserialises to this type. A job with options must be read as a
-/// [`JobSpec`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "JobSpec")]
+/// A [`Command`](super::command::Command) also deserialises to this type. The module [`spec`](super::spec) has its
+/// keys.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "JobFields")]
 pub struct NewJob {
     /// Name for people. May be empty.
     pub name: String,
     /// True if the job waits for earlier exclusive jobs with which it shares a host. Without a value, its actions
     /// decide.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub exclusive: Option<bool>,
+    /// True if a failure stops only its own host: that host skips the later stages, and the job fails at its end.
+    pub keep_going: bool,
     /// Stages in order. Each one starts when the one before has succeeded.
     pub stage: Vec<NewStage>,
 }
 
 /// One action on some hosts, as a user writes it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "StageSpec")]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "StageFields")]
 pub struct NewStage {
+    /// Name for people.
+    pub name: Option<String>,
     /// The hosts.
     pub on: Select,
-    /// The maximum number of tasks that may be due or running at once. 0 means all.
-    pub parallel: u32,
+    /// The limit on the tasks that may be due or running at once.
+    pub parallel: Parallel,
     /// The number of tasks that may fail without failing the stage.
     pub tolerate: u32,
     /// The time for which a due task waits for its host. Without a value, the task waits for [`WAIT`](Self::WAIT), or
     /// not at all if the gossip protocol reports the host as dead.
-    #[serde(with = "super::duration::option", skip_serializing_if = "Option::is_none")]
     pub wait: Option<Duration>,
     /// The time that the action may take. It defaults to [`TIMEOUT`](Self::TIMEOUT), or to [`REBOOT`](Self::REBOOT) for
     /// a reboot.
-    #[serde(with = "super::duration")]
     pub timeout: Duration,
     /// The action.
-    #[serde(flatten)]
     pub action: Action,
+    /// The options of the action.
+    pub options: HostOptions,
 }
 
 impl NewStage {
@@ -108,12 +115,58 @@ impl NewStage {
             Self::TIMEOUT
         };
         Self {
+            name: None,
             on,
-            parallel: 0,
+            parallel: Parallel::default(),
             tolerate: 0,
             wait: None,
             timeout,
             action,
+            options: HostOptions::default(),
+        }
+    }
+
+    /// Checks a stage that somebody sent, except for its choice of hosts.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        self.action.check()?;
+        if let Some(name) = &self.name {
+            text::check("`name`", name, STAGE_NAME_BYTES_MAX)?;
+        }
+        self.options.check(&self.action)?;
+        if self.timeout.is_zero() {
+            return Err("`timeout` is 0: leave it out, or give the action some time".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Returns the pending stage for this number of hosts. It belongs to no job yet.
+    #[must_use]
+    pub fn into_stage(self, host_count: usize) -> Stage {
+        let Self {
+            name,
+            on: _,
+            parallel,
+            tolerate,
+            wait,
+            timeout,
+            action,
+            options,
+        } = self;
+        let (parallel, parallel_percent) = match parallel {
+            Parallel::Hosts(hosts) => (hosts, None),
+            Parallel::Percent(percent) => {
+                let hosts = u32::try_from(host_count * percent as usize / 100).unwrap_or(u32::MAX);
+                (hosts.max(1), Some(percent))
+            }
+        };
+        Stage {
+            name,
+            parallel,
+            parallel_percent,
+            tolerate,
+            wait,
+            options,
+            ..Stage::new(action, timeout)
         }
     }
 }
@@ -150,8 +203,8 @@ pub struct Job {
     pub ended_at: Option<Time>,
 }
 
-/// A stage of a job: one row of the table `stage`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A stage of a job. Its JSON is for the API, and leaves out the options, which may be secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Stage {
     /// Its job.
     pub job: JobId,
@@ -171,6 +224,34 @@ pub struct Stage {
     /// Time that the action may take.
     #[serde(with = "super::duration")]
     pub timeout: Duration,
+    /// Name for people.
+    pub name: Option<String>,
+    /// The percentage of the stage's hosts from which `parallel` was computed, if the user gave one.
+    #[serde(skip)]
+    pub parallel_percent: Option<u32>,
+    /// The options of the action.
+    #[serde(skip)]
+    pub options: HostOptions,
+}
+
+impl Stage {
+    /// Returns a pending stage that runs on all its hosts at once, and tolerates no failure. It belongs to no job yet.
+    #[must_use]
+    pub fn new(action: Action, timeout: Duration) -> Self {
+        Self {
+            job: 0,
+            number: 0,
+            state: State::Pending,
+            action,
+            parallel: 0,
+            tolerate: 0,
+            wait: None,
+            timeout,
+            name: None,
+            parallel_percent: None,
+            options: HostOptions::default(),
+        }
+    }
 }
 
 /// The action of a stage on one host, run at most once: one row of the table `task`.

@@ -16,11 +16,8 @@ pub mod component;
 pub mod digest;
 pub mod duration;
 pub mod event;
-#[doc(hidden)]
 pub mod event_detail;
-#[doc(hidden)]
 pub mod field;
-#[doc(hidden)]
 pub mod forecast;
 pub mod host;
 pub mod job;
@@ -30,7 +27,6 @@ mod ranges;
 pub(crate) mod reason;
 pub mod release;
 pub mod report;
-#[doc(hidden)]
 pub mod secret;
 pub mod select;
 pub mod spec;

@@ -1,4 +1,4 @@
-//! Options of jobs, stages and actions for which [`NewJob`](super::job::NewJob) and [`Action`] have no field.
+//! The options with which a host performs an [`Action`], such as the user and the variables of a command.
 //!
 //! The options of an action reach the host in an *order*, the message in which the server tells a host to run a task.
 
@@ -10,51 +10,17 @@ use serde_json::{Map, Value};
 use super::action::Action;
 use super::{secret, text};
 
-/// The feature level of [`HostOptions`] that this version implements. An agent reports it to the server as `options` in
-/// its facts (its report about its host).
-pub const LEVEL: u64 = 2;
-
-/// The maximum length of a stage's name, a user or an owner, in bytes.
+/// The maximum length of a user or an owner, in bytes.
 const NAME_BYTES_MAX: usize = 256;
 
 /// The maximum length of a working directory, in bytes.
 const PATH_BYTES_MAX: usize = 4096;
-
-/// The options of a job.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct JobOptions {
-    /// True if a failure stops only its own host: that host skips the later stages, and the job fails at its end.
-    #[serde(skip_serializing_if = "is_default")]
-    pub keep_going: bool,
-    /// The options of each stage, in order. Stages past the end of the list have none.
-    #[serde(skip_serializing_if = "is_default")]
-    pub stages: Vec<StageOptions>,
-}
-
-/// The options of a stage.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct StageOptions {
-    /// Name for people.
-    #[serde(skip_serializing_if = "is_default")]
-    pub name: Option<String>,
-    /// Percentage of the stage's hosts that run at once, in place of `parallel`. Rounded down, but at least one host.
-    #[serde(skip_serializing_if = "is_default")]
-    pub parallel_percent: Option<u32>,
-    /// The options that the hosts implement.
-    #[serde(skip_serializing_if = "is_default")]
-    pub host: HostOptions,
-}
 
 /// The options of an action. An order carries them in the same JSON object as the action's own keys.
 ///
 /// The description of each field begins with the action to which the field applies.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct HostOptions {
     /// `exec`: name or number of the user that runs the command.
     #[serde(skip_serializing_if = "is_default")]
@@ -91,7 +57,6 @@ pub struct HostOptions {
 
 /// An action with its options: the content of an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Work {
     /// The action.
     pub action: Action,
@@ -101,48 +66,6 @@ pub struct Work {
 
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
-}
-
-impl JobOptions {
-    /// Returns whether no option is set.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        !self.keep_going && self.stages.iter().all(is_default)
-    }
-
-    /// Returns the options of the stage with this index, counted from 0.
-    #[must_use]
-    pub fn stage(&self, index: usize) -> &StageOptions {
-        static NONE: StageOptions = StageOptions {
-            name: None,
-            parallel_percent: None,
-            host: HostOptions {
-                user: None,
-                cwd: None,
-                env: BTreeMap::new(),
-                secret_env: BTreeMap::new(),
-                secrets: BTreeMap::new(),
-                stdin: None,
-                script: None,
-                owner: None,
-                parents: false,
-                stdout_only: false,
-            },
-        };
-        self.stages.get(index).unwrap_or(&NONE)
-    }
-}
-
-impl StageOptions {
-    pub(crate) fn check(&self, action: &Action) -> Result<(), String> {
-        if let Some(name) = &self.name {
-            text::check("`name`", name, NAME_BYTES_MAX)?;
-        }
-        if let Some(percent) = self.parallel_percent.filter(|percent| !(1..=100).contains(percent)) {
-            return Err(format!("`parallel` is {percent}%: use 1% to 100%"));
-        }
-        self.host.check(action)
-    }
 }
 
 impl HostOptions {
@@ -158,6 +81,12 @@ impl HostOptions {
         "parents",
         "stdout_only",
     ];
+
+    /// Returns whether no option is set.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        is_default(self)
+    }
 
     /// Returns the names of the options that are set.
     #[must_use]
@@ -192,21 +121,12 @@ impl HostOptions {
             .collect()
     }
 
-    /// Returns the [`LEVEL`] that an agent needs for these options.
-    pub(crate) fn required_level(&self) -> u64 {
-        if self.secret_env.is_empty() && self.secrets.is_empty() {
-            1
-        } else {
-            2
-        }
-    }
-
     /// Returns the variables of `env` and `secret_env`.
     pub fn variables(&self) -> impl Iterator<Item = (&String, &String)> {
         self.env.iter().chain(&self.secret_env)
     }
 
-    pub(super) fn check(&self, action: &Action) -> Result<(), String> {
+    pub(crate) fn check(&self, action: &Action) -> Result<(), String> {
         let applies = |name: &&str| {
             let option_action = if ["owner", "parents"].contains(name) {
                 "file"
@@ -361,10 +281,10 @@ impl Work {
         })
     }
 
-    /// Returns the JSON action of an order, with the options merged in. An agent that predates an option refuses the
-    /// unknown key, and runs nothing.
+    /// Returns the JSON action of an order, with the options merged in. An agent that does not know an option
+    /// refuses its key, and runs nothing.
     pub(crate) fn order_json(action: &Action, options: &HostOptions) -> String {
-        if is_default(options) {
+        if options.is_empty() {
             return action.to_json();
         }
 
@@ -408,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_carries_options_in_a_form_that_an_older_agent_refuses() {
+    fn an_order_carries_its_options_and_an_unknown_one_is_refused() {
         let options = HostOptions {
             user: Some("www-data".to_owned()),
             cwd: Some("/srv".to_owned()),

@@ -37,7 +37,6 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1800);
 /// The packages that a patch upgrades, and the units that it restarts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Choice {
     /// Names, patterns with `*`, or `NAME=VERSION`. Without any, all packages are chosen.
     pub packages: Vec<String>,
@@ -71,7 +70,6 @@ pub type TestedVersions = BTreeMap<String, BTreeMap<String, String>>;
 /// The hosts that a patch reboots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum RebootRule {
     /// Those that need a reboot after the installation.
     Needed,
@@ -82,7 +80,6 @@ pub enum RebootRule {
 /// The earlier patches that have tested the versions which a patch installs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Like {
     /// The successful patch with this number.
     Patch(JobId),
@@ -93,7 +90,6 @@ pub enum Like {
 /// A package manager, for hosts that have both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Manager {
     /// apt.
     Apt,
@@ -188,7 +184,6 @@ impl Choice {
 /// A change of one package.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Upgrade {
     /// Name of the package.
     pub name: String,
@@ -215,7 +210,6 @@ pub struct Upgrade {
 
 /// A package change that a patch has settled on for all hosts with one operating system.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Planned {
     /// The operating system and its release, such as `debian 12`.
     pub system: String,
@@ -227,7 +221,6 @@ pub struct Planned {
 /// The result of a host's last search for updates.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Pending {
     /// Time of the search, on the host's clock.
     pub checked_at: Time,
@@ -248,7 +241,6 @@ pub struct Pending {
 /// The parameters of the step in which a host searches for package upgrades.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Scan {
     /// True if the host does not refresh its package lists first.
     pub no_refresh: bool,
@@ -267,7 +259,6 @@ impl Scan {
 // for a rollback. With `skip_absent`, hosts that are not connected are left out instead of preventing the patch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct NewPatch {
     on: Select,
     #[serde(default)]

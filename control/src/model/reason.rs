@@ -1,7 +1,7 @@
 //! Extracts information from the `reason` of a task, the text that says why the task did not succeed.
 //!
-//! [`Task`] cannot gain a field, and earlier releases have stored only this text. So the wordings here are a stored
-//! format: add new ones, and keep the old ones.
+//! The database has only this text for a [`Task`]. So the wordings here are a stored format: add new ones, and keep the
+//! old ones.
 
 use super::job::{State, Task};
 
@@ -32,7 +32,6 @@ pub(crate) fn skipped_reason(host: &str, failed_stage: u32) -> String {
 impl Task {
     /// Returns whether the task was skipped because its host failed in an earlier stage of a job with the option
     /// `keep_going`.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_skipped(&self) -> bool {
         let has_prefix = self
@@ -58,7 +57,6 @@ impl Task {
 
     /// Returns the task's reason with `the host` in place of the host's name, so that hosts with the same outcome have
     /// equal reasons.
-    #[doc(hidden)]
     #[must_use]
     pub fn common_reason(&self) -> Option<String> {
         let reason = self.reason.as_deref()?;

@@ -38,20 +38,12 @@ const FOLDER_PATH_BYTES_MAX: usize = 1024;
 /// The maximum number of paths in `shared`.
 const SHARED_PATHS_MAX: usize = 32;
 
-/// The feature level of release options that this version implements. An agent reports it to the server as `updates` in
-/// its facts.
-pub const LEVEL: u64 = 3;
-
-/// The level of the agents of release 0.1.3, which know patches and the [newer fields](Release::newer_fields).
-pub(crate) const PATCHES_LEVEL: u64 = 2;
-
 /// The upper limit for each of `ready`, `soak`, `every` and `timeout`.
 const DURATION_MAX: Duration = Duration::from_secs(86_400);
 
 /// The way in which a component is installed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Kind {
     /// An archive.
     Archive,
@@ -87,7 +79,6 @@ impl Kind {
 /// A field whose description begins with kinds, such as "Archives:", applies only to those kinds. "Packages" stands for
 /// apt and dnf.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Release {
     /// Name of the component, which is also that of its package or container.
     pub name: String,
@@ -179,7 +170,6 @@ pub struct Release {
 
 impl Release {
     /// Returns whether the release is the package of Hearsay itself.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_hearsay(&self) -> bool {
         self.name == "hearsay" && matches!(self.kind, Kind::Apt | Kind::Dnf)
@@ -208,7 +198,6 @@ impl Release {
     }
 
     /// Returns whether the release forbids downgrades, and `installed` is a newer version.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_behind(&self, installed: &str) -> bool {
         // A container that somebody started by hand has the name of its image as its version, so only the tag is
@@ -256,54 +245,6 @@ impl Release {
         self.services
             .iter()
             .any(|listed| listed.trim_end_matches(".service") == unit.trim_end_matches(".service"))
-    }
-
-    /// Returns the names of the fields in use that need an agent of [`LEVEL`] 2. An older agent would ignore them.
-    #[must_use]
-    pub fn newer_fields(&self) -> Vec<&'static str> {
-        let fields = [
-            ("more_previous", !self.more_previous.is_empty()),
-            ("into", self.into.is_some()),
-            ("keep_top", self.keep_top),
-            ("outside_links", self.outside_links),
-            ("patch", self.patch.is_some()),
-            ("prune", self.prune),
-            ("inherit", self.inherit),
-            ("no_downgrade", self.no_downgrade),
-        ];
-        fields
-            .into_iter()
-            .filter_map(|(field, is_set)| is_set.then_some(field))
-            .collect()
-    }
-
-    /// Returns the names of the fields in use that need an agent of [`LEVEL`] 3. An older agent would ignore them.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn level_3_fields(&self) -> Vec<&'static str> {
-        let patch = self.patch.as_ref();
-        let fields = [
-            ("repack", self.repack),
-            ("no_needrestart", self.no_needrestart),
-            ("shared", !self.shared.is_empty()),
-            ("keep_owners", self.keep_owners),
-            ("skip_newer", self.skip_newer),
-            ("reboot", self.reboot().is_some()),
-            ("like", patch.is_some_and(|choice| choice.like.is_some())),
-        ];
-        fields
-            .into_iter()
-            .filter_map(|(field, is_set)| is_set.then_some(field))
-            .collect()
-    }
-
-    /// Returns the lowest [`LEVEL`] that an agent needs for this release, and the fields that need it. The level is 0
-    /// if every agent that knows updates will do.
-    pub(crate) fn required_level(&self) -> (u64, Vec<&'static str>) {
-        [(LEVEL, self.level_3_fields()), (PATCHES_LEVEL, self.newer_fields())]
-            .into_iter()
-            .find(|(_, fields)| !fields.is_empty())
-            .unwrap_or_default()
     }
 
     /// Returns whether installing or restoring this release may stop a member of a service. Nobody can foresee what the
@@ -511,7 +452,6 @@ pub fn check_name(name: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// The name is neither a valid component name nor the reserved name.
-#[doc(hidden)]
 pub fn check_folder_name(name: &str) -> Result<(), String> {
     if name == patch::NAME { Ok(()) } else { check_name(name) }
 }

@@ -20,7 +20,6 @@ const LINE_BYTES_MAX: usize = 400;
 
 /// A host's report on the update whose step ran last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The ticket that identifies the update.
     pub ticket: Ticket,
@@ -35,7 +34,6 @@ pub struct Report {
 /// The warnings and findings about a host that users should know after an update.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Notes {
     /// Effects that the author may not expect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -68,7 +66,6 @@ pub struct Notes {
 
 /// A file that a restore has left different from its state before the update.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct DifferentFile {
     /// The absolute path.
     pub path: String,
@@ -87,7 +84,6 @@ impl DifferentFile {
 /// Software that has been replaced on the disk, and still runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Staleness {
     /// The units, and the processes outside of units, that use a deleted library or program.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -99,7 +95,6 @@ pub struct Staleness {
 
 /// The packages that a patch changes on one host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Plan {
     /// The operating system and its release, such as `debian 12`.
     pub system: String,

@@ -27,8 +27,11 @@ pub struct Secret {
 /// The reason why a host cannot get the value of a secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecretObstacle {
+    /// No secret has that name.
     Missing,
+    /// The secret is not for the host's cluster.
     OtherCluster,
+    /// The key with which its value is encrypted is missing.
     Unreadable,
 }
 

@@ -188,7 +188,6 @@ fn unknown_host_error(name: &str) -> String {
 }
 
 /// Returns whether `name` matches a pattern, in which `*` stands for any characters.
-#[doc(hidden)]
 #[must_use]
 pub fn fits(pattern: &str, name: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else {

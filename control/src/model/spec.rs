@@ -1,4 +1,4 @@
-//! Reads and writes a job as users write it, in a request or in a job file: a [`NewJob`] together with its options.
+//! Reads and writes a job as users write it, in a request or in a job file.
 //!
 //! The `…Fields` types mirror the keys that users write. Their conversions separate the options from the actions, and
 //! report common mistakes with a remedy.
@@ -14,31 +14,15 @@ use super::action::{Action, Exec, File, Reboot};
 use super::command::Command;
 use super::digest::Digest;
 use super::job::{NewJob, NewStage};
-use super::options::{HostOptions, JobOptions, StageOptions, base64_option};
+use super::options::{HostOptions, base64_option};
 use super::select::Select;
 use super::step::Step;
 use super::step::transfer::{Get, Put};
 
-/// A job with its options. Without any options, its JSON is the same as that of [`NewJob`].
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "JobFields")]
-#[non_exhaustive]
-pub struct JobSpec {
-    /// The job.
-    pub job: NewJob,
-    /// Its options.
-    pub options: JobOptions,
-}
-
-/// A stage with its options.
-#[derive(Deserialize)]
-#[serde(try_from = "StageFields")]
-pub(super) struct StageSpec(NewStage, StageOptions);
-
 /// The keys of a job. Any other keys are collected in `others`, because they may form a `Command`, the short form of a
 /// job.
 #[derive(Deserialize)]
-struct JobFields {
+pub(super) struct JobFields {
     #[serde(default)]
     name: String,
     /// True if the job waits for earlier exclusive jobs with which it shares a host.
@@ -46,7 +30,7 @@ struct JobFields {
     /// True if a failure stops only its own host.
     #[serde(default)]
     keep_going: bool,
-    stage: Option<Vec<StageSpec>>,
+    stage: Option<Vec<NewStage>>,
     #[serde(flatten)]
     others: Map<String, Value>,
 }
@@ -55,7 +39,7 @@ struct JobFields {
 /// enum.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct StageFields {
+pub(super) struct StageFields {
     name: Option<String>,
     on: Select,
     #[serde(default)]
@@ -129,7 +113,6 @@ struct FileFields {
 
 /// Limit on the hosts of a stage that run at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Parallel {
     /// A number of hosts. 0 means all.
     Hosts(u32),
@@ -137,52 +120,33 @@ pub enum Parallel {
     Percent(u32),
 }
 
-impl JobSpec {
-    /// Returns a job with these options.
-    #[must_use]
-    pub fn new(job: NewJob, options: JobOptions) -> Self {
-        Self { job, options }
-    }
-}
-
-impl TryFrom<JobFields> for JobSpec {
+impl TryFrom<JobFields> for NewJob {
     type Error = String;
 
     fn try_from(fields: JobFields) -> Result<Self, String> {
         let JobFields { name, exclusive, keep_going, stage, others } = fields;
-        let (job, stages) = match (stage, others.keys().next()) {
-            (Some(stages), None) => {
-                let (stage, options) = stages
-                    .into_iter()
-                    .map(|StageSpec(stage, options)| (stage, options))
-                    .unzip();
-                (NewJob { name, exclusive, stage }, options)
-            }
+        match (stage, others.keys().next()) {
+            (Some(stage), None) => Ok(Self { name, exclusive, keep_going, stage }),
             (None, _) if others.contains_key("command") => {
                 let command: Command = serde_json::from_value(others.into()).map_err(|error| error.to_string())?;
-                let job = NewJob::from(command);
-                let name = if name.is_empty() { job.name } else { name };
-                (
-                    NewJob {
-                        name,
-                        exclusive: exclusive.or(job.exclusive),
-                        stage: job.stage,
-                    },
-                    Vec::new(),
-                )
+                let job = Self::from(command);
+                Ok(Self {
+                    name: if name.is_empty() { job.name } else { name },
+                    exclusive: exclusive.or(job.exclusive),
+                    keep_going,
+                    stage: job.stage,
+                })
             }
             (_, Some(key)) => {
                 let keys = "`name`, `exclusive` and `stage`, and may have `keep_going`";
-                return Err(format!("unknown field `{key}`: a job has {keys}"));
+                Err(format!("unknown field `{key}`: a job has {keys}"))
             }
-            (None, None) => return Err("the job has no `stage`".to_owned()),
-        };
-
-        Ok(Self { job, options: JobOptions { keep_going, stages } })
+            (None, None) => Err("the job has no `stage`".to_owned()),
+        }
     }
 }
 
-impl TryFrom<StageFields> for StageSpec {
+impl TryFrom<StageFields> for NewStage {
     type Error = String;
 
     fn try_from(fields: StageFields) -> Result<Self, Self::Error> {
@@ -198,13 +162,13 @@ impl TryFrom<StageFields> for StageSpec {
             reboot,
             get,
         } = fields;
-        let (action, host) = match (exec, file, reboot, get) {
+        let (action, options) = match (exec, file, reboot, get) {
             (Some(exec), None, None, None) => exec.into_action()?,
             (None, Some(file), None, None) => file.into_action()?,
             (None, None, Some(reboot), None) => (Action::Reboot(reboot), HostOptions::default()),
             (None, None, None, Some(get)) => {
                 get.check()?;
-                (Step::Get(get).to_action(), HostOptions::default())
+                (Action::Step(Step::Get(get)), HostOptions::default())
             }
             (None, None, None, None) => {
                 return Err("a stage needs an action, such as exec = { command = [\"uname\", \"-r\"] }".to_owned());
@@ -212,16 +176,16 @@ impl TryFrom<StageFields> for StageSpec {
             _ => return Err("a stage has one action: write a stage for each".to_owned()),
         };
 
-        let (parallel, parallel_percent) = parallel.split();
-        let defaults = NewStage::new(on, action);
-        let stage = NewStage {
+        let defaults = Self::new(on, action);
+        Ok(Self {
+            name,
             parallel,
             tolerate,
             wait,
             timeout: timeout.unwrap_or(defaults.timeout),
+            options,
             ..defaults
-        };
-        Ok(Self(stage, StageOptions { name, parallel_percent, host }))
+        })
     }
 }
 
@@ -271,7 +235,7 @@ impl ExecFields {
             script,
             ..HostOptions::default()
         };
-        Ok((Action::Exec(Exec { command, env_file }), options))
+        Ok((Exec { command, env_file }.into(), options))
     }
 }
 
@@ -311,7 +275,7 @@ impl FileFields {
                     exclude,
                 };
                 put.check()?;
-                Ok((Step::Put(Box::new(put)).to_action(), HostOptions::default()))
+                Ok((Action::Step(Step::Put(Box::new(put))), HostOptions::default()))
             }
             None if folder => Err("`folder` belongs to `artifact`: `from` finds a folder by itself".to_owned()),
             None if outside_links || delete || !exclude.is_empty() => {
@@ -325,78 +289,88 @@ impl FileFields {
     }
 }
 
-impl Serialize for JobSpec {
+/// The keys that are written for every job, in their order.
+#[derive(Serialize)]
+struct BasicJob<'a> {
+    name: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    exclusive: Option<bool>,
+    stage: Vec<BasicStage<'a>>,
+}
+
+/// The keys that are written for every stage, in their order.
+#[derive(Serialize)]
+struct BasicStage<'a> {
+    on: &'a Select,
+    parallel: Parallel,
+    tolerate: u32,
+    #[serde(with = "super::duration::option", skip_serializing_if = "Option::is_none")]
+    wait: Option<Duration>,
+    #[serde(with = "super::duration")]
+    timeout: Duration,
+    #[serde(flatten)]
+    action: &'a Action,
+}
+
+impl<'a> From<&'a NewStage> for BasicStage<'a> {
+    fn from(stage: &'a NewStage) -> Self {
+        let &NewStage {
+            ref on,
+            parallel,
+            tolerate,
+            wait,
+            timeout,
+            ref action,
+            ..
+        } = stage;
+        Self { on, parallel, tolerate, wait, timeout, action }
+    }
+}
+
+impl Serialize for NewJob {
+    /// The server stores the hash of this JSON for an `Idempotency-Key`, so even the order of the keys must stay: that
+    /// of `BasicJob` for a job without options, and the alphabetical one for any other.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if self.options.is_empty() {
-            return self.job.serialize(serializer);
+        let basic = BasicJob {
+            name: &self.name,
+            exclusive: self.exclusive,
+            stage: self.stage.iter().map(BasicStage::from).collect(),
+        };
+        let has_options = |stage: &NewStage| {
+            stage.name.is_some() || matches!(stage.parallel, Parallel::Percent(_)) || !stage.options.is_empty()
+        };
+        if !self.keep_going && !self.stage.iter().any(has_options) {
+            return basic.serialize(serializer);
         }
 
-        let mut json = json!(self.job);
-        if self.options.keep_going {
+        let mut json = json!(basic);
+        if self.keep_going {
             json["keep_going"] = true.into();
         }
-
-        for (i, (stage, options)) in self.job.stage.iter().zip(&self.options.stages).enumerate() {
-            let json = &mut json["stage"][i];
-            if let Some(name) = &options.name {
-                json["name"] = name.as_str().into();
-            }
-            if let Some(percent) = options.parallel_percent {
-                json["parallel"] = format!("{percent}%").into();
-            }
-
-            let (Some(keys), Value::Object(host)) = (json[stage.action.name()].as_object_mut(), json!(options.host))
-            else {
-                continue;
-            };
-            keys.extend(host);
-            // A script's command is written back in the form in which users write it.
-            if let (Action::Exec(exec), Some(_)) = (&stage.action, &options.host.script) {
-                keys.remove("command");
-                keys.insert("script_name".to_owned(), json!(exec.command.first()));
-                keys.insert("args".to_owned(), json!(exec.command.get(1..)));
-            }
+        for (index, stage) in self.stage.iter().enumerate() {
+            add_options(&mut json["stage"][index], stage);
         }
-
         json.serialize(serializer)
     }
 }
 
-/// The error for reading a job with options into a type that would lose them.
-const OPTIONS_LOST_ERROR: &str = "this job has options, which only `JobSpec` keeps: read it as that type";
-
-impl TryFrom<JobSpec> for NewJob {
-    type Error = &'static str;
-
-    fn try_from(spec: JobSpec) -> Result<Self, Self::Error> {
-        if spec.options.is_empty() {
-            Ok(spec.job)
-        } else {
-            Err(OPTIONS_LOST_ERROR)
-        }
+/// Adds the name of a stage and the options of its action to the JSON of its basic keys.
+fn add_options(json: &mut Value, stage: &NewStage) {
+    if let Some(name) = &stage.name {
+        json["name"] = name.as_str().into();
     }
-}
 
-impl TryFrom<StageSpec> for NewStage {
-    type Error = &'static str;
+    let (Some(keys), Value::Object(options)) = (json[stage.action.name()].as_object_mut(), json!(stage.options)) else {
+        return;
+    };
+    keys.extend(options);
 
-    fn try_from(StageSpec(stage, options): StageSpec) -> Result<Self, Self::Error> {
-        if options == StageOptions::default() {
-            Ok(stage)
-        } else {
-            Err(OPTIONS_LOST_ERROR)
-        }
-    }
-}
-
-impl Parallel {
-    /// Returns the values for [`NewStage::parallel`] and [`StageOptions::parallel_percent`].
-    #[must_use]
-    pub fn split(self) -> (u32, Option<u32>) {
-        match self {
-            Self::Hosts(hosts) => (hosts, None),
-            Self::Percent(percent) => (0, Some(percent)),
-        }
+    // A script's command is written back in the form in which users write it.
+    if stage.options.script.is_some()
+        && let Some(Value::Array(words)) = keys.remove("command")
+    {
+        keys.insert("script_name".to_owned(), json!(words.first()));
+        keys.insert("args".to_owned(), json!(words.get(1..)));
     }
 }
 
@@ -480,32 +454,31 @@ mod tests {
                 { on = "all", file = { to = "/a", content = "", owner = "olga:adm" } },
             ]"#;
 
-        let spec: JobSpec = toml::from_str(text).unwrap();
+        let job: NewJob = toml::from_str(text).unwrap();
         let command = |stage: &NewStage| json!(stage.action)["exec"]["command"].clone();
-        assert_eq!(command(&spec.job.stage[0]), json!(["script", "-u"]));
-        assert_eq!(command(&spec.job.stage[1]), json!(["sh", "-c", "df | tail -1"]));
-        assert_eq!(spec.options.stage(0).parallel_percent, Some(25));
+        assert_eq!(command(&job.stage[0]), json!(["script", "-u"]));
+        assert_eq!(command(&job.stage[1]), json!(["sh", "-c", "df | tail -1"]));
+        assert_eq!(job.stage[0].parallel, Parallel::Percent(25));
 
-        assert_eq!(serde_json::from_value::<JobSpec>(json!(spec)).unwrap(), spec);
-        assert!(
-            toml::from_str::<NewJob>(text)
-                .unwrap_err()
-                .message()
-                .contains("`JobSpec`")
-        );
+        assert_eq!(serde_json::from_value::<NewJob>(json!(job)).unwrap(), job);
     }
 
     /// The server hashes this JSON for `Idempotency-Key`, and still holds hashes that earlier releases computed.
     #[test]
-    fn a_job_without_options_keeps_its_json() {
-        let text = concat!(
+    fn a_job_keeps_its_json() {
+        let without_options = concat!(
             r#"{"name":"","stage":[{"on":"h1,a=b","parallel":0,"tolerate":0,"timeout":"1h","#,
             r#""exec":{"command":["id"]}}]}"#
         );
-        assert_eq!(
-            serde_json::to_string(&serde_json::from_str::<JobSpec>(text).unwrap()).unwrap(),
-            text
+        let with_options = concat!(
+            r#"{"keep_going":true,"name":"","stage":[{"exec":{"args":["-u"],"script":"id","script_name":"script","#,
+            r#""user":"olga"},"name":"one","on":"h1","parallel":"25%","timeout":"1h","tolerate":0}]}"#
         );
+
+        for text in [without_options, with_options] {
+            let job: NewJob = serde_json::from_str(text).unwrap();
+            assert_eq!(serde_json::to_string(&job).unwrap(), text);
+        }
     }
 
     #[test]
@@ -518,7 +491,7 @@ mod tests {
             ("parallel = '0%'\nreboot = {}", "\"1%\" to \"100%\""),
             ("parallel = -1\nreboot = {}", "a number of hosts"),
         ] {
-            let error = toml::from_str::<JobSpec>(&format!("[[stage]]\non = 'all'\n{keys}")).unwrap_err();
+            let error = toml::from_str::<NewJob>(&format!("[[stage]]\non = 'all'\n{keys}")).unwrap_err();
             assert!(error.message().contains(expected), "{keys}: {error}");
         }
     }

@@ -1,13 +1,11 @@
 //! Steps, the pieces of work that the agent's own program does on a host: the parts of updates, of operations on
 //! services, and of file transfers.
 //!
-//! [`Action`] cannot gain a variant, so a step is sent as an `exec` of that program. Only this module knows the
-//! encoding.
+//! In JSON, a step is the command that runs it. Only this module knows that command's words.
 //!
 //! A *release* describes the version of a component (a named piece of software) that an update installs. *Facts* are
 //! what an agent reports about its host. `patterns` has the patterns for the file names of transfers.
 
-#[doc(hidden)]
 pub mod patterns;
 pub mod service;
 pub mod transfer;
@@ -18,23 +16,18 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::action::{Action, Exec};
+use super::action::Exec;
 use super::digest::Digest;
 use super::patch::Scan;
 use super::release::{self, Release};
 use service::ServiceStep;
 use transfer::{Get, Put};
 
-/// The feature level of [`Step`] that this version implements. An agent reports it to the server as `steps` in its
-/// facts.
-pub const LEVEL: u64 = 1;
-
 /// Exit code of a step that cannot run now, and asks to be repeated (`EX_TEMPFAIL` of sysexits.h).
 pub const LATER: u8 = 75;
 
 /// Exit code of a restore that has done nothing, because a member on its host leads a service and other hosts should go
 /// first. See [`MemberRules::yields_if_leader`].
-#[doc(hidden)]
 pub const YIELDED: u8 = 76;
 
 /// The words of a step's command that come before its verb. The program is named by `/proc/self/exe`, because an
@@ -44,7 +37,6 @@ const COMMAND_PREFIX: [&str; 2] = ["/proc/self/exe", "step"];
 /// A piece of work that the agent's own program does on a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Step {
     /// Checks and stores everything that installing and restoring a release need. It stops no services.
     Prepare(Ticket, Box<Release>),
@@ -79,7 +71,6 @@ pub struct Ticket(String);
 
 /// The update to which a step belongs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Target {
     /// Name of the component.
     pub name: String,
@@ -87,8 +78,7 @@ pub struct Target {
     pub version: String,
     /// Ticket of the update.
     pub ticket: Ticket,
-    /// The rules for the members of services on the step's host. Agents of release 0.1.3 ignore them.
-    #[doc(hidden)]
+    /// The rules for the members of services on the step's host.
     #[serde(default, skip_serializing_if = "MemberRules::is_default")]
     pub members: MemberRules,
 }
@@ -96,10 +86,8 @@ pub struct Target {
 /// The rules by which a step of an update treats the members of services on its host.
 ///
 /// A *member* is one role of a service on one host.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct MemberRules {
     /// True if the step neither asks whether a service can spare its member, nor checks the member's health.
     pub ignore: bool,
@@ -122,25 +110,28 @@ impl MemberRules {
 }
 
 impl Step {
-    /// Returns the `exec` action that runs the step.
+    /// Returns the command that runs the step.
     #[must_use]
-    pub fn to_action(&self) -> Action {
-        let json = serde_json::to_value(self).expect("a step has nothing that JSON cannot express");
+    pub fn to_exec(&self) -> Exec {
+        let mut json = serde_json::to_value(self).expect("a step has nothing that JSON cannot express");
+        // Release 0.1.2 stored the steps of services without these two keys, and the API shows them as they are stored.
+        if let Some(Value::Object(keys)) = json.get_mut("service")
+            && keys["operation"] == ""
+            && keys["pass"] == "all"
+        {
+            keys.remove("operation");
+            keys.remove("pass");
+        }
+
         let words = json
             .as_object()
             .into_iter()
             .flatten()
             .flat_map(|(verb, body)| [verb.clone(), body.to_string()]);
-        Action::Exec(Exec {
+        Exec {
             command: COMMAND_PREFIX.map(str::to_owned).into_iter().chain(words).collect(),
             env_file: None,
-        })
-    }
-
-    /// Returns the step that an action runs, if it is a valid one.
-    #[must_use]
-    pub fn from_action(action: &Action) -> Option<Self> {
-        action.view().into_step()
+        }
     }
 
     /// Returns the step that a command encodes, or `None` if the command is not a valid step.
@@ -148,7 +139,7 @@ impl Step {
         let [program, subcommand, verb, body] = exec.command.as_slice() else {
             return None;
         };
-        if [program, subcommand] == COMMAND_PREFIX {
+        if [program, subcommand] == COMMAND_PREFIX && exec.env_file.is_none() {
             Self::parse(verb, body).ok()
         } else {
             None
@@ -206,26 +197,8 @@ impl Step {
         matches!(self, Self::Install(target) | Self::Verify(target) if target.members.takes_turns)
     }
 
-    /// Returns the feature level that an agent needs for this step, as a key of the host's facts and the minimum value
-    /// of that key.
-    pub(crate) fn required_level(&self) -> (&'static str, u64) {
-        match self {
-            // A step needs a higher level if it uses *newer* fields or options, which an older agent does not know.
-            Self::Prepare(_, release) => match release.required_level() {
-                (0, _) => ("steps", LEVEL),
-                (level, _) => ("updates", level),
-            },
-            Self::Scan(_) => ("updates", release::PATCHES_LEVEL),
-            Self::Reboot(_) | Self::Resume(_) | Self::CheckRestore(_) => ("updates", release::LEVEL),
-            Self::Put(put) if put.has_newer_options() => ("files", transfer::LEVEL),
-            Self::Get(get) if get.is_archive() => ("files", transfer::LEVEL),
-            _ => ("steps", LEVEL),
-        }
-    }
-
     /// Returns whether the step reports a result even when it succeeds. The result becomes the task's `reason`, and is
     /// passed to the next stage.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_survey(&self) -> bool {
         matches!(self, Self::Service(step) if matches!(step.verb, service::Verb::Survey | service::Verb::Promote))

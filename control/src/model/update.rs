@@ -22,7 +22,6 @@ use super::time::Time;
 /// An update that a user asks for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "RequestFields")]
-#[non_exhaustive]
 pub struct NewUpdate {
     /// The release.
     #[serde(flatten)]
@@ -162,7 +161,6 @@ impl From<RequestFields> for NewUpdate {
 /// State of an update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
-#[non_exhaustive]
 pub enum State {
     /// Its job has not ended.
     Running,
@@ -202,7 +200,6 @@ impl State {
 /// State of a host in an update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum HostState {
     /// The host was not told to install.
     Untouched,
@@ -241,7 +238,6 @@ impl HostState {
 
 /// An update: one row of the table `rollout`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Update {
     /// Number of the update and of its job.
     pub id: JobId,
@@ -292,7 +288,6 @@ pub struct Update {
 /// The options that earlier updates have given the hosts of an update. `update sync` gives them to new hosts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Inherited {
     /// The systemd units that the earlier updates named.
     pub services: Vec<String>,
@@ -307,7 +302,6 @@ pub struct Inherited {
 
 /// A host in an update: one row of the table `rollout_host`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct UpdateHost {
     /// Name of the host.
     pub host: String,
@@ -350,7 +344,6 @@ pub struct UpdateHost {
 
 /// An update together with the rows of all its hosts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SavedUpdate {
     /// The update.
     #[serde(flatten)]
@@ -386,7 +379,6 @@ impl SavedUpdate {
 
 /// The plan of an update, if it were started now.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Preview {
     /// The release that it installs.
     #[serde(flatten)]

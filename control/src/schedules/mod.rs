@@ -28,7 +28,7 @@ use crate::model::time::{Now, Time};
 use spans::DueTimeSpans;
 
 /// The maximum delay after its due time with which a run still starts.
-pub const DELAY_MAX: Duration = Duration::from_secs(60);
+const DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// The maximum interval between two polls of the wall clock, which may jump at any moment.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(20);

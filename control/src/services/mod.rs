@@ -14,11 +14,9 @@
 //! [`Manner`] holds an operation's time limits and flags. A [`Debt`] is a member that must be restored if its operation
 //! fails, and a `Switch` is the point in an operation after which nothing is rolled back.
 //!
-//! [`LEVEL`] is the level of support for service steps that an agent of this version reports. The module `lineage`
-//! checks that a Redis primary has all the data of a replica.
+//! The module `lineage` checks that a Redis primary has all the data of a replica.
 
 pub mod draft;
-#[doc(hidden)]
 pub mod lineage;
 pub mod member;
 mod operation;
@@ -31,16 +29,14 @@ pub mod stack;
 pub use crate::model::step::service::Manner;
 pub(crate) use operation::Switch;
 pub use operation::{Debt, Kind, Operation};
-pub use report::{Facts, LEVEL, MEMBERS_PER_HOST_MAX, Report, State};
+pub use report::{Facts, MEMBERS_PER_HOST_MAX, Report, State};
 pub use script::Script;
 pub use service::{Changes, Deployment, Member, Recipe, Service, Version, Wanted, member_key};
 pub use signal::StopSignal;
 
 /// The prefix of the environment variables in which the step that prepares a host gets the service's named secrets. It
 /// keeps a secret for a variable such as `PATH` from affecting the step itself.
-#[doc(hidden)]
 pub const SECRET_VARIABLE_PREFIX: &str = "HEARSAY_SECRET_";
 
 /// The environment variable with which a command names a service whose named secrets the host masks in its output.
-#[doc(hidden)]
 pub const MASKED_SERVICE_VARIABLE: &str = "HEARSAY_MASKED_SERVICE";

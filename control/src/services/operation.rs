@@ -15,7 +15,6 @@ use crate::model::update::State;
 /// The kind of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Kind {
     /// Installs, initialises and starts a new service.
     Add,
@@ -73,7 +72,6 @@ impl Kind {
 
 /// An operation: one row of the table `service_operation`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Operation {
     /// Number of the operation and of its job.
     pub id: JobId,
@@ -122,9 +120,6 @@ pub struct Operation {
     /// by host.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) folders: BTreeMap<String, BTreeMap<String, String>>,
-    /// The hosts whose agents are too old to run optional scripts.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) outdated: Vec<String>,
     /// The change of members that has not taken effect yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) switch: Option<Switch>,
@@ -145,7 +140,6 @@ pub(crate) struct Switch {
 
 /// A member that must be restored if its operation fails.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Debt {
     /// The member's host.
     pub host: String,

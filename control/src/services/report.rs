@@ -8,9 +8,6 @@ use serde::{Deserialize, Serialize};
 use crate::model::host::Host;
 use crate::model::text;
 
-/// The level of support for service steps that this version implements. An agent reports it as `stacks` in its facts.
-pub const LEVEL: u64 = 1;
-
 /// The largest number of members on one host. There is a limit because their reports must fit into the host's facts.
 pub const MEMBERS_PER_HOST_MAX: usize = 32;
 
@@ -20,7 +17,6 @@ pub(super) const DETAIL_BYTES_MAX: usize = 200;
 /// State of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum State {
     /// The member is running, and at least one of its last two checks passed.
     Healthy,
@@ -51,7 +47,6 @@ impl State {
 
 /// The state of a member, as its host sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Report {
     /// Name of the service.
     pub service: String,
@@ -70,19 +65,7 @@ pub struct Report {
 /// The keys of a host's facts that concern services.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Facts {
-    /// The [`LEVEL`] that the host's agent implements.
-    pub stacks: u64,
-    /// True if the agent can compare the data of members.
-    #[doc(hidden)]
-    pub compares: bool,
-    /// True if the agent runs the optional scripts of stacks, and the steps that change membership.
-    #[doc(hidden)]
-    pub membership: bool,
-    /// The newest format of `stack.toml` that the agent knows. Agents that know no more than format 2 report none.
-    #[doc(hidden)]
-    pub stack_format: u32,
     /// A report for each member on the host.
     pub services: Vec<Report>,
 }
@@ -106,11 +89,11 @@ impl Report {
     #[must_use]
     pub fn of(host: Option<&Host>, is_connected: bool, service: &str, role: &str) -> Self {
         let unknown = |detail| Self::new(service, role, State::Unknown, detail);
-        let Some(facts) = host.map(Facts::of) else {
+        let Some(host) = host else {
             return unknown("the host was removed");
         };
 
-        let found = facts
+        let found = Facts::of(host)
             .services
             .into_iter()
             .find(|report| report.service == service && report.role == role);
@@ -122,7 +105,7 @@ impl Report {
                 ..report
             },
             None if !is_connected => unknown("not connected"),
-            None if facts.stacks < LEVEL => unknown("the agent does not report services"),
+            None if host.facts.is_empty() => unknown("the agent has not reported yet"),
             None => Self::new(service, role, State::Stopped, "not installed"),
         }
     }

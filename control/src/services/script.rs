@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 /// An optional script of a role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Script {
     /// Succeeds if the member should change after all other members.
     Leader,

@@ -19,7 +19,6 @@ use crate::model::time::Time;
 /// The state that users last requested for a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Wanted {
     /// The members should be running.
     Running,
@@ -29,7 +28,6 @@ pub enum Wanted {
 
 /// An installation of a stack in one cluster: one row of the table `service`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Service {
     /// The cluster that all the service's hosts are in.
     pub cluster: String,
@@ -64,7 +62,6 @@ pub struct Service {
 
 /// One role of a service on one host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Member {
     /// The name of the member's host.
     pub host: String,
@@ -132,7 +129,6 @@ impl Member {
 
 /// Everything that users choose about the software of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Recipe {
     /// The stack, in the version that the service runs.
     pub stack: Stack,
@@ -149,7 +145,6 @@ pub struct Recipe {
 
 /// A settings version: one row of the table `service_version`. It never changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Version {
     /// Number within the service, from 1.
     pub number: u32,
@@ -163,7 +158,6 @@ pub struct Version {
 
 /// A settings version, rendered for the members.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Deployment {
     /// The settings version.
     pub version: Version,

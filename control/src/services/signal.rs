@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 /// The signal that asks the main process of a role to exit. It is the value of `stop_signal` in `stack.toml`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum StopSignal {
     /// `SIGTERM`.
     #[serde(rename = "SIGTERM")]

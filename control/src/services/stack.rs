@@ -35,7 +35,7 @@ pub const FORMAT: u32 = 3;
 pub const SHARED_SCRIPTS: &str = "scripts";
 
 /// The prefix in the name of a pass-through setting, which the templates pass to the software unchanged.
-pub const CONF: &str = "conf.";
+pub(crate) const CONF: &str = "conf.";
 
 /// The values of settings, by name. Each value is a string, a number or a boolean.
 pub type Settings = BTreeMap<String, Value>;
@@ -43,7 +43,6 @@ pub type Settings = BTreeMap<String, Value>;
 /// The content of `stack.toml`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Manifest {
     /// Name of the stack.
     pub name: String,
@@ -79,7 +78,6 @@ pub struct Manifest {
 /// The restrictions on pass-through settings, whose names begin with `conf.`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Conf {
     /// The names that users cannot set, because the stack sets them itself. Letter case is ignored, and `*` stands for
     /// any characters.
@@ -90,7 +88,6 @@ pub struct Conf {
 /// A kind of member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Role {
     /// Name of the role and of its folder.
     pub name: String,
@@ -147,9 +144,9 @@ impl Role {
         self.has(Script::Join) || self.has(Script::Admit)
     }
 
-    /// Returns the name of a feature of format 3 that this role uses, if agents have to know that feature. The other
-    /// keys of that format concern only the server.
-    pub(crate) fn format_3_feature(&self) -> Option<&'static str> {
+    /// Returns the name of a feature of format 3 that this role uses on its hosts. The other keys of that format
+    /// concern only the server.
+    fn format_3_feature(&self) -> Option<&'static str> {
         let features = [
             (self.shared_scripts, "shared scripts"),
             (self.stop_signal.is_some(), "`stop_signal`"),
@@ -161,7 +158,6 @@ impl Role {
 
 /// One version of a stack that is stored at the server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Stack {
     /// The content of the stack's `stack.toml`.
     pub manifest: Manifest,

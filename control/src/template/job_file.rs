@@ -3,35 +3,40 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::model::job::NewStage;
-use crate::model::spec::JobSpec;
+use crate::model::duration;
+use crate::model::job::{NewJob, NewStage};
 use crate::model::step::Step;
 
-/// Returns the JSON of the job file that means the same as `spec`.
+/// Returns the JSON of the job file that means the same as `job`.
 #[must_use]
-pub fn to_json(spec: &JobSpec) -> Value {
-    let mut job = json!(spec);
-    for (index, stage) in spec.job.stage.iter().enumerate() {
-        let exact = &mut job["stage"][index];
+pub fn to_json(job: &NewJob) -> Value {
+    let mut json = json!(job);
+    for (index, stage) in job.stage.iter().enumerate() {
+        let exact = &mut json["stage"][index];
         let readable = readable_stage(exact.clone(), stage);
 
         // Some steps, which only programs write, have options that a job file cannot express.
-        let parse = |stage: &Value| serde_json::from_value::<JobSpec>(json!({ "stage": [stage] })).ok();
+        let parse = |stage: &Value| serde_json::from_value::<NewJob>(json!({ "stage": [stage] })).ok();
         if parse(&readable) == parse(exact) {
             *exact = readable;
         }
     }
 
-    remove_nulls(&mut job);
-    job
+    remove_nulls(&mut json);
+    json
 }
 
 fn readable_stage(mut json: Value, stage: &NewStage) -> Value {
-    let defaults = json!(NewStage::new(stage.on.clone(), stage.action.clone()));
+    let defaults = NewStage::new(stage.on.clone(), stage.action.clone());
+    let defaults = json!({
+        "parallel": defaults.parallel,
+        "tolerate": defaults.tolerate,
+        "timeout": duration::format(defaults.timeout),
+    });
     let Some(keys) = json.as_object_mut() else { return json };
-    keys.retain(|key, value| !["parallel", "tolerate", "timeout"].contains(&key.as_str()) || *value != defaults[key]);
+    keys.retain(|key, value| defaults.get(key) != Some(value));
 
-    match stage.action.view().into_step() {
+    match stage.action.step() {
         Some(Step::Put(put)) => {
             let mut file = json!(put.file);
             for (key, value) in json!(put).as_object().into_iter().flatten() {

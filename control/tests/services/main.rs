@@ -16,11 +16,12 @@ mod keep_down;
 mod machines;
 mod world;
 
+use control::engine::Input;
 use control::engine::{self, Problem};
 use control::model::step::service::Verb;
 use control::model::update::State::{Failed, Inconsistent, RolledBack, RollingBack, Successful};
 use control::services::draft::Request;
-use control::services::{Kind, StopSignal, Wanted};
+use control::services::{Kind, Wanted};
 use serde_json::json;
 use world::{World, add_request, settings_request, test_stack};
 
@@ -581,20 +582,27 @@ fn bad_and_outdated_requests_start_nothing() {
 }
 
 #[test]
-fn agents_that_would_ignore_a_feature_of_format_3_are_named() {
-    // The simulated agents report the facts of release 0.1.3.
+fn hosts_whose_agents_cannot_run_a_service_are_named() {
     let mut world = World::new();
-    let mut stack = test_stack("web", &[]);
-    stack.manifest.format = Some(3);
-    assert_eq!(
-        world.run(Kind::Add, "w", &add_request(stack.clone(), "h1,h2")),
-        Successful
-    );
+    let request = add_request(test_stack("web", &[]), "h1,h2");
+    assert_eq!(world.run(Kind::Add, "w", &request), Successful);
 
-    stack.manifest.roles[0].stop_signal = Some(StopSignal::Interrupt);
-    let request = add_request(stack, "h1,h2");
-    for operation in [(Kind::Add, "other"), (Kind::Set, "w")] {
-        let detail = "web 1 uses `stop_signal`, and the agent on h1, h2 is too old";
-        assert_refused(&mut world, operation, &request, Problem::Conflict, detail);
+    for (facts, detail) in [
+        (r#"{"agent":"0.1.0"}"#, "the agent of h2 is older than 0.1.4"),
+        (
+            r#"{"ssh":"a@h2"}"#,
+            "a service needs an agent on the host itself, and there is only SSH to h2",
+        ),
+    ] {
+        world.handle(Input::Facts { host: "h2".to_owned(), json: facts.to_owned() });
+
+        assert_refused(&mut world, (Kind::Add, "other"), &request, Problem::Conflict, detail);
+        assert_refused(
+            &mut world,
+            (Kind::Restart, "w"),
+            &Request::default(),
+            Problem::Conflict,
+            detail,
+        );
     }
 }

@@ -10,8 +10,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use control::engine::{self, Answer, Effect, Engine, Enrolment, Former, Input, Refusal, Saved, SavedJob};
-use control::fleet::{Begin, Change, Fleet, ServiceChange};
+use control::fleet::{self, Begin, Change, Decisions, Fleet, Save, ServiceChange};
 use control::installer::Failure;
+use control::model::action::Action;
 use control::model::digest::Digest;
 use control::model::host::Host;
 use control::model::job::{Job, JobId, Stage, Task};
@@ -72,15 +73,15 @@ pub(crate) fn test_stack(name: &str, needs: &[&str]) -> Stack {
 
 /// Returns a request that changes the settings in this JSON object.
 pub(crate) fn settings_request(settings: Value) -> Request {
-    let mut request = Request::default();
-    request.settings = serde_json::from_value(settings).unwrap();
-    request
+    Request {
+        settings: serde_json::from_value(settings).unwrap(),
+        ..Request::default()
+    }
 }
 
 /// Returns a request for a new service of `stack` on `hosts`, a comma-separated list.
 pub(crate) fn add_request(stack: Stack, hosts: &str) -> Request {
-    let mut request = Request::default();
-    request.stack = Some(stack);
+    let mut request = Request { stack: Some(stack), ..Request::default() };
     request.placement.on = Some(hosts.to_owned().try_into().unwrap());
     request
 }
@@ -121,19 +122,13 @@ impl World {
     /// Saves the fleet's changes in the tables and delivers its orders. Returns the last answer to a request, or
     /// `Answer::Done` if there was none.
     fn flush(&mut self) -> Result<Answer, Refusal> {
+        let Decisions { saves, effects } = self.fleet.drain().unwrap();
+
         let mut last_answer = Ok(Answer::Done);
-        while let Some(effect) = self.fleet.poll_effect() {
+        for effect in effects {
             match effect {
-                Effect::Save(engine::Change::Host(row)) => drop(self.hosts.insert(row.name.clone(), row)),
-                Effect::Save(engine::Change::RemoveHost(name)) => drop(self.hosts.remove(&name)),
-                Effect::Save(engine::Change::Job(row)) => drop(self.jobs.insert(row.id, row)),
-                Effect::Save(engine::Change::Stage(row)) => drop(self.stages.insert((row.job, row.number), row)),
-                Effect::Save(engine::Change::Task(task)) => {
-                    drop(self.tasks.insert((task.job, task.stage, task.host.clone()), task));
-                }
                 Effect::Send { host, message: ToHost::Order(order) } => {
-                    let step = Step::from_action(&Work::from_json(&order.action).unwrap().action);
-                    let Some(Step::Service(step)) = step else {
+                    let Action::Step(Step::Service(step)) = Work::from_json(&order.action).unwrap().action else {
                         panic!("{order:?}")
                     };
                     self.orders.push((host, order.number, *step));
@@ -143,16 +138,13 @@ impl World {
             }
         }
 
-        while let Some(change) = self.fleet.poll_change() {
-            let Change::Event(event) = change else { continue };
-            self.events.push(format!("{} {}", event.what, event.detail));
-        }
-
-        while let Some(change) = self.fleet.poll_service_change() {
-            match change {
-                ServiceChange::Service(row) => drop(self.services.insert(row.name.clone(), *row)),
-                ServiceChange::Operation(row) => drop(self.operations.insert(row.id, *row)),
-                ServiceChange::Remove((_, name)) => drop(self.services.remove(&name)),
+        for save in saves {
+            match save {
+                Save::Engine(change) => self.save(change),
+                Save::Fleet(Change::Event(event)) => self.events.push(format!("{} {}", event.what, event.detail)),
+                Save::Service(ServiceChange::Service(row)) => drop(self.services.insert(row.name.clone(), *row)),
+                Save::Service(ServiceChange::Operation(row)) => drop(self.operations.insert(row.id, *row)),
+                Save::Service(ServiceChange::Remove((_, name))) => drop(self.services.remove(&name)),
                 _ => {}
             }
         }
@@ -160,8 +152,28 @@ impl World {
         last_answer
     }
 
-    fn handle(&mut self, input: Input) {
-        self.fleet.handle(self.now(), input);
+    /// Writes a change of hosts or jobs into the tables.
+    fn save(&mut self, change: engine::Change) {
+        match change {
+            engine::Change::Host(row) => drop(self.hosts.insert(row.name.clone(), row)),
+            engine::Change::RemoveHost(name) => drop(self.hosts.remove(&name)),
+            engine::Change::NewJob(saved) => {
+                let SavedJob { job, stages, tasks, .. } = *saved;
+                self.save(engine::Change::Job(job));
+                stages
+                    .into_iter()
+                    .for_each(|row| self.save(engine::Change::Stage(Box::new(row))));
+                tasks.into_iter().for_each(|row| self.save(engine::Change::Task(row)));
+            }
+            engine::Change::Job(row) => drop(self.jobs.insert(row.id, row)),
+            engine::Change::Stage(row) => drop(self.stages.insert((row.job, row.number), *row)),
+            engine::Change::Task(task) => drop(self.tasks.insert((task.job, task.stage, task.host.clone()), task)),
+            engine::Change::Event(_) => {}
+        }
+    }
+
+    pub(crate) fn handle(&mut self, input: Input) {
+        self.fleet.handle_input(self.now(), input);
         let _ = self.flush();
     }
 
@@ -227,11 +239,9 @@ impl World {
         let reports: Vec<_> = members_on_host
             .map(|((service, _), member)| member.record.report(service, "server", &member.verdict))
             .collect();
-        // `stacks` is the level of support for stacks that the agent implements. `membership` says that it can run the
-        // steps that change a service's members.
         self.handle(Input::Facts {
             host: host.to_owned(),
-            json: json!({"stacks": 1, "membership": true, "services": reports}).to_string(),
+            json: json!({"services": reports}).to_string(),
         });
     }
 
@@ -239,6 +249,7 @@ impl World {
     pub(crate) fn restart(&mut self) {
         let saved_job = |job: &Job| SavedJob {
             job: job.clone(),
+            keep_going: false,
             stages: self
                 .stages
                 .values()
@@ -264,10 +275,12 @@ impl World {
             .filter(|operation| operation.state.is_open())
             .cloned()
             .collect();
-        let services = (self.services.values().cloned().collect(), open_operations);
-        let updates = Vec::new();
-        let components = Vec::new();
-        self.fleet = Fleet::load_with_services(self.now(), engine, updates, components, services);
+        let saved = fleet::Saved {
+            services: self.services.values().cloned().collect(),
+            operations: open_operations,
+            ..fleet::Saved::default()
+        };
+        self.fleet = Fleet::resume(self.now(), engine, saved);
         let _ = self.flush();
 
         let connected: Vec<String> = self
@@ -307,15 +320,16 @@ impl World {
             variables["uses"]
         ])
         .to_string();
-        let render = |host| {
+        let render = |member| {
             Rendered::new(
-                (host, "server"),
+                member,
                 &draft.version,
+                &variables["uses"],
                 [("file".into(), file.clone())].into(),
                 fake_digest,
             )
         };
-        let members: Vec<Rendered> = draft.members.iter().map(|member| render(&member.host)).collect();
+        let members: Vec<Rendered> = draft.members.iter().map(render).collect();
 
         let fingerprint = |member: &Rendered| {
             (
@@ -338,7 +352,8 @@ impl World {
         let ticket = self.jobs.len() as u64;
         let begin = Begin::new(draft, deployment, ticket.into());
         let request_id = 1;
-        self.fleet.begin_operation(self.now(), request_id, begin);
+        self.fleet
+            .handle_input(self.now(), fleet::Input::Service(request_id, Box::new(begin)));
         self.flush().map(|answer| {
             if let Answer::Job(id) = answer {
                 id

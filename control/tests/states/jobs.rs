@@ -8,7 +8,7 @@
 //! h2, and its second stage on all hosts.
 
 use control::engine::{Answer, OPEN_TASKS_MAX, Plan, Problem, Request};
-use control::model::event::What;
+use control::model::event;
 use control::model::job::Stage;
 use control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
 use control::session::Outcome;
@@ -111,7 +111,7 @@ fn a_job_ends_with_its_last_stage() {
     world.report_result("h2", 2, Outcome::Successful);
     assert_eq!(world.job_state(good), Successful);
     assert_eq!(
-        world.event_details(What::JobEnded),
+        world.event_details(event::JOB_ENDED),
         ["FAILED: stage 1 failed on 1 of 1 hosts", "SUCCESSFUL"]
     );
 }
@@ -122,7 +122,7 @@ fn a_retry_does_what_an_ended_job_did_not_do() {
     let job = world.submit(TWO_STAGE_JOB).unwrap();
     let retry = |world: &mut World, job| {
         let job = world.server.store.saved_job(job);
-        world.request(Request::Retry { who: "ivan".to_owned(), job })
+        world.request(Request::Retry { who: "ivan".to_owned(), job: Box::new(job) })
     };
 
     assert_eq!(retry(&mut world, job).unwrap_err().problem, Problem::Conflict);
@@ -175,7 +175,7 @@ fn a_retry_begins_with_the_stage_that_failed() {
 
     let old = world.server.store.saved_job(job);
     assert_eq!(
-        world.request(Request::Retry { who: "ivan".to_owned(), job: old }),
+        world.request(Request::Retry { who: "ivan".to_owned(), job: Box::new(old) }),
         Ok(Answer::Job(2))
     );
     let new = world.server.store.saved_job(2);

@@ -16,7 +16,6 @@ mod tasks;
 use std::time::Duration;
 
 use control::engine::{Answer, Effect, Enrolment, Input, Refusal, Request, Submission};
-use control::model::event::What;
 use control::model::job::{JobId, NewJob, State, Task};
 use control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
 
@@ -265,7 +264,7 @@ impl World {
     }
 
     /// Returns the details of all events of one kind.
-    fn event_details(&self, what: What) -> Vec<&str> {
+    fn event_details(&self, what: &str) -> Vec<&str> {
         self.server
             .store
             .events

@@ -1,26 +1,23 @@
-//! Tests the rules for jobs with options, such as `keep_going` or `cwd`, and for hosts whose agents are too old for
-//! them.
+//! Tests the rules for jobs with options, such as `keep_going` or `cwd`, and for hosts whose agents cannot do
+//! a job.
 //!
 //! An *order* is the message that tells a host to run a task, and each host's orders count from 1. `report_result`
 //! takes such a number. `open_session` takes the highest order that the agent has accepted, and those that it still
-//! has. A host's *facts* are the JSON in which its agent says, among other things, what it supports.
+//! has. A host's *facts* are the JSON in which its agent says, among other things, its version.
 
-use control::engine::{Answer, Call, Effect, Input, Refusal, Submission};
+use control::engine::{Answer, Effect, Input, Problem, Refusal, Request, Submission};
 use control::model::job::JobId;
+use control::model::job::NewJob;
 use control::model::job::State::{self, Canceled, Failed, Pending, Running, Successful};
-use control::model::spec::JobSpec;
 use control::session::{Outcome, ToHost};
 
 use crate::World;
 
-/// Makes a call to the engine. Returns its response, and the actions, as JSON, of the orders that it sends to hosts.
-fn call_engine(world: &mut World, call: Call) -> (Result<Answer, Refusal>, Vec<String>) {
-    let request_id = 1;
-    world.server.engine.call(world.server.now, request_id, call);
-
+/// Sends a request to the engine. Returns its response, and the actions, as JSON, of the orders that it sends to hosts.
+fn call_engine(world: &mut World, request: Request) -> (Result<Answer, Refusal>, Vec<String>) {
     let mut response = None;
     let mut actions = Vec::new();
-    for effect in world.server.handle([]) {
+    for effect in world.server.handle([Input::Request { id: 1, request }]) {
         match effect {
             Effect::Answer { answer, .. } => response = Some(answer),
             Effect::Send { message: ToHost::Order(order), .. } => actions.push(order.action),
@@ -33,7 +30,7 @@ fn call_engine(world: &mut World, call: Call) -> (Result<Answer, Refusal>, Vec<S
 
 /// Submits the job file `text`. Returns the actions of the orders that are sent at once, or the refusal.
 fn submit(world: &mut World, text: &str) -> Result<Vec<String>, Refusal> {
-    let JobSpec { job, options, .. } = toml::from_str(text).unwrap();
+    let job: NewJob = toml::from_str(text).unwrap();
     // The request has no idempotency `key`, and so no `former` job that was submitted with the same key.
     let submission = Submission {
         author: "olga".to_owned(),
@@ -41,7 +38,7 @@ fn submit(world: &mut World, text: &str) -> Result<Vec<String>, Refusal> {
         key: None,
         former: None,
     };
-    let (response, actions) = call_engine(world, Call::Submit(submission, options));
+    let (response, actions) = call_engine(world, Request::Submit(submission));
     response.map(|_| actions)
 }
 
@@ -101,13 +98,15 @@ fn keep_going_runs_all_hosts_skips_failed_ones_and_fails_the_job() {
     );
     assert_eq!(saved.tasks[6].reason.as_deref(), Some("skipped: h1 failed in stage 1"));
 
-    let options = world.server.store.options[&1].clone();
-    let (response, _) = call_engine(&mut world, Call::Retry { who: "olga".to_owned(), job: saved, options });
+    let (response, _) = call_engine(
+        &mut world,
+        Request::Retry { who: "olga".to_owned(), job: Box::new(saved) },
+    );
     response.unwrap();
     let tasks = world.server.store.saved_job(2).tasks;
     let tasks: Vec<_> = tasks.iter().map(|task| (task.stage, task.host.as_str())).collect();
     assert_eq!(tasks, [(1, "h1"), (2, "h1"), (3, "h1")]);
-    assert!(world.server.store.options[&2].keep_going);
+    assert!(world.server.store.saved_job(2).keep_going);
 }
 
 #[test]
@@ -134,8 +133,12 @@ fn a_percentage_is_rounded_down_to_at_least_one_host() {
 #[test]
 fn hosts_that_are_too_old_are_named_before_anything_runs() {
     let mut world = World::connected(3);
-    for (host, json) in [("h1", r#"{"options":1}"#), ("h2", "{}"), ("h3", "{}")] {
-        world.handle_input(Input::Facts { host: host.to_owned(), json: json.to_owned() });
+    let report_version = |world: &mut World, host: &str, version: &str| {
+        let json = format!(r#"{{"agent":"{version}"}}"#);
+        world.handle_input(Input::Facts { host: host.to_owned(), json });
+    };
+    for (host, version) in [("h1", "0.1.4"), ("h2", "0.1.0"), ("h3", "0.1.3")] {
+        report_version(&mut world, host, version);
     }
     let job = |on| {
         format!(
@@ -144,9 +147,11 @@ fn hosts_that_are_too_old_are_named_before_anything_runs() {
     };
 
     let refusal = submit(&mut world, &job("all")).unwrap_err();
-    assert!(
-        refusal.detail.starts_with("the agent is too old for `cwd` on h2, h3:"),
-        "{refusal}"
+    assert_eq!(refusal.problem, Problem::Conflict);
+    assert_eq!(
+        refusal.detail,
+        "the agent of h2, h3 is older than 0.1.4, so it gets no work: install Hearsay 0.1.4 there by hand and restart \
+         the agent, or exclude those hosts with `!NAME`. Nothing was started"
     );
     assert!(world.server.store.jobs.is_empty());
 
@@ -155,8 +160,15 @@ fn hosts_that_are_too_old_are_named_before_anything_runs() {
     world.report_result("h1", 1, Outcome::Successful);
     world.report_result("h1", 2, Outcome::Failed);
     let job = world.server.store.saved_job(1);
-    let options = world.server.store.options[&1].clone();
-    let (_, actions) = call_engine(&mut world, Call::Retry { who: "olga".to_owned(), job, options });
+    let retry = Request::Retry { who: "olga".to_owned(), job: Box::new(job) };
+
+    report_version(&mut world, "h1", "0.1.0");
+    let (response, _) = call_engine(&mut world, retry.clone());
+    assert!(response.unwrap_err().detail.starts_with("the agent of h1 is older"));
+
+    // Versions are compared by value.
+    report_version(&mut world, "h1", "0.1.10");
+    let (_, actions) = call_engine(&mut world, retry);
     assert_eq!(actions, [r#"{"exec":{"command":["sh","-c","b"],"cwd":"/srv"}}"#]);
 }
 
@@ -170,7 +182,7 @@ fn relabelling_keeps_the_other_labels() {
         let changes = changes
             .map(|(name, value)| (name.to_owned(), value.map(str::to_owned)))
             .into();
-        let relabel = Call::Relabel {
+        let relabel = Request::Relabel {
             who: "olga".to_owned(),
             host: "h1".to_owned(),
             changes,
@@ -184,12 +196,10 @@ fn relabelling_keeps_the_other_labels() {
 }
 
 #[test]
-fn a_host_by_ssh_gets_one_file_as_an_artifact_if_its_agent_can_send_it() {
-    let mut world = World::connected(2);
-    // Both hosts are reached only by SSH. The fact `ssh_put` says that a single file can be sent that way.
-    for (host, json) in [("h1", r#"{"ssh":"a@h1","ssh_put":1}"#), ("h2", r#"{"ssh":"a@h2"}"#)] {
-        world.handle_input(Input::Facts { host: host.to_owned(), json: json.to_owned() });
-    }
+fn a_host_by_ssh_gets_one_file_as_an_artifact_but_no_folder() {
+    let mut world = World::connected(1);
+    let json = r#"{"agent":"0.2.0","ssh":"a@h1"}"#.to_owned();
+    world.handle_input(Input::Facts { host: "h1".to_owned(), json });
 
     let mut put = |on: &str, folder: bool| {
         let file = format!("{{ to = '/a', artifact = '{}', folder = {folder} }}", "0".repeat(64));
@@ -197,10 +207,5 @@ fn a_host_by_ssh_gets_one_file_as_an_artifact_if_its_agent_can_send_it() {
     };
 
     assert!(put("h1", true).unwrap_err().detail.contains("there is only SSH to h1"));
-    let refusal = put("all", false).unwrap_err();
-    assert!(
-        refusal.detail.contains("too old") && refusal.detail.contains(" on h2:"),
-        "{refusal}"
-    );
     assert_eq!(put("h1", false).unwrap().len(), 1);
 }

@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use control::engine::{Effect, Input, Problem, Request};
-use control::model::event::What;
+use control::model::event;
 use control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
 use control::session::{Hello, Order, Outcome, ToHost, VERSION};
 
@@ -378,7 +378,7 @@ fn a_late_result_is_an_event_and_a_repeated_one_is_only_forgotten() {
         (task.state, &task.reason, task.ended_at),
         (Failed, &ended.reason, ended.ended_at)
     );
-    assert_eq!(world.event_details(What::TaskLate), ["h1 came back: exit code 0"]);
+    assert_eq!(world.event_details(event::TASK_LATE), ["h1 came back: exit code 0"]);
 }
 
 #[test]
@@ -495,7 +495,7 @@ fn an_order_that_the_database_does_not_have_is_cancelled_and_forgotten() {
     world.report_result("h1", 5, Outcome::Canceled);
     assert_eq!(world.take_sent("h1"), ["forget 5"]);
     assert_eq!(
-        world.event_details(What::OrderUnknown),
+        world.event_details(event::ORDER_UNKNOWN),
         ["h1 has orders that the database does not have: 1, from number 5 on"]
     );
 }

@@ -1,14 +1,13 @@
 //! A minimal server for the tests of the engine, the state machine that decides about hosts and jobs. It feeds inputs
 //! to the engine and saves the engine's changes in tables in memory, as the real server's driver does with a database.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use control::engine::{Change, Effect, Engine, Former, Input, Saved, SavedJob};
 use control::model::event::Event;
 use control::model::host::Host;
 use control::model::job::{Job, JobId, Stage, Task};
-use control::model::options::JobOptions;
 use control::model::time::{Now, Time};
 
 /// The database tables. Each write asserts the constraints that a database would enforce, and that an ended job, stage
@@ -20,7 +19,8 @@ pub(crate) struct MemoryStore {
     pub(crate) stages: BTreeMap<(JobId, u32), Stage>,
     pub(crate) tasks: BTreeMap<(JobId, u32, String), Task>,
     pub(crate) events: Vec<Event>,
-    pub(crate) options: BTreeMap<JobId, JobOptions>,
+    /// The jobs that have `keep_going`.
+    keep_going: BTreeSet<JobId>,
     /// The key in `tasks` for each host and order number. An order is the message that tells a host to run one task.
     task_by_order: BTreeMap<(String, u64), (JobId, u32, String)>,
 }
@@ -35,6 +35,18 @@ impl MemoryStore {
             }
             Change::RemoveHost(name) => assert!(self.hosts.remove(&name).is_some(), "{name} is not in the table"),
 
+            Change::NewJob(saved) => {
+                let SavedJob { job, keep_going, stages, tasks } = *saved;
+                assert!(!self.jobs.contains_key(&job.id), "job {} is there twice", job.id);
+                self.keep_going.extend(keep_going.then_some(job.id));
+
+                self.apply(Change::Job(job));
+                stages
+                    .into_iter()
+                    .for_each(|row| self.apply(Change::Stage(Box::new(row))));
+                tasks.into_iter().for_each(|row| self.apply(Change::Task(row)));
+            }
+
             Change::Job(row) => {
                 let old = self.jobs.insert(row.id, row.clone());
                 assert!(
@@ -45,9 +57,9 @@ impl MemoryStore {
 
             Change::Stage(row) => {
                 assert!(self.jobs.contains_key(&row.job));
-                let old = self.stages.insert((row.job, row.number), row.clone());
+                let old = self.stages.insert((row.job, row.number), (*row).clone());
                 assert!(
-                    old.is_none_or(|old| old.state.is_open() || old == row),
+                    old.is_none_or(|old| old.state.is_open() || old == *row),
                     "an ended stage changed: {row:?}"
                 );
             }
@@ -98,7 +110,12 @@ impl MemoryStore {
             .range((id, 0, String::new())..(id + 1, 0, String::new()))
             .map(|(_, task)| task.clone())
             .collect();
-        SavedJob { job: self.jobs[&id].clone(), stages, tasks }
+        SavedJob {
+            job: self.jobs[&id].clone(),
+            keep_going: self.keep_going.contains(&id),
+            stages,
+            tasks,
+        }
     }
 
     /// Returns the rows from which the engine is loaded at a start. Of the jobs, only the open ones are included.
@@ -153,15 +170,12 @@ impl EngineServer {
             }
         }
 
-        self.store
-            .options
-            .extend(std::iter::from_fn(|| self.engine.poll_options()));
         effects
     }
 
     /// Loads the engine from the store, as after a crash.
     pub(crate) fn restart(&mut self) {
-        self.engine = Engine::load_with(self.now, self.store.startup_rows(), self.store.options.clone());
+        self.engine = Engine::load(self.now, self.store.startup_rows());
     }
 
     /// Advances the clock, without firing the engine's timeouts.

@@ -17,7 +17,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use control::engine::{self, Answer, Effect, Engine, Enrolment, Former, Input, Problem, Refusal, Saved, SavedJob};
-use control::fleet::{Change, Fleet, HostComponent, Request, Start};
+use control::fleet::{self, Change, Decisions, Fleet, HostComponent, Request, Save, Start};
+use control::model::action::Action;
 use control::model::component::Health;
 use control::model::host::Host;
 use control::model::job::{self, Job, JobId, Stage, Task};
@@ -57,13 +58,13 @@ struct Server {
 }
 
 impl Server {
-    /// Returns a server with the connected hosts `h1`, `h2` and so on, whose agents support updates.
+    /// Returns a server with the connected hosts `h1`, `h2` and so on.
     fn with_hosts(count: usize) -> Self {
         let mut server = Self::default();
         for host in (1..=count).map(|i| format!("h{i}")) {
             server.enrol(&host, "key");
             server.connect(&host, 0);
-            server.report_facts(&host, &json!({"steps": 1, "components": []}));
+            server.report_facts(&host, &json!({"components": []}));
         }
         server
     }
@@ -78,17 +79,15 @@ impl Server {
     /// Saves the fleet's changes in the tables and delivers its orders. Returns the last answer to a request, or
     /// `Answer::Done` if there was none.
     fn flush(&mut self) -> Result<Answer, Refusal> {
+        let Decisions { saves, effects } = self.fleet.drain().unwrap();
+
         let mut last_answer = Ok(Answer::Done);
-        while let Some(effect) = self.fleet.poll_effect() {
+        for effect in effects {
             match effect {
-                Effect::Save(engine::Change::Host(row)) => drop(self.hosts.insert(row.name.clone(), row)),
-                Effect::Save(engine::Change::Job(row)) => drop(self.jobs.insert(row.id, row)),
-                Effect::Save(engine::Change::Stage(row)) => drop(self.stages.insert((row.job, row.number), row)),
-                Effect::Save(engine::Change::Task(task)) => {
-                    drop(self.tasks.insert((task.job, task.stage, task.host.clone()), task));
-                }
                 Effect::Send { host, message: ToHost::Order(order) } => {
-                    let step = Step::from_action(&Work::from_json(&order.action).unwrap().action).unwrap();
+                    let Action::Step(step) = Work::from_json(&order.action).unwrap().action else {
+                        panic!("{order:?}")
+                    };
                     self.open_orders.insert(host, (order.number, step));
                 }
                 Effect::Send { host, message: ToHost::Cancel(_) } => self.cancelled_hosts.push(host),
@@ -97,13 +96,16 @@ impl Server {
             }
         }
 
-        while let Some(change) = self.fleet.poll_change() {
-            match change {
-                Change::Update(row) => drop(self.updates.insert(row.id, *row)),
-                Change::UpdateHost(id, row) => drop(self.update_hosts.insert((id, row.host.clone()), row)),
-                Change::Component(row) => drop(self.components.insert(row.host.clone(), row)),
-                Change::RemoveComponent { host, .. } => drop(self.components.remove(&host)),
-                Change::Event(event) => self.events.push(format!("{} {}", event.what, event.detail)),
+        for save in saves {
+            match save {
+                Save::Engine(change) => self.save(change),
+                Save::Fleet(Change::Update(row)) => drop(self.updates.insert(row.id, *row)),
+                Save::Fleet(Change::UpdateHost(id, row)) => {
+                    drop(self.update_hosts.insert((id, row.host.clone()), *row));
+                }
+                Save::Fleet(Change::Component(row)) => drop(self.components.insert(row.host.clone(), row)),
+                Save::Fleet(Change::RemoveComponent { host, .. }) => drop(self.components.remove(&host)),
+                Save::Fleet(Change::Event(event)) => self.events.push(format!("{} {}", event.what, event.detail)),
                 other => panic!("{other:?}"),
             }
         }
@@ -111,8 +113,27 @@ impl Server {
         last_answer
     }
 
+    /// Writes a change of hosts or jobs into the tables.
+    fn save(&mut self, change: engine::Change) {
+        match change {
+            engine::Change::Host(row) => drop(self.hosts.insert(row.name.clone(), row)),
+            engine::Change::NewJob(saved) => {
+                let SavedJob { job, stages, tasks, .. } = *saved;
+                self.save(engine::Change::Job(job));
+                stages
+                    .into_iter()
+                    .for_each(|row| self.save(engine::Change::Stage(Box::new(row))));
+                tasks.into_iter().for_each(|row| self.save(engine::Change::Task(row)));
+            }
+            engine::Change::Job(row) => drop(self.jobs.insert(row.id, row)),
+            engine::Change::Stage(row) => drop(self.stages.insert((row.job, row.number), *row)),
+            engine::Change::Task(task) => drop(self.tasks.insert((task.job, task.stage, task.host.clone()), task)),
+            engine::Change::RemoveHost(_) | engine::Change::Event(_) => {}
+        }
+    }
+
     fn handle(&mut self, input: Input) -> Result<Answer, Refusal> {
-        self.fleet.handle(self.now(), input);
+        self.fleet.handle_input(self.now(), input);
         self.flush()
     }
 
@@ -124,7 +145,8 @@ impl Server {
     /// Sends a request about updates.
     fn request_update(&mut self, request: Request) -> Result<Answer, Refusal> {
         let request_id = 1;
-        self.fleet.request(self.now(), request_id, request);
+        self.fleet
+            .handle_input(self.now(), fleet::Input::Update(request_id, request));
         self.flush()
     }
 
@@ -193,7 +215,12 @@ impl Server {
     fn saved_job(&self, id: JobId) -> SavedJob {
         let stages = self.stages.values().filter(|row| row.job == id).cloned().collect();
         let tasks = self.tasks.values().filter(|row| row.job == id).cloned().collect();
-        SavedJob { job: self.jobs[&id].clone(), stages, tasks }
+        SavedJob {
+            job: self.jobs[&id].clone(),
+            keep_going: false,
+            stages,
+            tasks,
+        }
     }
 
     fn saved_update(&self, id: JobId) -> SavedUpdate {
@@ -223,10 +250,12 @@ impl Server {
             .filter(|row| row.state.is_open())
             .map(|row| self.saved_update(row.id))
             .collect();
-        let mut saved = control::fleet::Saved::default();
-        saved.updates = open_updates;
-        saved.components = self.components.values().cloned().collect();
-        saved.services.clone_from(&self.services);
+        let saved = fleet::Saved {
+            updates: open_updates,
+            components: self.components.values().cloned().collect(),
+            services: self.services.clone(),
+            ..fleet::Saved::default()
+        };
         self.fleet = Fleet::resume(self.now(), engine, saved);
         self.flush().unwrap();
     }
@@ -248,7 +277,11 @@ impl Server {
     }
 
     fn roll_back(&mut self, id: JobId) -> Result<Answer, Refusal> {
-        let later = self.updates.range(id + 1..).map(|(_, row)| row.clone()).collect();
+        let later = self
+            .updates
+            .range(id + 1..)
+            .map(|(&id, _)| self.saved_update(id))
+            .collect();
         self.request_update(Request::RollBack {
             who: "ivan".to_owned(),
             update: Box::new(self.saved_update(id)),
@@ -372,7 +405,10 @@ fn a_failure_while_preparing_cancels_the_others_and_touches_nobody() {
         (job::State::Failed, Some("h2: broken"))
     );
 
-    let retry = server.request_engine(engine::Request::Retry { who: "olga".to_owned(), job: server.saved_job(id) });
+    let retry = server.request_engine(engine::Request::Retry {
+        who: "olga".to_owned(),
+        job: Box::new(server.saved_job(id)),
+    });
     assert_eq!(retry.unwrap_err().problem, Problem::Conflict);
 }
 
@@ -504,7 +540,7 @@ fn three_failed_restores_leave_a_host_inconsistent_until_one_succeeds() {
 
     server.report_facts(
         "h3",
-        &json!({"steps": 1, "components": [{"name": "web", "version": "1", "state": "healthy"}]}),
+        &json!({"components": [{"name": "web", "version": "1", "state": "healthy"}]}),
     );
     assert_eq!(server.components["h3"].component.state, Health::Inconsistent);
     let refusal = server.start_update(&json!({})).unwrap_err();
@@ -536,7 +572,7 @@ fn a_forced_update_repairs_an_inconsistent_host() {
     server.connect("h3", 0);
     server.report_facts(
         "h3",
-        &json!({"steps": 1, "components": [{"name": "web", "version": "2", "state": "healthy"}]}),
+        &json!({"components": [{"name": "web", "version": "2", "state": "healthy"}]}),
     );
     server.start_update(&json!({"force": true})).unwrap();
     server.succeed_all();
@@ -603,8 +639,7 @@ fn without_a_rollback_a_failure_leaves_all_as_it_is() {
 #[test]
 fn bad_requests_name_the_field_or_the_hosts() {
     let mut server = Server::with_hosts(3);
-    // Facts without `steps` come from an agent that is too old for updates.
-    server.report_facts("h2", &json!({"options": 1}));
+    server.report_facts("h2", &json!({"agent": "0.1.0"}));
     server.disconnect("h3");
 
     let cases = [
@@ -625,7 +660,7 @@ fn bad_requests_name_the_field_or_the_hosts() {
         (
             json!({"skip_absent": true}),
             Problem::Conflict,
-            "too old for updates on h2",
+            "the agent of h2 is older than 0.1.4",
         ),
     ];
 
@@ -644,6 +679,20 @@ fn bad_requests_name_the_field_or_the_hosts() {
 }
 
 #[test]
+fn a_rollback_is_refused_for_a_host_whose_agent_is_too_old() {
+    let mut server = Server::with_hosts(1);
+    let id = server.start_update(&json!({})).unwrap();
+    while !server.open_orders.is_empty() {
+        server.succeed("h1");
+    }
+
+    server.report_facts("h1", &json!({"agent": "0.1.0"}));
+    let refusal = server.roll_back(id).unwrap_err();
+    assert!(refusal.detail.starts_with("the agent of h1 is older"), "{refusal}");
+    assert_eq!(server.updates[&id].state, State::Successful);
+}
+
+#[test]
 fn a_patch_fails_before_any_change_if_hosts_of_one_system_would_get_different_versions() {
     // Each plan is a host's system and the version of libc6 that it would get. An empty system means that the host
     // reports no plan. The result is the open orders after preparing, and the reason for a failure.
@@ -654,19 +703,12 @@ fn a_patch_fails_before_any_change_if_hosts_of_one_system_would_get_different_ve
             NewPatch::deserialize(json!({"on": "all"})).unwrap().into(),
             1.into(),
         );
-        let refusal = server
-            .request_update(Request::Start(Box::new(start.clone())))
-            .unwrap_err();
-        assert!(
-            refusal.detail.contains("too old for `patch` on h1, h2, h3"),
-            "{refusal:?}"
-        );
 
         let hosts = ["h1", "h2", "h3"];
         for (host, (system, version)) in hosts.into_iter().zip(plans) {
             let plan = json!({"system": system, "packages": [{"name": "libc6", "old": "1", "new": version}]});
             let report = json!({"ticket": start.ticket, "plan": (!system.is_empty()).then_some(plan)});
-            server.report_facts(host, &json!({"steps": 1, "updates": 2, "report": report}));
+            server.report_facts(host, &json!({"report": report}));
         }
 
         server.request_update(Request::Start(Box::new(start))).unwrap();
@@ -702,7 +744,7 @@ fn only_a_change_of_health_is_an_event() {
     for state in ["healthy", "healthy", "unhealthy", "healthy"] {
         server.report_facts(
             "h1",
-            &json!({"steps": 1, "components": [{"name": "web", "version": "2\0", "state": state}]}),
+            &json!({"components": [{"name": "web", "version": "2\0", "state": state}]}),
         );
     }
     server.report_facts("h1", &json!({"options": 1}));

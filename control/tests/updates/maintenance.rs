@@ -5,7 +5,6 @@
 
 use control::fleet::tested::tested_versions;
 use control::model::patch::Choice;
-use control::model::release;
 use control::model::step::{MemberRules, YIELDED};
 
 use super::*;
@@ -61,9 +60,7 @@ impl Server {
     fn report_with(&mut self, host: &str, report: &Value, member_state: &str) {
         let member = json!({"service": "zk", "role": "server", "state": member_state, "detail": "", "fingerprint": ""});
         let facts = json!({
-            "steps": 1,
-            "updates": release::LEVEL,
-            "stacks": 1,
+
             "components": [],
             "services": [member],
             "report": report,
@@ -177,16 +174,6 @@ fn hosts_learn_of_members_that_can_never_be_spared() {
         json!(server.rules_of("h1").indispensable),
         json!({"h1": ["pair/server"], "h2": ["pair/server"]})
     );
-}
-
-#[test]
-fn an_old_agent_takes_its_turn_with_a_warning() {
-    let mut server = server_with_ensemble();
-    server.report_facts("h2", &json!({"steps": 1, "updates": 2, "components": []}));
-    let id = server.start_update(&json!({"parallel": 0, "canary": 0})).unwrap();
-
-    assert_eq!(server.rounds()[1..4], ["h1 install", "h2 install", "h3 install"]);
-    assert!(server.saved_update(id).hosts[1].notes.warnings[0].contains("too old to ask whether zk"));
 }
 
 #[test]
@@ -308,10 +295,7 @@ fn a_host_that_is_skipped_for_its_newer_version_needs_no_turn_and_is_no_canary()
     let id = server.start_update(&request).unwrap();
 
     let previous = json!({ server.updates[&id].ticket.as_str(): "3" });
-    server.report_facts(
-        "h1",
-        &json!({"steps": 1, "updates": release::LEVEL, "components": [], "previous": previous}),
-    );
+    server.report_facts("h1", &json!({"components": [], "previous": previous}));
 
     assert_eq!(server.rounds()[1..3], ["h1 install, h2 install", "h3 install"]);
     assert_eq!(server.state_summary(id), "SUCCESSFUL: skipped updated updated");

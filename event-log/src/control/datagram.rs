@@ -20,14 +20,13 @@ use std::time::Duration;
 use hmac::Mac as _;
 use netem::spec::Span;
 
-use super::extended::Outage;
+use super::Outage;
 use crate::token::Token;
 
 const MAGIC: &[u8; 8] = b"hs-order";
 
 /// An order in a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DatagramOrder {
     /// The number of the node's life for which the order is valid.
     pub life: u64,

@@ -21,7 +21,6 @@ mod scale;
 mod sites;
 mod source;
 
-use std::borrow::Cow;
 use std::fmt;
 use std::path::Path;
 use std::time::Duration;
@@ -31,24 +30,26 @@ use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use self::options::FileOptions;
+pub use self::options::LatencyFile;
 pub(super) use self::options::NameOrNumber;
 pub(super) use self::pairs::{DESTINATION_WORDS, SOURCE_WORDS, has_word};
 pub(super) use self::scale::{TimeScale, TimeUnit, is_gap, is_numeric, split_unit, whole_number};
 pub(super) use self::sites::median;
-#[doc(hidden)]
 pub use self::source::describe_files;
 pub(super) use self::source::{Diagnostic, format_diagnostic};
-use super::{Plan, Setting};
 
 /// The maximum number of quantiles that are kept from a file of measurements. A longer list is reduced to this many.
-pub const QUANTILES_MAX: usize = 1001;
+pub(crate) const QUANTILES_MAX: usize = 1001;
 
 /// Largest number of regions.
-pub const REGIONS_MAX: usize = 1000;
+pub(crate) const REGIONS_MAX: usize = 1000;
 
 /// The maximum number of pairs of regions in all networks of a plan together. Their latencies must fit into the first
 /// line of the experiment's log.
 const REGION_PAIRS_MAX: usize = 8 * REGIONS_MAX * REGIONS_MAX;
+
+/// The maximum of `time_per_byte`. At this value a full datagram already takes more than a second.
+const TIME_PER_BYTE_MAX: Duration = Duration::from_millis(1);
 
 /// The network between any two nodes.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -71,6 +72,9 @@ pub struct Network {
     /// Largest error of a node's clock rate, in parts per million. The error of each node is drawn uniformly.
     #[serde(skip_serializing_if = "is_default")]
     pub drift_ppm: u32,
+    /// The time that each byte adds to the latency of a datagram.
+    #[serde(skip_serializing_if = "is_default")]
+    pub time_per_byte: Span,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -93,7 +97,8 @@ pub enum Latency {
     /// loaded, this variant is replaced by `Table` or `Regions`, so that the result contains everything that is needed
     /// to repeat the run. The keys `unit`, `round_trip`, `within`, `column`, `sites`, `gaps` and `graph` may be given
     /// beside `file`.
-    File(String),
+    #[serde(skip_serializing)]
+    File(Box<LatencyFile>),
     /// The latency depends on the regions of the two nodes. Nodes are assigned to the regions in turn: n001 is in the
     /// first region, n002 in the second, and so on.
     Regions(Regions),
@@ -166,7 +171,7 @@ fn deserialize_latency_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Laten
             "uniform" => distributions.push(Latency::Uniform(map.next_value()?)),
             "lognormal" => distributions.push(Latency::Lognormal(map.next_value()?)),
             "table" => distributions.push(Latency::Table(map.next_value()?)),
-            "file" => distributions.push(Latency::File(map.next_value()?)),
+            "file" => distributions.push(Latency::File(Box::new(LatencyFile::new(map.next_value()?)))),
             "regions" => distributions.push(Latency::Regions(map.next_value()?)),
             "unit" => options.scale.unit = Some(map.next_value()?),
             "round_trip" => options.scale.round_trip = Some(map.next_value()?),
@@ -180,8 +185,7 @@ fn deserialize_latency_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Laten
     }
 
     match <[Latency; 1]>::try_from(distributions) {
-        // The options are appended to the file name, and `FileOptions::detach` separates them again.
-        Ok([Latency::File(name)]) => Ok(Latency::File(options.attach(name))),
+        Ok([Latency::File(file)]) => Ok(Latency::File(Box::new(LatencyFile { options, ..*file }))),
         Ok([latency]) if options == FileOptions::default() => Ok(latency),
         Ok(_) => Err(Error::custom(format!(
             "{} belong to a file: remove them",
@@ -218,19 +222,6 @@ impl<'de> Deserialize<'de> for Latency {
     }
 }
 
-impl Plan {
-    /// Same as [`network`](Self::network), but avoids copying the network, which takes 40 MB for 1,000 sites.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn network_of<'a>(&'a self, setting: &'a Setting) -> Cow<'a, Network> {
-        setting
-            .network
-            .as_ref()
-            .or(self.network.as_ref())
-            .map_or_else(Cow::default, Cow::Borrowed)
-    }
-}
-
 impl Network {
     /// Returns a warning if measured latencies are implausibly short, which suggests that their file lacks a unit.
     #[must_use]
@@ -259,6 +250,10 @@ impl Network {
         }
         if self.mtu == Some(0) {
             return Err(("mtu", "mtu = 0 lets nothing pass".to_owned()));
+        }
+        if self.time_per_byte.get() > TIME_PER_BYTE_MAX {
+            let message = "time_per_byte is more than 1ms: it is the time for one byte, such as \"8ns\" at 1 Gbit/s";
+            return Err(("time_per_byte", message.to_owned()));
         }
         Ok(())
     }
@@ -328,19 +323,12 @@ impl Latency {
         }
     }
 
-    /// Returns the names of the files that have not been read yet.
-    pub(super) fn file_names(&self) -> Vec<&str> {
-        self.file_specs()
-            .into_iter()
-            .map(|text| FileOptions::detach(text).0)
-            .collect()
-    }
-
-    /// Returns the text of each `Latency::File` in this latency: the file name with its options attached.
-    fn file_specs(&self) -> Vec<&str> {
+    /// Returns the files that have not been read yet.
+    #[must_use]
+    pub fn files(&self) -> Vec<&LatencyFile> {
         match self {
-            Self::File(text) => vec![text],
-            Self::Regions(Regions { between }) => between.iter().flatten().flat_map(Self::file_specs).collect(),
+            Self::File(file) => vec![file],
+            Self::Regions(Regions { between }) => between.iter().flatten().flat_map(Self::files).collect(),
             Self::Constant(_) | Self::Uniform(_) | Self::Lognormal(_) | Self::Table(_) => Vec::new(),
         }
     }
@@ -348,7 +336,7 @@ impl Latency {
     /// Replaces each `Latency::File` with the latencies read from that file in `folder`.
     fn load_files(&mut self, folder: &Path) -> Result<(), String> {
         match self {
-            Self::File(name) => *self = source::read(folder, name)?.latency,
+            Self::File(file) => *self = source::read(folder, file)?.latency,
             Self::Regions(Regions { between }) => {
                 between
                     .iter_mut()
@@ -376,7 +364,7 @@ impl fmt::Display for Latency {
                 let middle = quantiles.get(quantiles.len() / 2).copied().unwrap_or_default();
                 write!(f, "measured (median {middle})")
             }
-            Self::File(name) => write!(f, "measured ({})", FileOptions::detach(name).0),
+            Self::File(file) => write!(f, "measured ({})", file.name),
             Self::Regions(Regions { between }) => write!(f, "by {} regions", between.len()),
         }
     }
@@ -496,7 +484,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let write = |text: &str| std::fs::write(folder.path().join("times"), text).expect("a file");
         let read = || {
-            let mut latency = Latency::File("times".to_owned());
+            let mut latency = Latency::File(Box::new(LatencyFile::new("times".to_owned())));
             latency.load_files(folder.path()).map(|()| latency)
         };
 

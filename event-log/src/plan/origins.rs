@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::RunKey;
 use rand_core::Rng as _;
 
-use super::schedule::{Strike, below, is_exclusive, stream};
+use super::schedule::{Strike, below, stream};
 
 /// Chooses the origin of event `index` among `eligible`, a sorted list of node names. Returns `None` if the list is
 /// empty.
@@ -28,7 +28,6 @@ pub fn choose<'a>(seed: u64, key: &RunKey, index: u32, eligible: &[&'a str]) -> 
 
 /// Returns the warning for an event that could not start because it had no origin. `chosen` is the origin that the plan
 /// names, if any.
-#[doc(hidden)]
 #[must_use]
 pub fn not_started(index: u32, chosen: Option<&str>) -> String {
     let reason = chosen.map_or("no node is awake".to_owned(), |name| {
@@ -62,7 +61,7 @@ pub fn start(seed: u64, key: &RunKey, index: u32, every: Duration) -> Duration {
 pub fn struck_between(strikes: &[Strike], since: Duration, until: Duration) -> BTreeSet<&str> {
     strikes
         .iter()
-        .filter(|strike| is_exclusive(&strike.action) && (since..=until).contains(&strike.at))
+        .filter(|strike| strike.action.outage().is_some() && (since..=until).contains(&strike.at))
         .flat_map(|strike| strike.victims.iter().map(String::as_str))
         .collect()
 }
@@ -124,10 +123,13 @@ mod tests {
             action,
             victims: vec![victim.to_owned()],
         };
-        let loss = Action::Loss(netem::spec::Loss {
-            probability: netem::spec::Probability::new(0.5).expect("in range"),
-            direction: netem::spec::Direction::Out,
-        });
+        let loss = Action::Loss(
+            netem::spec::Loss {
+                probability: netem::spec::Probability::new(0.5).expect("in range"),
+                direction: netem::spec::Direction::Out,
+            },
+            None,
+        );
 
         let strikes = [
             strike(99, Action::Crash(Crash::default()), "n001"),

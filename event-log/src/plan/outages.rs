@@ -4,22 +4,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use netem::spec::Span;
-
-use super::Action;
-
-/// Returns how long a fault makes its nodes unreachable, which is `Duration::MAX` if they never return. Returns `None`
-/// for a fault that causes no outage.
-pub(super) fn length(action: &Action) -> Option<Duration> {
-    match action {
-        Action::Sleep(sleep) => Some(sleep.duration.get()),
-        Action::Partition(partition) => Some(partition.duration.get()),
-        Action::Crash(crash) => Some(crash.restart.map_or(Duration::MAX, Span::get)),
-        Action::Leave => Some(Duration::MAX),
-        Action::Loss(_) | Action::Delay(_) | Action::DropNext(_) | Action::Churn(_) => None,
-    }
-}
-
 /// The outages of each node, by node name. The inner map leads from the start of an outage to its end.
 #[derive(Debug, Default)]
 pub(super) struct Outages<'a>(BTreeMap<&'a str, BTreeMap<Duration, Duration>>);

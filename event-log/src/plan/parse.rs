@@ -1,4 +1,4 @@
-//! Reads the TOML file of an experiment plan and turns it into a checked [`Plan`] or `ExtendedPlan`. An error names the
+//! Reads the TOML file of an experiment plan and turns it into a checked [`Plan`]. An error names the
 //! line and uses the terms of the file, not those of this program's types.
 //!
 //! A *setting* is a named variant within the plan, with its own faults. The section `[sweep]` replaces each setting by
@@ -14,9 +14,9 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::check::{PathStep, Violation, check_backend, check_plan};
-use super::extended::sweep::SweepSection;
-use super::{Backend, ExtendedPlan, Extensions, Network, Plan, Topology, extended};
-use crate::compat;
+use super::file::PlanFile;
+use super::sweep::{self, SweepSection};
+use super::{Backend, Network, Plan, Topology, published, retired};
 use crate::manifest::NodeProgram;
 use crate::program::imports::with_imported_modules;
 
@@ -44,32 +44,6 @@ pub enum PlanError {
 }
 
 impl Plan {
-    /// Reads a plan file. Refuses the keys of [`Extensions`], for which [`ExtendedPlan::load`] is needed.
-    ///
-    /// # Errors
-    /// [`PlanError`] with file and line.
-    pub fn load(path: &Path) -> Result<Self, PlanError> {
-        Self::parse(&path.display().to_string(), &read_plan_text(path)?)
-    }
-
-    /// Reads a plan from `text`. `file` is used only in error texts.
-    ///
-    /// # Errors
-    /// [`PlanError::Invalid`].
-    pub fn parse(file: &str, text: &str) -> Result<Self, PlanError> {
-        parse_plan(file, text, AllowedKeys::Basic).map(|extended| extended.plan)
-    }
-
-    /// Checks that `backend` can run everything in this plan, which was read from `path`.
-    ///
-    /// # Errors
-    /// Returns the first part of the plan that the backend cannot run, with its line.
-    pub fn check_backend(&self, path: &Path, backend: Backend) -> Result<(), PlanError> {
-        check_backend(self, &Extensions::default(), backend).map_err(|violation| to_plan_error(path, violation))
-    }
-}
-
-impl ExtendedPlan {
     /// Reads a plan file.
     ///
     /// # Errors
@@ -83,22 +57,20 @@ impl ExtendedPlan {
     /// # Errors
     /// [`PlanError::Invalid`].
     pub fn parse(file: &str, text: &str) -> Result<Self, PlanError> {
-        parse_plan(file, text, AllowedKeys::Extended)
+        parse_plan(file, text)
     }
 
     /// Returns the paths of the files that [`load`](Self::load) reads: the plan itself, and the files that it names.
-    #[doc(hidden)]
     pub fn inputs(path: &Path) -> Result<Vec<PathBuf>, String> {
         let text = read_plan_text(path).map_err(|error| error.to_string())?;
-        let Self { plan, extensions, .. } =
-            Self::unchecked(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+        let plan = Self::unchecked(&text).map_err(|error| format!("{}: {error}", path.display()))?;
 
-        let programs = program_files(&extensions, &path.with_file_name(""));
-        let topologies = extensions
+        let programs = program_files(&plan, &path.with_file_name(""));
+        let topologies = plan
             .settings
             .iter()
-            .filter_map(|extra_keys| extra_keys.topology.as_ref())
-            .chain(&extensions.topology);
+            .filter_map(|setting| setting.topology.as_ref())
+            .chain(&plan.topology);
         let edges = topologies.filter_map(|topology| match topology {
             Topology::File(edge_file) => Some(edge_file.file.as_str()),
             _ => None,
@@ -110,46 +82,45 @@ impl ExtendedPlan {
             .chain(&plan.network);
 
         let named_files = networks
-            .flat_map(|network| network.latency.file_names())
+            .flat_map(|network| network.latency.files())
+            .map(|file| file.name.as_str())
             .chain(edges)
             .chain(programs.iter().map(String::as_str))
             .map(|name| path.with_file_name(name));
         Ok(named_files.chain([path.to_owned()]).collect())
     }
 
-    /// Parses a plan without checking its values or reading the files that it names. Retired settings (keys of release
-    /// 0.1.0) are accepted and ignored.
-    #[doc(hidden)]
-    pub fn unchecked(text: &str) -> Result<Self, toml::de::Error> {
-        let mut document = DeTable::parse(text)?;
-        let mut taken = extended::keys::take_extensions(document.get_mut())?;
-        let sweep = taken.sweep.take();
-        let mut extended = taken.into_extended_plan(compat::plan::from_document(document)?);
+    /// Parses a plan without checking its values or reading the files that it names. Retired keys are ignored.
+    ///
+    /// # Errors
+    /// Returns the problem, without its line.
+    pub fn unchecked(text: &str) -> Result<Self, String> {
+        let document = retired::parse_without(text).and_then(PlanFile::from_document);
+        let mut document = document.map_err(|error| error.message().to_owned())?;
+        let sweep = document.take_sweep();
+        let mut plan = document.into_plan().map_err(|violation| violation.message)?;
 
         if let Some(sweep) = sweep {
-            extended::sweep::expand_settings(&mut extended, &sweep)
-                .map_err(<toml::de::Error as serde::de::Error>::custom)?;
+            sweep::expand_settings(&mut plan, &sweep)?;
         }
-        Ok(extended)
+        Ok(plan)
     }
 
     /// Returns the SHA-256 of each file in `folder` that belongs to a program.
-    #[doc(hidden)]
     #[must_use]
     pub fn hash_program_files(&self, folder: &Path) -> BTreeMap<String, String> {
         // A file that cannot be read gets no hash. That is no error, because the program may still be executable.
         let with_hash = |name: &str| Some((name.to_owned(), NodeProgram::of(&folder.join(name)).ok()?.sha256));
-        program_files(&self.extensions, folder)
+        program_files(self, folder)
             .iter()
             .filter_map(|name| with_hash(name))
             .collect()
     }
 
     /// Returns the reason why `backend` cannot run this plan, or `None` if it can.
-    #[doc(hidden)]
     #[must_use]
     pub fn obstacle_on(&self, backend: Backend) -> Option<String> {
-        self.check_runs_on(backend).err().map(|violation| violation.message)
+        check_backend(self, backend).err().map(|violation| violation.message)
     }
 
     /// Checks that `backend` can run everything in this plan, which was read from `path`.
@@ -157,25 +128,23 @@ impl ExtendedPlan {
     /// # Errors
     /// Returns the first part of the plan that the backend cannot run, with its line.
     pub fn check_backend(&self, path: &Path, backend: Backend) -> Result<(), PlanError> {
-        self.check_runs_on(backend)
-            .map_err(|violation| to_plan_error(path, self.with_path_before_sweep(violation)))
+        check_backend(self, backend).map_err(|violation| to_plan_error(path, self.with_path_before_sweep(violation)))
     }
 
     /// Checks that at least one backend can run this plan, which was read from `path`.
     ///
     /// # Errors
     /// The error says why real nodes cannot run the plan, with the line, and why the simulator cannot run it either.
-    #[doc(hidden)]
     pub fn check_any_backend(&self, path: &Path) -> Result<(), PlanError> {
-        let Err(in_simulator) = self.check_runs_on(Backend::Sim) else {
+        let Err(in_simulator) = check_backend(self, Backend::Sim) else {
             return Ok(());
         };
-        let Err(mut violation) = self.check_runs_on(Backend::Netns) else {
+        let Err(mut violation) = check_backend(self, Backend::Netns) else {
             return Ok(());
         };
         if [Backend::Docker, Backend::Local]
             .into_iter()
-            .any(|backend| self.check_runs_on(backend).is_ok())
+            .any(|backend| check_backend(self, backend).is_ok())
         {
             return Ok(());
         }
@@ -187,21 +156,13 @@ impl ExtendedPlan {
         Err(to_plan_error(path, self.with_path_before_sweep(violation)))
     }
 
-    /// Checks the plan against `backend`, and returns the first reason why that backend cannot run it.
-    fn check_runs_on(&self, backend: Backend) -> Result<(), Violation> {
-        check_backend(&self.plan, &self.extensions, backend)?;
-        extended::rules::check_backend(self, backend)?;
-        extended::options::check_backend(self, backend)
-    }
-
     /// Warns on standard error of each setting whose name gets an apostrophe in the CSV files of a report. A script
     /// that selects rows by such a name would find none, without an error. This plan was read from `path`.
-    #[doc(hidden)]
     pub fn warn_of_formula_names(&self, path: &Path) {
         let text = crate::file::read_text(path).unwrap_or_default();
         let mut last_line = None;
 
-        for (index, setting) in self.plan.settings.iter().enumerate() {
+        for (index, setting) in self.settings.iter().enumerate() {
             let name = &setting.name;
             if !crate::sheet::is_formula(name) {
                 continue;
@@ -232,7 +193,7 @@ impl ExtendedPlan {
         if let [PathStep::Key(key), PathStep::Index(index), ..] = &mut violation.path[..]
             && key == "setting"
         {
-            let names = self.plan.settings[..=*index].iter().map(|setting| &setting.name);
+            let names = self.settings[..=*index].iter().map(|setting| &setting.name);
             let mut names_in_file: Vec<_> = names.map(|name| self.name_in_file(name)).collect();
             names_in_file.dedup();
             *index = names_in_file.len() - 1;
@@ -253,21 +214,11 @@ fn read_plan_text(path: &Path) -> Result<String, PlanError> {
     base::text::decode_keeping_line_ends(&bytes).map_err(|error| invalid(error.line))
 }
 
-/// The set of keys that a plan may have.
-#[derive(Clone, Copy, PartialEq)]
-enum AllowedKeys {
-    /// Only the keys of `Plan`.
-    Basic,
-    /// The keys of `Plan` and of `Extensions`.
-    Extended,
-}
-
 /// Parses a plan, reads the files that it names, checks it, and expands its sweep.
-fn parse_plan(file: &str, text: &str, keys: AllowedKeys) -> Result<ExtendedPlan, PlanError> {
+fn parse_plan(file: &str, text: &str) -> Result<Plan, PlanError> {
     let invalid = |line, message| PlanError::Invalid { file: file.to_owned(), line, message };
-    // A plan cannot run if one of its keys asks for behaviour that has been removed.
-    if let Some((line, setting)) = compat::plan::first_removed(text) {
-        return Err(invalid(line, setting.message()));
+    if let Some((line, key)) = retired::find(text).first() {
+        return Err(invalid(*line, key.message()));
     }
 
     let from_toml_error = |error: toml::de::Error| {
@@ -277,34 +228,24 @@ fn parse_plan(file: &str, text: &str, keys: AllowedKeys) -> Result<ExtendedPlan,
         let source_line = error
             .span()
             .map_or("", |_| without_comment(text.lines().nth(line - 1).unwrap_or("")));
-        // The suffix completes the parser's list of valid keys with the extended ones, or is a hint.
-        let suffix = if keys == AllowedKeys::Extended {
-            extended::keys::error_suffix(error.message())
-        } else {
-            ""
-        };
-        invalid(line, rephrase_error(source_line, error.message()) + suffix)
+        invalid(line, rephrase_error(source_line, error.message()))
     };
+    let from_violation = |violation: Violation| invalid(line_of_path(text, &violation.path), violation.message);
 
-    let mut document = DeTable::parse(text).map_err(from_toml_error)?;
-    let mut taken = match keys {
-        AllowedKeys::Basic => extended::keys::TakenKeys::default(),
-        AllowedKeys::Extended => extended::keys::take_extensions(document.get_mut()).map_err(from_toml_error)?,
-    };
-    let plan = compat::plan::from_document(document).map_err(from_toml_error)?;
-    let sweep = taken.sweep.take();
-    let mut extended = taken.into_extended_plan(plan);
+    let document = DeTable::parse(text).and_then(PlanFile::from_document);
+    let mut document = document.map_err(from_toml_error)?;
+    let sweep = document.take_sweep();
+    let mut plan = document.into_plan().map_err(from_violation)?;
 
     let folder = Path::new(file).parent().unwrap_or(Path::new(""));
-    let from_violation = |violation: Violation| invalid(line_of_path(text, &violation.path), violation.message);
-    load_latency_files(&mut extended.plan, folder).map_err(from_violation)?;
-    load_edge_files(&mut extended.extensions, folder).map_err(from_violation)?;
+    load_latency_files(&mut plan, folder).map_err(from_violation)?;
+    load_edge_files(&mut plan, folder).map_err(from_violation)?;
 
     // The plan is checked before the sweep is expanded, so that errors point to the settings in the file. It is checked
     // again afterwards, and those errors point to the sweep.
-    check_all(&extended).map_err(from_violation)?;
+    check_plan(&plan).map_err(from_violation)?;
     if let Some(sweep) = sweep {
-        apply_sweep(&mut extended, &sweep, folder).map_err(|message| {
+        apply_sweep(&mut plan, &sweep, folder).map_err(|message| {
             // The error points to the key that it names, or else to the first.
             let keys = || sweep.iter().map(|(key, _)| key.as_str());
             let is_named = |key: &&str| message.starts_with(key) || message.contains(&format!(" {key}:"));
@@ -315,56 +256,49 @@ fn parse_plan(file: &str, text: &str, keys: AllowedKeys) -> Result<ExtendedPlan,
             })
         })?;
     }
-    extended::published::check_published(&extended).map_err(from_violation)?;
+    published::check_published(&plan).map_err(from_violation)?;
 
-    extended.extensions.program_files = extended.hash_program_files(folder);
-    extended.set_program_folder(folder.to_owned());
-    Ok(extended)
+    plan.program_files = plan.hash_program_files(folder);
+    plan.folder = Some(folder.to_owned());
+    Ok(plan)
 }
 
 /// Expands the settings of a checked plan with the values of its sweep, and checks the generated settings.
-fn apply_sweep(extended: &mut ExtendedPlan, sweep: &SweepSection, folder: &Path) -> Result<(), String> {
-    extended::sweep::expand_settings(extended, sweep)?;
+fn apply_sweep(plan: &mut Plan, sweep: &SweepSection, folder: &Path) -> Result<(), String> {
+    sweep::expand_settings(plan, sweep)?;
     if sweep.iter().any(|(key, _)| key == "topology") {
-        load_edge_files(&mut extended.extensions, folder).map_err(|violation| violation.message)?;
+        load_edge_files(plan, folder).map_err(|violation| violation.message)?;
     }
 
-    check_all(extended).map_err(|Violation { path, message }| match path[..] {
+    check_plan(plan).map_err(|Violation { path, message }| match path[..] {
         // The name of a generated setting has the values that do not work.
         [_, PathStep::Index(index), ..] if path[0] == "setting".into() && !message.starts_with("setting") => {
-            format!("setting {:?}: {message}", extended.plan.settings[index].name)
+            format!("setting {:?}: {message}", plan.settings[index].name)
         }
         _ => message,
     })
 }
 
-fn check_all(extended: &ExtendedPlan) -> Result<(), Violation> {
-    extended::rules::check_sizes(extended)?;
-    check_plan(extended)?;
-    extended::rules::check_extensions(extended)?;
-    extended::options::check_node_software(extended)
-}
-
 /// Returns the words in the command lines of all programs (nodes that run instead of Hearsay) that name a file in
 /// `folder`, and the Python modules there that these files import.
-fn program_files(extensions: &Extensions, folder: &Path) -> BTreeSet<String> {
-    let programs = extensions
+fn program_files(plan: &Plan, folder: &Path) -> BTreeSet<String> {
+    let programs = plan
         .settings
         .iter()
-        .filter_map(|extra_keys| extra_keys.program.as_ref())
-        .chain(&extensions.program);
+        .filter_map(|setting| setting.program.as_ref())
+        .chain(&plan.program);
     let named_files = programs.flatten().filter(|word| folder.join(word).is_file());
     with_imported_modules(named_files.cloned(), folder)
 }
 
 /// Reads the files of edges that the topologies of the plan and of its settings name.
-fn load_edge_files(extensions: &mut Extensions, folder: &Path) -> Result<(), Violation> {
-    let of_settings = extensions
+fn load_edge_files(plan: &mut Plan, folder: &Path) -> Result<(), Violation> {
+    let of_settings = plan
         .settings
         .iter_mut()
         .enumerate()
-        .map(|(index, extra_keys)| (path!["setting", index, "topology"], &mut extra_keys.topology));
-    let of_plan = (path!["topology"], &mut extensions.topology);
+        .map(|(index, setting)| (path!["setting", index, "topology"], &mut setting.topology));
+    let of_plan = (path!["topology"], &mut plan.topology);
 
     for (path, topology) in of_settings.chain([of_plan]) {
         let Some(topology) = topology else { continue };
@@ -484,6 +418,13 @@ fn rephrase_error(source_line: &str, message: &str) -> String {
     }
     if source_line.starts_with("program") && message.starts_with("invalid type") {
         return format!("{source_line}: expected a list of texts such as [\"python3\", \"node.py\"]");
+    }
+
+    let is_key_of_fault = message.contains("`nodes`, `at`");
+    if is_key_of_fault && message.starts_with("unknown field `duration`") {
+        return format!(
+            "{source_line}: a duration stands in the action: loss = {{ probability = 0.1, duration = \"3s\" }}"
+        );
     }
 
     let message = match message.strip_prefix("missing field ") {

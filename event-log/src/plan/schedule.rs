@@ -5,13 +5,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use netem::Effect;
 use netem::seed::child as derive_seed;
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use thiserror::Error;
 
-use super::outages::{self, Outages};
-use super::{Action, Churn, Fault, Nodes, RunKey, Setting};
+use super::outages::Outages;
+use super::{Action, Churn, Nodes, Plan, Run, RunKey, Setting, node_index};
 
 /// One occurrence of a fault, with its time and the nodes that it affects.
 #[derive(Debug, Clone, PartialEq)]
@@ -32,14 +33,9 @@ pub struct Strike {
 /// may also be built in code.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ScheduleError {
-    /// The fault has no action, or several.
-    #[error("setting {setting:?}: {reason}")]
-    Fault {
-        /// The setting.
-        setting: String,
-        /// Reason.
-        reason: String,
-    },
+    /// The plan has no setting with this name.
+    #[error("the plan has no setting {0:?}")]
+    NoSetting(String),
     /// The fault needs more nodes than there are without another fault.
     #[error("setting {setting:?}, {text}: only {free} of the nodes have no other sleep, leave, crash or partition")]
     TooFew {
@@ -64,43 +60,95 @@ pub enum ScheduleError {
     },
 }
 
-/// Draws the nodes for every fault of `setting` from `names`. The result is ordered by time; faults at the same
-/// time keep the plan's order. Each fault has its own random stream, so an additional fault does not change the
-/// nodes of the others.
-///
-/// # Errors
-/// [`ScheduleError`].
-pub fn draw(seed: u64, key: &RunKey, setting: &Setting, names: &[String]) -> Result<Vec<Strike>, ScheduleError> {
-    draw_sparing(seed, key, setting, names, None)
+impl Plan {
+    /// Draws the strikes of a run among the nodes called `names`, with one strike for each repetition of a fault. They
+    /// are ordered by time, and those at the same time keep the plan's order.
+    ///
+    /// If the plan names the node that starts all events, that node is never drawn for a fault that would make it
+    /// unreachable.
+    ///
+    /// # Errors
+    /// Returns a [`ScheduleError`] if the plan has no such setting, or if its faults cannot be scheduled.
+    pub fn strikes(&self, run: &Run, names: &[String]) -> Result<Vec<Strike>, ScheduleError> {
+        let name = &run.key.setting;
+        let setting = self
+            .setting(name)
+            .ok_or_else(|| ScheduleError::NoSetting(name.clone()))?;
+        let victims = draw_victims(run.seed, &run.key, setting, names, self.origin_of(name))?;
+        let texts = self.describe_faults(name);
+
+        let mut strikes = Vec::new();
+        for (index, fault) in setting.faults.iter().enumerate() {
+            strikes.extend(fault.beginnings().map(|at| Strike {
+                fault: index as u32,
+                text: texts[index].clone(),
+                at,
+                action: fault.action,
+                victims: victims[index].clone(),
+            }));
+        }
+
+        strikes.sort_by_key(|strike| strike.at);
+        Ok(strikes)
+    }
+
+    /// Returns the fault model that each victim of a strike starts. Its peers are given as node indices, and a
+    /// partition blocks all of the `hosts` nodes that are not victims. Returns `None` for a leave, a crash and a churn.
+    #[must_use]
+    pub fn model(&self, run: &Run, strike: &Strike, hosts: u32) -> Option<netem::Fault<u32>> {
+        // A strike that an application has asked for has no fault in the plan.
+        let fault = self.faults_of(&run.key.setting).get(strike.fault as usize);
+        let limit = fault.and_then(|fault| fault.duration);
+
+        let (effect, duration) = match strike.action {
+            Action::Loss(loss, burst) => (Effect::Loss(loss, burst), limit),
+            Action::Delay(delay) => (Effect::Delay(delay), limit),
+            Action::ExponentialDelay(mean, direction) => (Effect::ExponentialDelay(mean, direction), limit),
+            Action::Bandwidth(bandwidth) => (Effect::Bandwidth(bandwidth), limit),
+            Action::DropNext(next) => (Effect::DropNext(next), None),
+            Action::Sleep(sleep) => (Effect::Sleep, Some(sleep.duration)),
+            Action::Pause(pause) => (Effect::Pause, Some(pause.duration)),
+            Action::Partition(partition) | Action::CutLinks(partition) => {
+                (Effect::Block(partition.direction), Some(partition.duration))
+            }
+            Action::Leave | Action::Crash(_) | Action::Churn(_) => return None,
+        };
+
+        let peers = match fault.and_then(|fault| fault.peers.as_ref()) {
+            Some(Nodes::Named(names)) => Some(names.iter().filter_map(|name| node_index(name)).collect()),
+            Some(peers) => peers
+                .drawn_count(run.key.size)
+                .map(|count| draw_peers(run, strike, count as usize)),
+            None => matches!(effect, Effect::Block(_)).then(|| non_victims(strike, hosts)),
+        };
+        Some(netem::Fault { effect, peers, duration })
+    }
 }
 
-/// Same as [`draw`], but never draws the node `spared` for a fault that makes nodes unreachable.
-pub(super) fn draw_sparing(
+/// Draws the nodes of each fault of `setting` from `names`, and returns them sorted. The node `spared` is never drawn
+/// for a fault that makes nodes unreachable. Each fault has its own random stream, so an additional fault does not
+/// change the nodes of the others.
+fn draw_victims(
     seed: u64,
     key: &RunKey,
     setting: &Setting,
     names: &[String],
     spared: Option<&str>,
-) -> Result<Vec<Strike>, ScheduleError> {
+) -> Result<Vec<Vec<String>>, ScheduleError> {
     let known: BTreeSet<&String> = names.iter().collect();
     let mut taken = reserved_nodes(setting, &known)?;
     taken.extend(spared.map(str::to_owned));
 
-    let mut strikes = Vec::with_capacity(setting.faults.len());
-    for (fault, index) in setting.faults.iter().zip(0u32..) {
-        let action = action_of(fault, setting)?;
-        let mut victims: Vec<String> = match &fault.nodes {
-            // The nodes of a churn are drawn when it happens.
-            Nodes::All if matches!(action, Action::Churn(_)) => Vec::new(),
-            Nodes::All => names.to_vec(),
-            Nodes::Named(chosen) => chosen.clone(),
-            Nodes::Random(count) => {
+    let mut all_victims = Vec::with_capacity(setting.faults.len());
+    for (index, fault) in setting.faults.iter().enumerate() {
+        let is_outage = fault.action.outage().is_some();
+        let mut victims: Vec<String> = match (&fault.nodes, fault.nodes.drawn_count(key.size)) {
+            (_, Some(count)) => {
                 let free: Vec<&String> = names
                     .iter()
-                    .filter(|name| !is_exclusive(&action) || !taken.contains(*name))
+                    .filter(|name| !is_outage || !taken.contains(*name))
                     .collect();
-                let count = *count as usize;
-                if count > free.len() {
+                if count as usize > free.len() {
                     return Err(ScheduleError::TooFew {
                         setting: setting.name.clone(),
                         text: fault.to_string(),
@@ -109,28 +157,40 @@ pub(super) fn draw_sparing(
                 }
 
                 let mut rng = stream(seed, key, &format!("victims/{index}"));
-                sample(&mut rng, free.len(), count)
-                    .into_iter()
-                    .map(|i| free[i].clone())
-                    .collect()
+                let drawn = sample(&mut rng, free.len(), count as usize);
+                drawn.into_iter().map(|i| free[i].clone()).collect()
             }
+            (Nodes::Named(chosen), None) => chosen.clone(),
+            // The nodes of a churn are drawn when it happens.
+            (_, None) if matches!(fault.action, Action::Churn(_)) => Vec::new(),
+            (_, None) => names.to_vec(),
         };
 
         victims.sort_unstable();
-        if is_exclusive(&action) {
+        if is_outage {
             taken.extend(victims.iter().cloned());
         }
-        strikes.push(Strike {
-            fault: index,
-            text: fault.to_string(),
-            at: fault.at.get(),
-            action,
-            victims,
-        });
+        all_victims.push(victims);
+    }
+    Ok(all_victims)
+}
+
+/// Draws the indices of `count` peers from the nodes that are not victims, or from all nodes if those are too few.
+fn draw_peers(run: &Run, strike: &Strike, count: usize) -> Vec<u32> {
+    let mut pool = non_victims(strike, run.key.size);
+    if pool.len() < count {
+        pool = (0..run.key.size).collect();
     }
 
-    strikes.sort_by_key(|strike| strike.at);
-    Ok(strikes)
+    let mut rng = stream(run.seed, &run.key, &format!("peers/{}", strike.fault));
+    let drawn = sample(&mut rng, pool.len(), count.min(pool.len()));
+    drawn.iter().map(|&index| pool[index]).collect()
+}
+
+/// Returns the indices below `size` of the nodes that are not victims of `strike`.
+fn non_victims(strike: &Strike, size: u32) -> Vec<u32> {
+    let victims: BTreeSet<u32> = strike.victims.iter().filter_map(|name| node_index(name)).collect();
+    (0..size).filter(|node| !victims.contains(node)).collect()
 }
 
 /// One membership change during a churn: a node joins, leaves or crashes.
@@ -192,15 +252,6 @@ pub(super) fn draw_unit_interval(rng: &mut impl Rng) -> f64 {
     ((rng.next_u64() >> 11) + 1) as f64 / (1_u64 << 53) as f64
 }
 
-/// Returns true for faults that make a node unreachable. A node suffers at most one of these at a time.
-#[must_use]
-pub fn is_exclusive(action: &Action) -> bool {
-    matches!(
-        action,
-        Action::Sleep(_) | Action::Partition(_) | Action::Leave | Action::Crash(_)
-    )
-}
-
 /// Returns the random number generator for `purpose` in the run `key`.
 #[must_use]
 pub fn stream(seed: u64, key: &RunKey, purpose: &str) -> Xoshiro256PlusPlus {
@@ -242,12 +293,6 @@ pub fn below(rng: &mut impl Rng, bound: usize) -> usize {
     usize::try_from(product >> 64).expect("the product's upper half is below the bound")
 }
 
-fn action_of(fault: &Fault, setting: &Setting) -> Result<Action, ScheduleError> {
-    fault
-        .action()
-        .map_err(|reason| ScheduleError::Fault { setting: setting.name.clone(), reason })
-}
-
 /// The maximum number of seed nodes, the existing members through which a new node joins.
 pub const SEEDS_MAX: usize = 3;
 
@@ -272,7 +317,7 @@ fn reserved_nodes(setting: &Setting, known: &BTreeSet<&String>) -> Result<BTreeS
     for fault in &setting.faults {
         let Nodes::Named(names) = &fault.nodes else { continue };
         // This is how long the fault makes its nodes unreachable, or `None` if it does not.
-        let length = outages::length(&action_of(fault, setting)?);
+        let length = fault.action.outage();
 
         for name in names {
             let victim_error = |reason| ScheduleError::Victim {
@@ -301,7 +346,7 @@ mod tests {
     use netem::spec::{Loss, Probability, Sleep, Span};
 
     use super::*;
-    use crate::plan::{Crash, Leave, Partition, node_name};
+    use crate::plan::{Crash, Fault, Partition, node_name};
 
     fn key() -> RunKey {
         RunKey { size: 10, setting: "s".to_owned() }
@@ -313,22 +358,27 @@ mod tests {
 
     fn sleep(nodes: Nodes) -> Fault {
         Fault {
-            sleep: Some(Sleep { duration: Span::from_millis(10) }),
             nodes,
-            ..Fault::default()
+            ..Fault::new(Action::Sleep(Sleep { duration: Span::from_millis(10) }))
         }
     }
 
     fn crash(nodes: Nodes) -> Fault {
         Fault {
-            crash: Some(Crash::default()),
             nodes,
-            ..Fault::default()
+            ..Fault::new(Action::Crash(Crash::default()))
         }
     }
 
     fn setting(faults: Vec<Fault>) -> Setting {
-        Setting { name: "s".to_owned(), faults, network: None }
+        Setting { name: "s".to_owned(), faults, ..Setting::default() }
+    }
+
+    /// Draws the strikes of a plan that has only this setting, which is not checked.
+    fn draw(seed: u64, key: &RunKey, setting: &Setting, names: &[String]) -> Result<Vec<Strike>, ScheduleError> {
+        let mut plan = Plan::parse("p", "name = 'p'\ncluster.sizes = [10]").expect("a plan");
+        plan.settings = vec![setting.clone()];
+        plan.strikes(&Run { index: 0, key: key.clone(), repetition: 0, seed }, names)
     }
 
     #[test]
@@ -336,15 +386,16 @@ mod tests {
         let faults = vec![
             sleep(Nodes::Random(3)),
             Fault {
-                leave: Some(Leave {}),
                 nodes: Nodes::Random(2),
-                ..Fault::default()
+                ..Fault::new(Action::Leave)
             },
             crash(Nodes::Random(1)),
             Fault {
-                partition: Some(Partition { duration: Span::from_millis(5) }),
                 nodes: Nodes::Random(2),
-                ..Fault::default()
+                ..Fault::new(Action::Partition(Partition {
+                    duration: Span::from_millis(5),
+                    direction: None,
+                }))
             },
         ];
 
@@ -369,12 +420,14 @@ mod tests {
     fn the_same_seed_draws_the_same_and_a_fault_more_moves_nobody() {
         let one = draw(7, &key(), &setting(vec![sleep(Nodes::Random(3))]), &names(10)).expect("valid");
         let loss = Fault {
-            loss: Some(Loss {
-                probability: Probability::new(0.1).expect("in range"),
-                direction: netem::spec::Direction::Out,
-            }),
             nodes: Nodes::Random(4),
-            ..Fault::default()
+            ..Fault::new(Action::Loss(
+                Loss {
+                    probability: Probability::new(0.1).expect("in range"),
+                    direction: netem::spec::Direction::Out,
+                },
+                None,
+            ))
         };
 
         let two = draw(7, &key(), &setting(vec![sleep(Nodes::Random(3)), loss]), &names(10)).expect("valid");

@@ -28,7 +28,6 @@ const RESPONSE_BYTE: u8 = 2;
 /// other nodes at once.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Traffic {
     /// Mean number of requests per node and second.
     pub rate: f64,
@@ -53,7 +52,6 @@ fn default_bytes() -> u16 {
 /// Distribution of the receivers of requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Partners {
     /// All other nodes are equally likely.
     #[default]

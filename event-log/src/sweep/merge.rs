@@ -13,7 +13,7 @@ use super::create_folder;
 use super::parts::{self, PartResult};
 use crate::file;
 use crate::folder::{PLAN, RECORDS, StoreError};
-use crate::manifest::{ExtendedManifest, Machine, Simulation};
+use crate::manifest::{Machine, Manifest, Simulation};
 use crate::plan::Backend;
 use crate::read::ReadError;
 use crate::record::{Line, MASTER, Record, RecordBody};
@@ -25,7 +25,6 @@ const RUN_GAP_NS: u64 = 60_000_000_000;
 
 /// Reason why parts cannot be merged.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum MergeError {
     /// A part cannot be read.
     #[error(transparent)]
@@ -49,44 +48,43 @@ pub enum MergeError {
 /// [`MergeError`]. Nothing is written unless the parts are complete.
 pub fn merge(parts: &[PathBuf], out: &Path) -> Result<PathBuf, MergeError> {
     let sources = parts::read_parts(parts)?;
-    let mut header = merged_header(&sources);
+    let mut manifest = merged_manifest(&sources);
 
     let plan_text = file::read_text(&sources[0].log.with_file_name(PLAN)).unwrap_or_default();
-    let folder = create_folder(out, &mut header, &plan_text, SystemTime::now())?;
+    let folder = create_folder(out, &mut manifest, &plan_text, SystemTime::now())?;
 
     let path = folder.join(RECORDS);
-    write_merged_log(&sources, header, &path).map_err(|source| StoreError { path, source })?;
+    write_merged_log(&sources, manifest, &path).map_err(|source| StoreError { path, source })?;
     Ok(folder)
 }
 
 /// Returns the manifest of the first part, adjusted so that it holds for all parts together.
-fn merged_header(sources: &[PartResult]) -> ExtendedManifest {
-    let mut header = sources[0].header.clone();
-    header.part = None;
-    let manifest = &mut header.manifest;
+fn merged_manifest(sources: &[PartResult]) -> Manifest {
+    let mut manifest = sources[0].manifest.clone();
+    manifest.part = None;
     manifest.trace_hash = None;
     manifest.simulation = None;
 
-    for part in sources.iter().map(|source| &source.header.manifest) {
+    for part in sources.iter().map(|source| &source.manifest) {
         // A result is dirty if the checkout of its code differed from the commit.
         manifest.dirty |= part.dirty;
         manifest.clock_error_ns = manifest.clock_error_ns.max(part.clock_error_ns);
     }
-    header
+    manifest
 }
 
 /// Writes the merged log to `path`, with the runs in the order of the plan.
-fn write_merged_log(sources: &[PartResult], mut header: ExtendedManifest, path: &Path) -> io::Result<()> {
-    let mut log = Assembly::create_extended(path, &header)?;
-    let is_simulated = header.manifest.backend == Backend::Sim;
+fn write_merged_log(sources: &[PartResult], mut manifest: Manifest, path: &Path) -> io::Result<()> {
+    let mut log = Assembly::create(path, &manifest)?;
+    let is_simulated = manifest.backend == Backend::Sim;
     let mut timeline = Timeline {
-        machine: &sources[0].header.manifest.machine,
+        machine: &sources[0].manifest.machine,
         end_ns: None,
         shift_ns: 0,
         next_master_number: 0,
     };
 
-    for run in header.runs() {
+    for run in manifest.runs() {
         // The runs are dealt to the parts in turn, and `sources` is sorted by part.
         let source = &sources[run.index as usize % sources.len()];
         if is_simulated {
@@ -106,17 +104,17 @@ fn write_merged_log(sources: &[PartResult], mut header: ExtendedManifest, path: 
             wall_ns: 0,
             threads: 0,
         };
-        for part in sources.iter().filter_map(|source| source.header.manifest.simulation) {
+        for part in sources.iter().filter_map(|source| source.manifest.simulation) {
             total.virtual_ns = total.virtual_ns.saturating_add(part.virtual_ns);
             total.steps = total.steps.saturating_add(part.steps);
             total.wall_ns = total.wall_ns.saturating_add(part.wall_ns);
             total.threads = total.threads.max(part.threads);
         }
-        header.manifest.trace_hash = Some(log.hash());
-        header.manifest.simulation = Some(total);
+        manifest.trace_hash = Some(log.hash());
+        manifest.simulation = Some(total);
     }
 
-    log.finish_extended(&header)
+    log.finish(&manifest)
 }
 
 /// Opens a log for reading only the given range of bytes.
@@ -152,7 +150,7 @@ impl Timeline<'_> {
         self.end_ns = Some(last_ns.saturating_add(self.shift_ns));
 
         let mut buffer = Vec::new();
-        let Machine { cpu, cores, .. } = &source.header.manifest.machine;
+        let Machine { cpu, cores, .. } = &source.manifest.machine;
         if (cpu, cores) != (&self.machine.cpu, &self.machine.cores) {
             let text = format!(
                 "this run is from part {}, made on another machine: {cpu}, {cores} cores",

@@ -14,27 +14,28 @@ use serde_json::Value;
 pub use self::merge::{MergeError, merge};
 use crate::circumstances::stamp;
 use crate::folder::{self, StoreError};
-use crate::manifest::ExtendedManifest;
+use crate::manifest::Manifest;
+use crate::plan::Plan;
 
-/// Creates a result folder in `out` for `header`, and stores the folder's name in its manifest. The name is unique
+/// Creates a result folder in `out` for `manifest`, and stores the folder's name in it. The name is unique
 /// even if other processes or machines start the same plan in the same second.
 ///
 /// # Errors
 /// Returns a [`StoreError`] if the folder or its contents cannot be written.
 pub fn create_folder(
     out: &Path,
-    header: &mut ExtendedManifest,
+    manifest: &mut Manifest,
     plan_text: &str,
     started: SystemTime,
 ) -> Result<PathBuf, StoreError> {
-    let part_suffix = header
+    let part_suffix = manifest
         .part
         .map(|part| format!("-part-{}-of-{}", part.number(), part.count()))
         .unwrap_or_default();
     let base_name = format!(
         "{}-{}-{}{part_suffix}",
-        header.manifest.plan.name,
-        header.manifest.backend,
+        manifest.plan.name,
+        manifest.backend,
         stamp(started)
     );
 
@@ -47,7 +48,7 @@ pub fn create_folder(
         };
         match folder::create(out, &name, plan_text) {
             Ok(folder) => {
-                header.manifest.name = name;
+                manifest.name = name;
                 return Ok(folder);
             }
             // Another result already has this name, so try the next number.
@@ -61,16 +62,15 @@ pub fn create_folder(
 /// Lists the differences that prevent the runs of two results from being combined. Each text gives the value of `found`
 /// and then that of `wanted`, as in `seed 5 instead of 1`. The field `part` is not compared.
 #[must_use]
-pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<String> {
-    let facts = |header: &ExtendedManifest| {
-        let manifest = &header.manifest;
+pub fn differences(found: &Manifest, wanted: &Manifest) -> Vec<String> {
+    let facts = |manifest: &Manifest| {
         // `awaited` is set if another tool started the nodes. `backend` is then only the most similar backend.
-        let backend = if header.awaited.is_some() {
+        let backend = if manifest.awaited.is_some() {
             "--await-nodes".to_owned()
         } else {
             manifest.backend.to_string()
         };
-        let program = match &header.node_program {
+        let program = match &manifest.node_program {
             Some(program) => format!("{} (SHA-256 {:.12})", program.name, program.sha256),
             None => "hearsay-node".to_owned(),
         };
@@ -83,11 +83,10 @@ pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<S
         ]
     };
 
-    let plan_json = |header: &ExtendedManifest| {
-        let mut plan = header.plan();
+    let plan_json = |manifest: &Manifest| {
         // The effective seed is compared separately, and the command line may have overridden the plan's.
-        plan.set_root_seed(0);
-        serde_json::to_value(plan).expect("a plan is plain data, which JSON can hold")
+        let (plan, extensions) = Plan { seed: 0, ..manifest.plan.clone() }.to_stored();
+        serde_json::json!({ "plan": plan, "extensions": extensions })
     };
 
     let mut texts = Vec::new();
@@ -109,7 +108,7 @@ pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<S
 /// path of the values.
 fn collect_differing_keys(path: &str, found: &Value, wanted: &Value, keys: &mut Vec<String>) {
     let is_short = |value: &Value| value.to_string().len() <= 40;
-    // The path begins with `.plan.` or `.extensions.`, which is not part of the key in the plan file.
+    // The path begins with `.plan.` or `.`, which is not part of the key in the plan file.
     let key = path.splitn(3, '.').nth(2).unwrap_or(path);
 
     match (found, wanted) {

@@ -10,9 +10,9 @@ use serde::Deserialize;
 
 use super::{MergeError, differences};
 use crate::folder::RECORDS;
-use crate::manifest::ExtendedManifest;
+use crate::manifest::Manifest;
 use crate::plan::{Backend, Part};
-use crate::read::{LINE_LENGTH_MAX, ReadError, extended_manifest_of};
+use crate::read::{LINE_LENGTH_MAX, ReadError, manifest_of};
 use crate::record::MASTER;
 use crate::{file, trace};
 
@@ -23,7 +23,7 @@ pub(super) struct PartResult {
     pub(super) given_path: PathBuf,
     /// The path of the part's log.
     pub(super) log: PathBuf,
-    pub(super) header: ExtendedManifest,
+    pub(super) manifest: Manifest,
     /// The location of each run's lines in the log, by the index of the run.
     pub(super) runs: BTreeMap<u32, RunLocation>,
 }
@@ -63,16 +63,16 @@ pub(super) fn read_parts(paths: &[PathBuf]) -> Result<Vec<PartResult>, MergeErro
         } else {
             path.clone()
         };
-        let header = extended_manifest_of(&log)?;
+        let manifest = manifest_of(&log)?;
         // A shell pattern such as `results/*` finds one part a second time, through the link `latest`.
         if !seen.insert(log.canonicalize().unwrap_or_else(|_| log.clone())) {
             continue;
         }
-        match header.part {
+        match manifest.part {
             Some(_) => sources.push(PartResult {
                 given_path: path.clone(),
                 log,
-                header,
+                manifest,
                 runs: BTreeMap::new(),
             }),
             None => problems.push(format!(
@@ -225,12 +225,12 @@ fn index_runs(
 
 impl PartResult {
     pub(super) fn part(&self) -> Part {
-        self.header.part.expect("whole results are set aside")
+        self.manifest.part.expect("whole results are set aside")
     }
 
     /// Lists the differences that show that two parts belong to different sweeps.
     fn differences(&self, other: &Self) -> Vec<String> {
-        let mut found = differences(&self.header, &other.header);
+        let mut found = differences(&self.manifest, &other.manifest);
         let ours = self.part().count();
         let theirs = other.part().count();
         if ours != theirs {
@@ -242,9 +242,9 @@ impl PartResult {
     /// Returns a message if the part has incomplete runs, or if its records do not match their hash. Returns `None` if
     /// it can be merged.
     fn content_problem(&self) -> io::Result<Option<String>> {
-        let manifest = &self.header.manifest;
+        let manifest = &self.manifest;
         let name = self.given_path.display();
-        let expected_runs = self.header.runs();
+        let expected_runs = self.manifest.runs();
         let complete_runs = expected_runs
             .iter()
             .filter(|run| self.runs.get(&run.index).is_some_and(|location| location.is_complete))

@@ -2,7 +2,7 @@
 //! any of its crates needed `std`, there would be a second panic handler, and the program would not link.
 //!
 //! Two nodes form a cluster, and one receives an event from the other. The exit code is 0 if the event arrived.
-//! `.ci/run` runs the program.
+//! `.ci/long build/no-std` runs the program.
 
 #![no_std]
 #![no_main]

@@ -231,7 +231,7 @@ impl Ledger {
     }
 
     /// Gives up the holes that have lasted for `event_lifetime`. This is needed for origins that send no floor, because
-    /// they are gone, out of contact, or of wire version 1.
+    /// they are gone or out of contact.
     fn expire(&mut self, now: Instant, config: &Config) {
         if let Some((_, end)) = self.expiry.take_if(|(at, _)| *at <= now) {
             self.give_up(self.first_reportable()..end);

@@ -48,8 +48,6 @@ pub(crate) struct PendingPoll {
     pub(crate) first_sent: Instant,
     /// The time of the latest repetition.
     pub(crate) last_sent: Instant,
-    /// True if the `Ping` carries the events themselves, for a member of wire version 1.
-    pub(crate) carries_events: bool,
 }
 
 impl PolledMember {

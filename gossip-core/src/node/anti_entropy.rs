@@ -18,8 +18,7 @@
 //! shorter than a sketch. Then the nodes send lists instead (`SyncList`). B keeps no state between two messages.
 //!
 //! `self.rumors` is the store of events. A *short* datagram is one of at most `SHORT_LEN` bytes. A node has
-//! *news* while it still has a membership update or an event to gossip. `speaks_wire_v2` is false only for a node that
-//! emulates wire version 1.
+//! *news* while it still has a membership update or an event to gossip.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -174,7 +173,7 @@ impl<A: Address> Node<A> {
 
         // A large difference takes several round trips. On a slow path, each new exchange would otherwise interrupt the
         // previous one.
-        if self.speaks_wire_v2() && self.anti_entropy.awaits_response(now, &self.config) {
+        if self.anti_entropy.awaits_response(now, &self.config) {
             return;
         }
 

@@ -44,8 +44,7 @@ impl<A: Address> Node<A> {
         arrival: RumorArrival<A>,
         (rumor, stamp): StampedRumor<'_, A>,
     ) -> bool {
-        // A node that emulates release 0.1.2 or earlier, as in a simulation, does not make this check.
-        let is_too_long = self.is_current_release && rumor.payload.len() > event_payload_max::<A>(&self.config);
+        let is_too_long = rumor.payload.len() > event_payload_max::<A>(&self.config);
         let is_event = rumor.attributes.kind == RumorKind::Event;
         let delayed_since = self.detector.stall.input_delayed_since();
 
@@ -57,8 +56,6 @@ impl<A: Address> Node<A> {
         };
         self.count_evicted(evicted);
 
-        // A node that emulates wire version 1 has no extensions, and so no stamps. The stamp 0 means none.
-        let stamp = if self.speaks_wire_v2() { stamp } else { 0 };
         let is_repair = arrival.is_repair && arrival.from == rumor.origin;
         match received {
             ReceiveOutcome::New { payload, kept } => {
@@ -126,7 +123,7 @@ impl<A: Address> Node<A> {
     /// Records an event in its ledger. Returns false if it was delivered or reported as missed before. Returns true for
     /// a rumor that no ledger tracks, such as a query.
     fn record_in_ledger(&mut self, now: Instant, rumor: &Rumor<'_, A>) -> bool {
-        if rumor.sequence & QUERY_BIT != 0 || rumor.origin == self.local() || !self.speaks_wire_v2() {
+        if rumor.sequence & QUERY_BIT != 0 || rumor.origin == self.local() {
             return true;
         }
 

@@ -1,9 +1,6 @@
 //! Sends direct queries, which go to a few named members (the *addressees*) in an `Ask` message instead of spreading by
 //! gossip. The query is repeated to each addressee until that member confirms its receipt.
 //!
-//! A member of release 0.1.2 or earlier treats such a query as gossip. So it responds as well, but also spreads the
-//! query.
-//!
 //! A *rumor* is the form in which an event or query is sent, and a *stamp* is a number that the application attached.
 
 use alloc::boxed::Box;
@@ -99,7 +96,7 @@ impl<A: Address> Node<A> {
 
     /// Returns true if direct queries and their responses are repeated after the time that confirmations have taken.
     pub(super) fn times_confirmations(&self) -> bool {
-        !self.predates_0_1_4 && measures_round_trips(&self.config)
+        measures_round_trips(&self.config)
     }
 
     /// Returns the time after which a member's confirmation of a direct message is overdue. It is `probe_timeout` if

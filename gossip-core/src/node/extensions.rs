@@ -1,5 +1,5 @@
-//! Dispatches the *extensions*, which are the items and message kinds that wire version 2 added, and tracks the members
-//! that do not understand them. Also lets a node emulate older releases.
+//! Dispatches the *extensions*: the items and message kinds that state their length, so that a node can skip those that
+//! it does not know.
 //!
 //! A *stamp* is a number that an application attaches to an event. A *service* message goes from one driver (the code
 //! that owns a node's socket and clock) to another. A *poll* asks a member which of the sender's events it lacks, and a
@@ -13,10 +13,9 @@ use crate::api::Event;
 use crate::base::time::Instant;
 use crate::model::address::Address;
 use crate::wire::extension::{
-    EXTENSIONS_VERSION_MIN, Extension, KIND_ASK, KIND_OWED, KIND_RECEIPT, KIND_RELAY, KIND_RELAYED, KIND_SERVICE, Owed,
-    Receipt, Relay,
+    Extension, KIND_ASK, KIND_OWED, KIND_RECEIPT, KIND_RELAY, KIND_RELAYED, KIND_SERVICE, Owed, Receipt, Relay,
 };
-use crate::wire::{Header, Items, Message};
+use crate::wire::{Items, Message};
 
 /// Extension items of one datagram.
 #[derive(Debug, Default)]
@@ -48,53 +47,6 @@ impl<'a> ExtensionItems<'a> {
 }
 
 impl<A: Address> Node<A> {
-    /// Returns true if the last datagram of this member had wire version 1. Such a member drops stamps and service
-    /// messages. Returns false for a member from which nothing was received.
-    #[must_use]
-    pub fn lacks_extensions(&self, member: &A) -> bool {
-        self.members
-            .find(&member.canonical())
-            .is_some_and(|slot| self.version_1_members.contains(&slot))
-    }
-
-    /// Makes a new node behave like one of wire version 1, to replay its recordings and to simulate mixed clusters.
-    #[doc(hidden)]
-    pub fn emulate_version_1(&mut self) {
-        self.emulate_a4a1164();
-        self.wire_version = 1;
-        self.header = Header::new(1, self.config.cluster);
-    }
-
-    /// Makes a new node behave like one of release 0.1.2 (commit `a4a1164`), to replay its recordings and to simulate
-    /// mixed clusters.
-    #[doc(hidden)]
-    pub const fn emulate_a4a1164(&mut self) {
-        self.emulate_0_1_3();
-        self.is_current_release = false;
-    }
-
-    /// Makes a new node behave like one of release 0.1.3, to replay its recordings and to simulate mixed clusters.
-    #[doc(hidden)]
-    pub const fn emulate_0_1_3(&mut self) {
-        self.predates_0_1_4 = true;
-    }
-
-    /// Returns false if this node emulates wire version 1.
-    pub(super) const fn speaks_wire_v2(&self) -> bool {
-        self.wire_version >= EXTENSIONS_VERSION_MIN
-    }
-
-    /// Records whether a member's latest datagram had a wire version without extensions.
-    pub(super) fn note_version(&mut self, from: A, version: u8) {
-        if version < EXTENSIONS_VERSION_MIN {
-            self.version_1_members.extend(self.members.find(&from));
-        } else if !self.version_1_members.is_empty()
-            && let Some(slot) = self.members.find(&from)
-        {
-            self.version_1_members.remove(&slot);
-        }
-    }
-
     /// Handles the extensions in a datagram from a live member. Returns true if the message is fully handled, and false
     /// if the caller still has to process it as an ordinary message.
     pub(super) fn on_extensions(
@@ -130,29 +82,16 @@ impl<A: Address> Node<A> {
                 self.events
                     .push_back(Event::ServiceMessage { from, payload: Bytes::copy_from_slice(body) });
             }
-            Message::Extension { kind: KIND_RELAY, body }
-                if self.is_current_release
-                    && let Some(relay) = Relay::read(body) =>
-            {
+            Message::Extension { kind: KIND_RELAY, body } if let Some(relay) = Relay::read(body) => {
                 self.on_relay(from, relay);
             }
-            Message::Extension { kind: KIND_RELAYED, body }
-                if self.is_current_release
-                    && let Some(relay) = Relay::read(body) =>
-            {
+            Message::Extension { kind: KIND_RELAYED, body } if let Some(relay) = Relay::read(body) => {
                 self.on_relayed(now, from, relay);
             }
-            // A member of wire version 1 responds to a poll with a plain `Ack`.
-            Message::Ack { seq } => self.on_poll_ack(now, from, seq),
+            Message::Ack { seq } => self.on_poll_ack(from, seq),
             _ => {}
         }
 
-        // This is the highest extension kind that this node knows, given the release that it behaves like.
-        let highest_kind = if self.is_current_release {
-            KIND_ASK
-        } else {
-            KIND_SERVICE
-        };
-        matches!(*message, Message::Extension { kind, .. } if kind <= highest_kind)
+        matches!(*message, Message::Extension { kind, .. } if kind <= KIND_ASK)
     }
 }

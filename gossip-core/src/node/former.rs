@@ -148,9 +148,9 @@ impl<A: Copy + PartialEq> FormerMembers<A> {
     /// A dead member is called as if it had answered a probe, because it may be on the other side of a partition. A
     /// member that left is not called. It is remembered as dead, so that a new process at its address can refute the
     /// claim. A member that is already in the list keeps its number of answers and gets the listed state; if that is
-    /// `Left`, `limits_calls` ends the calls to it.
-    pub(super) fn inherit(&mut self, addr: A, Claim { incarnation, state }: Claim, limits_calls: bool) {
-        let minutes = if state == MemberState::Left && limits_calls {
+    /// `Left`, the calls to it end.
+    pub(super) fn inherit(&mut self, addr: A, Claim { incarnation, state }: Claim) {
+        let minutes = if state == MemberState::Left {
             0
         } else {
             UNLIMITED_MINUTES
@@ -288,8 +288,6 @@ impl<A: Address> Node<A> {
     /// Returns the number of minutes for which to call a member that has just died or left.
     pub(super) const fn minutes_to_call(&self, state: MemberState) -> u8 {
         match (state, self.phase) {
-            // A node that emulates wire version 1 has no such time limit.
-            _ if !self.speaks_wire_v2() => UNLIMITED_MINUTES,
             (MemberState::Left, NodePhase::Leaving(_)) => LEFT_TOGETHER_MINUTES,
             (MemberState::Left, _) => GRACE_MINUTES,
             _ => UNLIMITED_MINUTES,

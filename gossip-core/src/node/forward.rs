@@ -27,9 +27,8 @@ impl<A: Address> Node<A> {
             return;
         }
 
-        // A node that emulates wire version 1 has no ring, and one that emulates a release up to 0.1.3 has one.
-        let has_ring = self.config.fanout == Fanout::Logarithmic && self.speaks_wire_v2();
-        let relies_on_rings = has_ring && !self.predates_0_1_4 && !self.is_in_burst(now);
+        let has_ring = self.config.fanout == Fanout::Logarithmic;
+        let relies_on_rings = has_ring && !self.is_in_burst(now);
 
         let mut count = self.config.fanout.calls(&self.local(), self.members.live_count()) as usize;
         if relies_on_rings && hops > WHOLE_FANOUT_HOPS_MAX && !self.needs_redundancy(now) {
@@ -47,8 +46,7 @@ impl<A: Address> Node<A> {
         self.round.forwards += calls as u16;
         self.counters.events_forwarded += calls as u64;
 
-        // A node that emulates release 0.1.2 or earlier expects no confirmation from its successor.
-        if has_successor && calls > 0 && self.is_current_release {
+        if has_successor && calls > 0 {
             // The limit may have begun a burst just now.
             if relies_on_rings && !self.is_in_burst(now) && !self.awaits_successor() {
                 let successor = self.drawn_slots.remove(0);

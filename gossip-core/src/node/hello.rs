@@ -26,7 +26,7 @@ pub const NOT_AN_AGENT: u8 = 0x80;
 impl<A: Address> Node<A> {
     /// Responds to a service message if it is an agent's hello, unless this node's driver does that itself.
     pub(super) fn respond_to_hello(&mut self, now: Instant, from: A, message: &[u8]) {
-        if self.driver_serves_calls || self.predates_0_1_4 {
+        if self.driver_serves_calls {
             return;
         }
         let Some([1, call_id @ ..]) = message.strip_suffix(HELLO_QUESTION) else {

@@ -4,8 +4,7 @@
 //! A *claim* is an incarnation and a state of a member. A *slot* is an index into the member table, and a *life* is one
 //! run of a node. A *tombstone* is the row of a member that is dead or has left, which a timer removes later.
 //!
-//! `life_of` returns the life to which an incarnation belongs. `is_current_release` is false only while the
-//! node emulates release 0.1.2 or earlier, for old recordings and simulations.
+//! `life_of` returns the life to which an incarnation belongs.
 
 use alloc::vec::Vec;
 
@@ -82,7 +81,7 @@ impl<A: Address> Node<A> {
     #[inline]
     pub(super) fn is_new_life(&self, slot: Slot, incarnation: u32) -> bool {
         let known = self.members.row(slot).incarnation;
-        life_of(incarnation) > life_of(known) && incarnation < INCARNATION_MAX && self.is_current_release
+        life_of(incarnation) > life_of(known) && incarnation < INCARNATION_MAX
     }
 
     /// Raises the incarnation of this node to override a claim about it.
@@ -99,8 +98,7 @@ impl<A: Address> Node<A> {
         let version = incarnation
             .checked_mul(TAKEOVER_STEP)
             .filter(|&version| version < INCARNATION_MAX);
-        let version = version
-            .filter(|&version| self.is_current_release && is_first && (1..version).contains(&own_metadata.version));
+        let version = version.filter(|&version| is_first && (1..version).contains(&own_metadata.version));
         let bytes = version.map(|_| Vec::from(own_metadata.bytes)).unwrap_or_default();
         let metadata = version.map(|version| Metadata { version, bytes: &bytes });
 
@@ -231,7 +229,6 @@ impl<A: Address> Node<A> {
         self.timers.clear(Timer::Tombstone(slot));
         self.updates.remove(slot);
         self.detector.round_trips.forget(slot);
-        self.version_1_members.remove(&slot);
         self.members.remove(slot);
         self.events.push_back(Event::MemberForgotten { addr });
     }

@@ -58,7 +58,7 @@ mod timers;
 mod transmit;
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -149,12 +149,6 @@ pub struct Node<A: Address> {
     updates: Backlog,
     /// The gossip store: the events and queries that are spreading.
     rumors: Rumors<A>,
-    /// The wire version that this node sends.
-    wire_version: u8,
-    /// False if the node emulates release 0.1.2 or earlier, as it does for old recordings and simulated mixed clusters.
-    is_current_release: bool,
-    /// True if the node emulates release 0.1.3 or earlier, for the same purposes.
-    predates_0_1_4: bool,
     /// True if the driver is an agent, which responds to the calls of other agents (`Request::ServeCalls`).
     driver_serves_calls: bool,
     /// The datagram header for this node's wire version and cluster.
@@ -169,8 +163,6 @@ pub struct Node<A: Address> {
     next_stamp: u64,
     /// The receivers (`Request::Address`) of the query that the next command starts, if it is a direct query.
     next_addressees: Option<Vec<A>>,
-    /// Members whose last datagram had wire version 1.
-    version_1_members: BTreeSet<Slot>,
     /// The open queries of this node, and the queries of other members that it may answer.
     queries: Queries<A>,
     /// The direct queries of this node that are still being repeated, by sequence number.

@@ -5,9 +5,6 @@
 //! or confirmed a suspicion. The *health score* is Lifeguard's measure of this node's own trouble, where 0 is healthy.
 //! A *slot* is an index into the member table. A *claim* is an incarnation and a state of a member, and a *life* is one
 //! run of a node. A *detour* records which helper, if any, reached a member that did not answer directly.
-//!
-//! A node can emulate older ones: `is_current_release` is false if it emulates release 0.1.2 or earlier, and
-//! `speaks_wire_v2` is false if it emulates wire version 1.
 
 use core::time::Duration;
 
@@ -212,9 +209,7 @@ impl<A: Address> Node<A> {
                 self.confirm_suspicion(slot, self.local(), None);
                 // The suspicion is gossiped again, because anti-entropy does not cover suspicions, and the earlier
                 // updates may have reached no live member.
-                if self.speaks_wire_v2() {
-                    self.updates.insert(slot);
-                }
+                self.updates.insert(slot);
             }
             MemberState::Dead | MemberState::Left => {}
         }
@@ -263,7 +258,7 @@ impl<A: Address> Node<A> {
         let witnesses = members.live_count() as usize - detector.suspicions.len();
         // A suspicion records at most `ACCUSERS_MAX` accusers, so none is shortened if there are more witnesses. The
         // review still runs with one witness more, to lift the limits that were set earlier.
-        if witnesses > ACCUSERS_MAX + 1 || !self.is_current_release {
+        if witnesses > ACCUSERS_MAX + 1 {
             return;
         }
 
@@ -482,7 +477,7 @@ impl<A: Address> Node<A> {
         // A process this young cannot have been declared dead yet, so a claim that it is dead or has left is about an
         // earlier process at its address. The ledgers, which record the delivered events, know the node's uptime.
         let is_young = self.ledgers.uptime(now) < self.config.probe_interval * self.config.suspicion_multiplier.into();
-        let is_new_life = self.is_current_release && is_young && known.incarnation == 0 && !claim.state.is_live();
+        let is_new_life = is_young && known.incarnation == 0 && !claim.state.is_live();
         let incarnation = if is_new_life {
             next_life(claim.incarnation)
         } else {

@@ -97,12 +97,10 @@ impl<A: Address> Node<A> {
     /// Returns the identity of the next event or query.
     pub(super) fn next_id(&mut self, kind: RumorKind) -> EventId<A> {
         let origin = self.local();
-        // A node that emulates wire version 1 has no extensions, and numbers its queries together with its events.
-        let uses_query_numbers = kind != RumorKind::Event && self.speaks_wire_v2();
-        let next = if uses_query_numbers {
-            &mut self.next_query_sequence
-        } else {
+        let next = if kind == RumorKind::Event {
             &mut self.next_event_sequence
+        } else {
+            &mut self.next_query_sequence
         };
 
         loop {

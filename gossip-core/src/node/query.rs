@@ -149,7 +149,7 @@ impl<A: Address> Node<A> {
                     let id = EventId { origin: self.local(), sequence };
                     let payload = Bytes::copy_from_slice(payload);
                     self.events.push_back(Event::QueryAnswer { id, from, payload });
-                } else if self.speaks_wire_v2() {
+                } else {
                     self.events.push_back(Event::QueryReceipt {
                         id: EventId { origin: self.local(), sequence },
                         from,
@@ -161,7 +161,7 @@ impl<A: Address> Node<A> {
                 self.counters.answers_refused += 1;
                 // A query usually closes with its last answer. If the acknowledgement of that answer is lost, only
                 // another one keeps the member from repeating the answer for seconds.
-                if member.is_none() || self.predates_0_1_4 {
+                if member.is_none() {
                     return;
                 }
             }

@@ -5,11 +5,10 @@
 //! a node, and a *slot* is an index into the member table. A sender that is not a live member is asked for a *proof*: a
 //! number that shows that it receives datagrams at its address. Until it sends one, nothing that it reports is
 //! believed. A *rumor* is an event or query in transit, and a *digest* is a hash of the members and events that a node
-//! knows. The *extensions* are the items and messages that wire version 2 added.
+//! knows. The *extensions* are the items and messages that a node skips if it does not know them.
 //!
-//! A *short* datagram has at most `SHORT_LEN` bytes, for a path that may lose long ones. `is_current_release` is false
-//! if the node emulates release 0.1.2 or earlier. `routes` lead through a third member to members that do not respond
-//! directly.
+//! A *short* datagram has at most `SHORT_LEN` bytes, for a path that may lose long ones. `routes` lead through a third
+//! member to members that do not respond directly.
 
 use alloc::vec::Vec;
 
@@ -48,6 +47,9 @@ impl<A: Address> Node<A> {
             Ok(parts) => parts,
             Err(error) => return self.refuse_datagram(error),
         };
+        if let Err(error) = wire::refuse_older(version) {
+            return self.refuse_datagram(error);
+        }
 
         match wire::decode_body::<A>(version, body) {
             Ok(ref mut datagram) => {
@@ -123,8 +125,6 @@ impl<A: Address> Node<A> {
             && self.members.row(sender).claim() == Claim { incarnation, state: MemberState::Alive }
             && digest == self.digest()
             && self.updates.is_empty()
-            && datagram.version == wire::VERSION
-            && self.version_1_members.is_empty()
             && self.phase == NodePhase::Member
             && !self.awaits_first_contact
     }
@@ -139,11 +139,7 @@ impl<A: Address> Node<A> {
         is_other_life: bool,
     ) -> bool {
         let Datagram {
-            version,
-            sender,
-            wants_short,
-            ref message,
-            ref mut items,
+            sender, wants_short, ref message, ref mut items, ..
         } = *datagram;
         let proof = self.echoed_proof(now, &from, message);
         // `Prove` asks for a proof, and `to` is this node's address as the sender sees it.
@@ -186,7 +182,6 @@ impl<A: Address> Node<A> {
         let begins_life = is_first_contact && matches!(message, Message::Prove { .. });
 
         let learnt_before = self.items_learnt();
-        self.note_version(from, version);
         let (corrections, extensions) = if items.is_empty() {
             (Vec::new(), ExtensionItems::default())
         } else {
@@ -200,7 +195,7 @@ impl<A: Address> Node<A> {
             self.on_proof(now, from, number, message);
         }
 
-        let is_handled = sender_is_live && self.speaks_wire_v2() && self.on_extensions(now, from, message, &extensions);
+        let is_handled = sender_is_live && self.on_extensions(now, from, message, &extensions);
         if !is_handled {
             self.on_message(now, from, message, &sender, sender_is_live, corrections);
         }
@@ -211,7 +206,7 @@ impl<A: Address> Node<A> {
     /// spread the name more slowly than those events.
     fn gossip_own_metadata(&mut self) {
         let me = self.members.me();
-        if !self.predates_0_1_4 && self.members.metadata(me).version > 0 {
+        if self.members.metadata(me).version > 0 {
             self.updates.insert(me);
         }
     }
@@ -233,7 +228,7 @@ impl<A: Address> Node<A> {
         // In a `Repair`, an origin resends events that this node lacks. An `Ask` is a query that is sent directly to a
         // few members instead of being gossiped.
         let is_repair = matches!(message, Message::Extension { kind: KIND_REPAIR, .. });
-        let is_direct = self.is_current_release && matches!(message, Message::Extension { kind: KIND_ASK, .. });
+        let is_direct = matches!(message, Message::Extension { kind: KIND_ASK, .. });
         let arrival = RumorArrival {
             from,
             via: if is_repair { Via::Sync } else { via_for(message) },
@@ -392,9 +387,8 @@ impl<A: Address> Node<A> {
                     && now < self.former_members.inherits_until
                 {
                     // A node that has just asked to join adopts the list's dead and departed members as former members.
-                    // With `limits_calls`, it stops calling a former member that the list shows as having left.
-                    let limits_calls = self.speaks_wire_v2();
-                    self.former_members.inherit(addr, claim, limits_calls);
+                    // It stops calling a former member that the list shows as having left.
+                    self.former_members.inherit(addr, claim);
                 }
                 // Only a claim that an unknown member is alive adds it to the table.
                 self.counters.updates_stale += 1;
@@ -436,9 +430,8 @@ impl<A: Address> Node<A> {
             self.confirm_suspicion(slot, source.accuser, Some(from));
         }
 
-        let is_of_former_life = self.is_current_release
-            && known.incarnation < INCARNATION_MAX
-            && life_of(claim.incarnation) < life_of(known.incarnation);
+        let is_of_former_life =
+            known.incarnation < INCARNATION_MAX && life_of(claim.incarnation) < life_of(known.incarnation);
         match metadata.filter(|metadata| !is_of_former_life && *metadata > self.members.metadata(slot)) {
             Some(newer) => self.apply_newer_metadata(slot, newer),
             None => self.counters.updates_stale += 1,
@@ -471,11 +464,7 @@ impl<A: Address> Node<A> {
 
         let name = |metadata: Metadata<'_>| split_name(metadata.bytes).map(|(name, _)| Vec::from(name));
         // `TAKEOVER_STEP` is a jump in the version by which other members recognise a new process.
-        let step = if self.is_current_release && name(theirs) != name(ours) {
-            TAKEOVER_STEP
-        } else {
-            1
-        };
+        let step = if name(theirs) != name(ours) { TAKEOVER_STEP } else { 1 };
         let version = if theirs.bytes == ours.bytes {
             theirs.version
         } else {
@@ -525,7 +514,7 @@ impl<A: Address> Node<A> {
 
         match *message {
             // A *repetition* is a `Ping` with which a node forwards or resends events to its successor on the ring.
-            Message::Ping { seq } if self.is_current_release && is_repetition(seq) => {
+            Message::Ping { seq } if is_repetition(seq) => {
                 self.enqueue(from, MessageContent::Confirmation { seq });
             }
             Message::Ping { seq } => self.send(from, Message::Ack { seq }),

@@ -49,12 +49,7 @@ impl<A: Address> Node<A> {
     ) {
         self.enqueue(to, content());
 
-        // Relaying needs support at both ends: `version_1_members` speak wire version 1, and `is_current_release` is
-        // false if this node emulates an earlier release.
-        let Some(slot) = self
-            .live_peer(&to)
-            .filter(|slot| self.is_current_release && !self.version_1_members.contains(slot))
-        else {
+        let Some(slot) = self.live_peer(&to) else {
             return;
         };
 
@@ -65,7 +60,7 @@ impl<A: Address> Node<A> {
         }
 
         let known_helper = detour.flatten().filter(|&helper| self.can_relay(helper));
-        // A member that helps with probes may run too old a release, or be too busy, to relay. Half of the repetitions
+        // A member that helps with probes may be too busy to relay. Half of the repetitions
         // therefore use a random helper.
         let known_helper = known_helper.filter(|_| !is_overdue || self.rng.below(2) == 0);
         let Some(helper) = known_helper.or_else(|| self.draw_relay_helper(slot)) else {
@@ -96,9 +91,9 @@ impl<A: Address> Node<A> {
             .find(|&helper| helper != receiver && self.can_relay(helper))
     }
 
-    /// Returns true if the member is live and does not speak wire version 1, which has no relaying.
+    /// Returns true if the member is live.
     fn can_relay(&self, helper: Slot) -> bool {
-        self.members.get(helper).is_some_and(|row| row.state.is_live()) && !self.version_1_members.contains(&helper)
+        self.members.get(helper).is_some_and(|row| row.state.is_live())
     }
 
     /// Returns the member table slot for `addr`, or `None` unless it is a live member other than this node.

@@ -66,11 +66,8 @@ impl<A: Address> Node<A> {
         self.counters.updates_applied += 1;
 
         let addr = self.members.row(slot).addr;
-        // A node keeps contacting dead members indefinitely, but a removed one only for a while. A node that emulates
-        // wire version 1 has no such limit.
-        if self.speaks_wire_v2() {
-            self.former_members.limit_calls(&addr);
-        }
+        // A node keeps contacting dead members indefinitely, but a removed one only for a while.
+        self.former_members.limit_calls(&addr);
 
         self.events.push_back(Event::MemberChanged {
             addr,

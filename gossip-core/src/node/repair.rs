@@ -11,12 +11,10 @@
 //!                                 ◀──     Receipt: the holes
 //!     Repair × n, and a new poll  ──▶
 //! ```
-//! A member of wire version 1 gets the events in order on `Ping`s instead, and its `Ack` confirms each datagram.
 //!
 //! An event is *handed over* once at least one other member has it. The log's `life` identifies this start of the node.
 //! A *helper* is a member that relays datagrams to another one. A *short* datagram has at most `SHORT_LEN` bytes, and
-//! `sends_short_datagrams` asks for such datagrams. `speaks_wire_v2` is false only for a node that emulates wire
-//! version 1, and `is_current_release` only for one that emulates release 0.1.2 or earlier.
+//! `sends_short_datagrams` asks for such datagrams.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -119,10 +117,6 @@ impl<A: Address> Node<A> {
 
     /// Appends a new event of this node to the log, from which it can be resent.
     pub(super) fn log_event(&mut self, sequence: u64, entry: LogEntry) {
-        if !self.speaks_wire_v2() {
-            return;
-        }
-
         let now = entry.started;
         // If the numbering has jumped, the log starts anew, and what the members confirmed no longer applies.
         if !self.log.push(sequence, entry) {
@@ -170,7 +164,7 @@ impl<A: Address> Node<A> {
     /// Full stores differ in what they have evicted, so further datagrams would mostly carry duplicates and overflow
     /// the receiver's buffer. The origins repair the rest.
     pub(super) fn has_synced_enough(&self, now: Instant, datagrams: usize) -> bool {
-        datagrams >= BURST_DATAGRAMS_MAX && self.speaks_wire_v2() && self.is_store_full(now)
+        datagrams >= BURST_DATAGRAMS_MAX && self.is_store_full(now)
     }
 
     /// Returns true if the gossip store has evicted an event within the last `event_lifetime`.
@@ -275,20 +269,16 @@ impl<A: Address> Node<A> {
 
     /// Queues a poll for a member. If a poll is still pending, repeats it with the same token.
     fn send_poll(&mut self, now: Instant, slot: Slot) {
-        let carries_events = self.version_1_members.contains(&slot);
         let token = self.ping_token();
         let peer = self.polls.peers.entry(slot).or_default();
         let floor = self.log.floor();
 
-        let repeated = peer
-            .pending
-            .filter(|pending| pending.carries_events == carries_events && pending.end > floor);
+        let repeated = peer.pending.filter(|pending| pending.end > floor);
         let new_poll = PendingPoll {
             token,
             end: self.polls.target,
             first_sent: now,
             last_sent: now,
-            carries_events,
         };
         peer.pending = Some(PendingPoll { last_sent: now, ..repeated.unwrap_or(new_poll) });
         peer.stalled_since.get_or_insert(now);
@@ -296,12 +286,7 @@ impl<A: Address> Node<A> {
 
         self.counters.event_polls += 1;
         let to = self.members.row(slot).addr;
-        // The path may lose long datagrams, so some of the polls that carry events are short.
-        if carries_events && peer.attempts.is_multiple_of(POLLS_PER_ROUND_MAX) {
-            self.enqueue_short(to, MessageContent::Poll);
-        } else {
-            self.enqueue_request(now, to, repeated.is_some(), || MessageContent::Poll);
-        }
+        self.enqueue_request(now, to, repeated.is_some(), || MessageContent::Poll);
     }
 
     /// Returns a random sequence number for a `Ping` that is not a probe. The number is not 0, and lies below 2³¹,
@@ -323,7 +308,7 @@ impl<A: Address> Node<A> {
     pub(super) fn on_receipt(&mut self, now: Instant, from: A, receipt: Receipt) {
         let Receipt { token, uptime_ms, wants_owed, wants_polls, holes } = receipt;
         // A member that cannot pass an event on because of its length asks the origin to poll all members.
-        if wants_polls && self.is_current_release {
+        if wants_polls {
             self.polls.target = self.log.end();
         }
 
@@ -372,24 +357,11 @@ impl<A: Address> Node<A> {
         self.send_poll(now, slot);
     }
 
-    /// Handles an `Ack` that may respond to a poll. Only members of wire version 1 respond that way.
-    pub(super) fn on_poll_ack(&mut self, now: Instant, from: A, token: u32) {
-        if self.polls.peers.is_empty() {
-            return;
-        }
-
-        let Some((slot, pending)) = self.take_pending_poll(from, token) else {
-            return;
-        };
-        let continues = if pending.carries_events {
-            // `Some(0)` means that the member has made progress, but has not reached the target.
-            self.on_confirmed(now, slot, pending.end) == Some(0)
-        } else {
-            self.version_1_members.contains(&slot)
-        };
-
-        if continues {
-            self.send_poll(now, slot);
+    /// Ends the pending poll that an `Ack` responds to. A member sends an `Ack` instead of a receipt while it does not
+    /// consider this node live.
+    pub(super) fn on_poll_ack(&mut self, from: A, token: u32) {
+        if !self.polls.peers.is_empty() {
+            self.take_pending_poll(from, token);
         }
     }
 
@@ -425,9 +397,9 @@ impl<A: Address> Node<A> {
     pub(super) fn encode_poll(&mut self, now: Instant, buffer: &mut [u8], to: A) -> Option<usize> {
         let state = self.members.find(&to).and_then(|slot| {
             let peer = self.polls.peers.get(&slot)?;
-            Some((slot, peer.confirmed_end.max(self.log.floor()), peer.pending?))
+            Some((peer.confirmed_end.max(self.log.floor()), peer.pending?))
         });
-        let Some((slot, first, PendingPoll { token, end, carries_events, .. })) = state else {
+        let Some((first, PendingPoll { token, end, .. })) = state else {
             // The poll ended while it waited in the outbox, so plain gossip is sent instead.
             return self.encode(
                 now,
@@ -440,13 +412,8 @@ impl<A: Address> Node<A> {
         let mut encoder = self.encoder(buffer, &Message::Ping { seq: token })?;
         // If this node considers the receiver suspect or gone, the datagram says so, and the receiver can refute it.
         self.push_about_receiver(&mut encoder, to);
-        if carries_events {
-            let end = self.push_logged_events(now, &mut encoder, first..end);
-            self.polls.peers.get_mut(&slot)?.pending.as_mut()?.end = end;
-        } else {
-            encoder.push_extension(&self.progress_item());
-            encoder.push_extension(&Extension::Poll { first, end });
-        }
+        encoder.push_extension(&self.progress_item());
+        encoder.push_extension(&Extension::Poll { first, end });
         Some(encoder.finish())
     }
 

@@ -137,10 +137,7 @@ impl<A: Address> Node<A> {
             return None;
         };
 
-        let seal = Seal {
-            version: self.wire_version,
-            ..Seal::new(keyring.sealing_key().id(), *session, *next_counter)
-        };
+        let seal = Seal::new(keyring.sealing_key().id(), *session, *next_counter);
         *next_counter += 1;
         sender_key.seal(buffer, body_len, &seal, self.config.cluster, &to)
     }
@@ -218,6 +215,7 @@ impl<A: Address> Node<A> {
         opened: &mut Vec<u8>,
     ) -> Result<(Seal, usize, bool), DecodeError> {
         let seal = Seal::read(bytes, self.config.cluster)?;
+        wire::refuse_older(seal.version)?;
         let local = self.local();
         let SealingState { keyring, windows, .. } = &mut **self.sealing.state.as_mut().ok_or(DecodeError::Sealed)?;
         let keyring = keyring.as_ref().ok_or(DecodeError::Sealed)?;

@@ -1,6 +1,6 @@
 //! Creates a node from a configuration and a `Setup`, which holds the values that differ from node to node.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -166,10 +166,6 @@ impl<A: Address> Node<A> {
             detector: FailureDetector::new(now, rng.next_u64() as u32),
             updates: Backlog::default(),
             rumors: Rumors::new(hash_seed),
-            wire_version: VERSION,
-            // Only old recordings and simulated mixed clusters make a node emulate an earlier release.
-            is_current_release: true,
-            predates_0_1_4: false,
             driver_serves_calls: false,
             header: Header::new(VERSION, config.cluster),
             log: EventLog::default(),
@@ -177,7 +173,6 @@ impl<A: Address> Node<A> {
             ledgers: Ledgers::new(now),
             next_stamp: 0,
             next_addressees: None,
-            version_1_members: BTreeSet::new(),
             queries: Queries::default(),
             direct_queries: BTreeMap::new(),
             routes: BTreeMap::new(),

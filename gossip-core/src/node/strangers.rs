@@ -136,9 +136,8 @@ impl<A: Address> Node<A> {
             Message::Leave => return,
 
             // This is the response to a `Join`, from a member that this node considers dead and that cannot refute that
-            // yet. Another `Join` would only bring another list. A node that emulates wire version 1 joins again
-            // nevertheless.
-            Message::Members if self.members.peer_count() == 0 && self.speaks_wire_v2() => return,
+            // yet. Another `Join` would only bring another list.
+            Message::Members if self.members.peer_count() == 0 => return,
             _ if self.members.peer_count() == 0 => {
                 self.send_join(now, from);
                 return;

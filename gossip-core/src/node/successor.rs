@@ -1,7 +1,7 @@
 //! Makes sure that this node's *successor* gets the events that this node forwards. The members form a ring in the
 //! order of their addresses, and the successor is the next alive member on that ring.
 //!
-//! The events go to the successor in a `Ping`, which members of all releases acknowledge. If each node's successor has
+//! The events go to the successor in a `Ping`, which it acknowledges. If each node's successor has
 //! an event, all nodes have it. So a node whose forward is acknowledged has done its part, and stops gossiping the
 //! event.
 //!
@@ -202,9 +202,9 @@ impl<A: Address> Node<A> {
 
     /// Ends the current series of pings, and schedules the next series if more events have arrived meanwhile.
     fn end_repetitions(&mut self, now: Instant) {
-        // Each series has its own numbers, so that a late `Ack` cannot end a later series. Release 0.1.3 needed no
-        // number for the forward.
-        let numbers_per_series = REPETITIONS_MAX as u32 + u32::from(!self.predates_0_1_4);
+        // Each series has its own numbers, so that a late `Ack` cannot end a later series. The forward takes
+        // one, and so does each repetition.
+        let numbers_per_series = REPETITIONS_MAX as u32 + 1;
         let next_seq = self.series().first_seq + numbers_per_series;
         self.series().first_seq = if next_seq + numbers_per_series <= REPETITION_SEQUENCES.end {
             next_seq

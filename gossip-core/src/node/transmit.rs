@@ -5,8 +5,7 @@
 //!
 //! A *rumor* is a stored or transmitted event, and a *claim* is a member's incarnation and state. To *seal* a datagram
 //! is to encrypt it. A *life* is one run of a node, and `life_of` returns the life that an incarnation is part of. The
-//! *driver* is the program that does the node's IO. For old recordings and simulations, a node can emulate release
-//! 0.1.2 or earlier (`is_current_release` is false) and wire version 1 (`speaks_wire_v2` is false).
+//! *driver* is the program that does the node's IO.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -362,11 +361,9 @@ impl<A: Address> Node<A> {
     pub(super) fn push_news(&mut self, now: Instant, encoder: &mut Encoder<'_>, to: A, with_events: bool) -> usize {
         let limit = self.retransmit_limit();
         let is_crowded = self.updates_overflow_datagram();
-        let has_extensions = self.speaks_wire_v2();
         // A restarted node sends updates about itself more often, because a member that learns of the restart from a
         // header alone lacks the node's metadata.
-        let restarted_slot = Some(self.members.me())
-            .filter(|&me| self.is_current_release && life_of(self.members.row(me).incarnation) > 0);
+        let restarted_slot = Some(self.members.me()).filter(|&me| life_of(self.members.row(me).incarnation) > 0);
         let Self { config, updates, rumors, members, detector, .. } = self;
 
         let mut events_sent = 0;
@@ -395,7 +392,7 @@ impl<A: Address> Node<A> {
             let &MemberRow { addr, incarnation, state, .. } = members.row(slot);
             // The datagram already begins with this update. A suspect is probably dead, so datagrams to it must not use
             // up the transmissions that are needed to reach the members who can confirm the suspicion.
-            if state == MemberState::Suspect && addr == to && has_extensions {
+            if state == MemberState::Suspect && addr == to {
                 return OfferOutcome::Skip;
             }
 
@@ -479,8 +476,7 @@ impl<A: Address> Node<A> {
         for slot in self.members.slots_from(cursor.member_slot) {
             let mut update = update_about(&self.members, &self.detector, slot);
             // A newcomer would record a removed member as dead, and would try to contact it forever.
-            let is_withheld =
-                matches!(list, ListScope::Members) && self.speaks_wire_v2() && self.members.is_removed(slot);
+            let is_withheld = matches!(list, ListScope::Members) && self.members.is_removed(slot);
             if is_withheld || !is_in_buckets(protocol_hash(&update.addr).finish(), bits, member_buckets) {
                 continue;
             }

@@ -11,7 +11,7 @@ pub enum DecodeError {
     /// The datagram belongs to another protocol: it is shorter than a header, or does not begin with
     /// [`MAGIC`](super::MAGIC).
     Foreign,
-    /// The wire version is more than one away from this node's.
+    /// The wire version is neither this node's nor the next one.
     Version(u8),
     /// The datagram belongs to another cluster.
     Cluster(ClusterTag),

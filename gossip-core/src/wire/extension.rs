@@ -1,5 +1,5 @@
 //! Encodes and decodes the items and messages that wire version 2 adds, mostly for repairing lost events and for
-//! relaying. Nodes of version 1 skip them.
+//! relaying.
 //!
 //! In the layout below, `v` marks a varint. A *life* is one run of a node, and a *hole* is a range of event numbers
 //! that a member lacks. A *rumor* is the item that carries an event.
@@ -20,7 +20,7 @@
 //!    133 Relayed    the same with the sender's address
 //!    134 Ask        nothing: the item is a query of the sender, which the receiver does not pass on
 //! ```
-//! An extension that cannot be read is skipped, like an unknown one. Release 0.1.2 knows the kinds up to 131.
+//! An extension that cannot be read is skipped, like an unknown one.
 
 use alloc::vec::Vec;
 use core::ops::Range;

@@ -65,9 +65,20 @@ impl Header {
     }
 }
 
-/// Checks that this code can read a wire version. It reads its own version, and the versions directly above and below.
+/// Checks that this code can read a wire version. It reads its own version, the next one, and version 1, whose
+/// datagrams are in stored recordings.
 pub(super) fn check_version(version: u8) -> Result<(), DecodeError> {
-    if version == 0 || version.abs_diff(VERSION) > 1 {
+    if version == 0 || version > VERSION + 1 {
+        Err(DecodeError::Version(version))
+    } else {
+        Ok(())
+    }
+}
+
+/// Refuses a wire version that can be read, but whose protocol a node no longer speaks.
+#[inline]
+pub(crate) const fn refuse_older(version: u8) -> Result<(), DecodeError> {
+    if version < VERSION {
         Err(DecodeError::Version(version))
     } else {
         Ok(())

@@ -34,7 +34,8 @@
 //!    coord.  11 00 00 00    the sender's network coordinate: error u8 (in 1/64, 1 to 96), height v, adjustment and
 //!                           four dimensions as zigzag v (in 2^14 ns, at most 2^19)
 //! ```
-//! Kinds from 128 and tags `00 xx xx xx` are extensions, which version 1 skips; see `extension.rs`.
+//! Kinds from 128 and tags `00 xx xx xx` are extensions, which a node skips if it does not know them;
+//! see `extension.rs`.
 //!
 //! A sealed (encrypted) datagram has another header, and an authentication tag at its end. It needs the feature
 //! `keyring`; see `sealed`:
@@ -55,7 +56,6 @@
 //! Decoding reads the bytes in place and allocates nothing.
 
 mod codec;
-mod compat;
 pub(crate) mod coordinate;
 mod delta;
 mod error;
@@ -70,15 +70,12 @@ mod update;
 
 pub use codec::{Reader, Writer};
 pub(crate) use codec::{unzigzag, zigzag};
-// `Terms` is the former name of `RumorAttributes`.
-#[allow(deprecated)]
-pub use compat::Terms;
 pub use coordinate::Coordinate;
 pub(crate) use delta::PreviousAddress;
 pub use error::DecodeError;
-pub(crate) use header::Header;
 #[cfg(feature = "keyring")]
 use header::check_version;
+pub(crate) use header::{Header, refuse_older};
 // `reseal` recomputes the checksum of a datagram that a test has modified.
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]

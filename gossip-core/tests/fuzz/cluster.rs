@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use std::vec::Vec;
 
-use gossip_core::{Bytes, Command, Config, Event, EventId, Fanout, Input, Instant, Node, Outcome, Setup, Strategy};
+use gossip_core::raw::{Command, Input, Outcome, Setup};
+use gossip_core::{Bytes, Config, Event, EventId, Fanout, Instant, Node, Strategy};
 
 use super::decode;
 use super::script::Script;

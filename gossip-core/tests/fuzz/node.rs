@@ -9,10 +9,11 @@ use std::time::Duration;
 use std::vec;
 use std::vec::Vec;
 
+use gossip_core::raw::{Command, Input, MemberTable, Outcome, Request, Setup};
 use gossip_core::wire::{self, Message, Sender};
 use gossip_core::{
-    Bytes, Command, Config, Event, EventId, EventOptions, Fanout, INCARNATION_MAX, Input, Instant, Member, MemberState,
-    MemberTable, Node, Outcome, Priority, QueryOptions, Request, Setup, Snapshot, Strategy, event_payload_max, typed,
+    Bytes, Config, Event, EventId, EventOptions, Fanout, INCARNATION_MAX, Instant, Member, MemberState, Node, Priority,
+    QueryOptions, Snapshot, Strategy, event_payload_max, typed,
 };
 
 use super::script::{Script, ScriptAddress};
@@ -166,7 +167,7 @@ impl<A: ScriptAddress> Subject<A> {
     }
 
     /// Gives an input to the node and to its twin, checks that they agree, and processes their events.
-    fn input(&mut self, input: Input<'_, A>) -> Result<Outcome<A>, gossip_core::InputError> {
+    fn input(&mut self, input: Input<'_, A>) -> Result<Outcome<A>, gossip_core::raw::InputError> {
         self.evicted_before_input = self.event_ids_evicted();
         if let Input::Datagram { bytes, .. } = input {
             for item in wire::decode::<A>(bytes, self.config.cluster)

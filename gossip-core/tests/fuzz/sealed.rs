@@ -11,9 +11,10 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::vec::Vec;
 
+use gossip_core::raw::{Command, Input, InputError, Setup};
 use gossip_core::wire::sealed::{Seal, SenderKey};
 use gossip_core::wire::{self, DecodeError, Message, SEALED_HEADER_LEN, Sender, TAG_LEN};
-use gossip_core::{ClusterTag, Command, Config, Counters, Input, InputError, Instant, Key, Keyring, Node, Setup};
+use gossip_core::{ClusterTag, Config, Counters, Instant, Key, Keyring, Node};
 
 use super::forge;
 use super::script::{Script, ScriptAddress};

@@ -2,8 +2,9 @@
 //! node, because the node could otherwise use a nonce twice. A *sealed* datagram is encrypted, and a *plain* one is
 //! not. Addresses are numbers here, and the node has the address 1.
 
+use gossip_core::raw::{Command, Input, InputError, Setup};
 use gossip_core::wire::{MAGIC, MAGIC_SEALED, SEALED_HEADER_LEN, TAG_LEN};
-use gossip_core::{Command, CommandError, Config, Input, InputError, Instant, Key, Keyring, Node, Plain, Setup, wire};
+use gossip_core::{CommandError, Config, Instant, Key, Keyring, Node, Plain, wire};
 
 fn key(id: u8) -> Key {
     Key::new(id, [id ^ 0x5a; 32])

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use gossip_core::{Bytes, Command, Config, Input, Instant, MemberTable, Node, Outcome, QueryOptions, Setup, typed};
+use gossip_core::raw::{Command, Input, MemberTable, Outcome, Setup};
+use gossip_core::{Bytes, Config, Instant, Node, QueryOptions, typed};
 
 #[test]
 fn a_recorded_stream_of_inputs_replays_to_the_same_datagrams() {

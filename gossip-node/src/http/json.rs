@@ -13,7 +13,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Problem;
-use crate::history::LineDetails;
 use crate::{Event, EventKind, Member, State, Tags};
 
 /// Extracts a JSON body whatever its content type is, so that `curl -d` works. An invalid body is rejected with a
@@ -192,7 +191,7 @@ enum LineContents<'a> {
 }
 
 /// Returns a line of the history as JSON.
-pub(super) fn line_json(event: &Event, LineDetails { stamp, origin }: LineDetails) -> impl Serialize {
+pub(super) fn line_json(event: &Event) -> impl Serialize {
     let news = |name, payload, ends_at| LineContents::News { name, payload: Payload::new(payload), ends_at };
     let contents = match &event.what {
         EventKind::Member { address, tags, .. } => LineContents::Member { address: *address, tags },
@@ -202,10 +201,10 @@ pub(super) fn line_json(event: &Event, LineDetails { stamp, origin }: LineDetail
         EventKind::Gap { missed } => LineContents::Gap { missed: *missed },
     };
 
-    let from = origin
+    let Event { id, at, who, sender, stamp, what } = event;
+    let from = sender
         .filter(|_| !matches!(contents, LineContents::Member { .. }))
-        .map(|origin| origin.address);
-    let Event { id, at, who, what } = event;
+        .map(|sender| sender.address);
     LineJson {
         id: *id,
         at: *at,
@@ -216,7 +215,7 @@ pub(super) fn line_json(event: &Event, LineDetails { stamp, origin }: LineDetail
         coalesce: stamp.coalesce,
         request: stamp.request,
         from,
-        generation: origin.map(|origin| origin.generation),
+        generation: sender.map(|sender| sender.generation),
     }
 }
 

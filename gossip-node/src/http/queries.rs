@@ -18,7 +18,7 @@ use super::json::{Body, Payload, Segment, decode_payload, parse_short_timeout, p
 use super::stream::{parse_number, sse_event, wants_stream};
 use super::{AppState, Problem};
 use crate::queries::RequestAllowances;
-use crate::{CommandError, Error, Member, Query, REQUEST_MAX, RESPONSE_MAX, Reply, Tags};
+use crate::{Answer, CommandError, Error, Member, Query, REQUEST_MAX, RESPONSE_MAX, Tags};
 
 /// The size limit for the body of a request or an answer. It fits the longest payload even if JSON escapes every byte
 /// as six.
@@ -60,8 +60,8 @@ struct AnswerRow<'a> {
     payload: Payload<'a>,
 }
 
-impl<'a> From<&'a Reply> for AnswerRow<'a> {
-    fn from(reply: &'a Reply) -> Self {
+impl<'a> From<&'a Answer> for AnswerRow<'a> {
+    fn from(reply: &'a Answer) -> Self {
         Self {
             who: &reply.who,
             from: reply.sender.address,
@@ -107,11 +107,11 @@ pub(super) async fn start_query(
 
     if let Some(permit) = permit {
         let first = sse_event(&serde_json::json!({ "members": members }));
-        let rest = answers.with_senders().map(|reply| sse_event(&AnswerRow::from(&reply)));
+        let rest = answers.map(|reply| sse_event(&AnswerRow::from(&reply)));
         return Ok(app.stream_response(permit, iter([first]).chain(rest)));
     }
 
-    let list: Vec<Reply> = answers.with_senders().collect().await;
+    let list: Vec<Answer> = answers.collect().await;
     let rows = list.iter().map(AnswerRow::from).collect();
     Ok(Json(QueryResponse { members, answers: rows }).into_response())
 }

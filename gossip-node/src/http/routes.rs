@@ -277,7 +277,7 @@ async fn join(
         return Err(CommandError::TooManySeeds { count: seeds.len(), max: SEEDS_MAX }.into());
     }
 
-    // The option is a `Prefer` header (RFC 7240), because older agents ignore that, but would refuse an unknown field.
+    // The option is a `Prefer` header (RFC 7240).
     let preferences = headers.get_all("prefer").into_iter().flat_map(HeaderValue::to_str);
     let wants_report = preferences
         .flat_map(|list| list.split(','))
@@ -291,8 +291,7 @@ async fn join(
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// The query string of `POST /api/leave`. Unknown parameters are ignored, because released agents accepted any on this
-/// route.
+/// The query string of `POST /api/leave`.
 #[derive(Deserialize)]
 struct LeaveParameters {
     /// True if the leave counts as a success even though no member has confirmed this agent's last key-value state.

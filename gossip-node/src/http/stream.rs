@@ -1,8 +1,6 @@
 //! Serves the agent's history over HTTP, as a list or as a stream of server-sent events. The history is the log of
 //! events, queries, messages and changes of membership, and its numbered entries are called lines.
 //!
-//! The *details* of a line are its Lamport stamp and its originating member, which its `Event` does not hold.
-//!
 //! The helpers for streams are also used by the routes for queries and state.
 
 use std::collections::VecDeque;
@@ -86,13 +84,10 @@ pub(super) async fn events(
             }
             lines.pop_front();
         }
-        lines.push_back((event, events.details()));
+        lines.push_back(event);
     }
 
-    let rows: Vec<_> = lines
-        .iter()
-        .map(|(event, details)| line_json(event, *details))
-        .collect();
+    let rows: Vec<_> = lines.iter().map(line_json).collect();
     Ok(Json(rows).into_response())
 }
 
@@ -105,7 +100,7 @@ fn stream_lines(app: &AppState, after: Option<u64>, filter: LineFilter) -> Resul
         loop {
             let event = events.next().await?;
             if filter.accepts(&event) {
-                let item = sse_event(&line_json(&event, events.details())).id(event.id.to_string());
+                let item = sse_event(&line_json(&event)).id(event.id.to_string());
                 return Some((item, (events, filter)));
             }
         }

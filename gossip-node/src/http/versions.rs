@@ -8,7 +8,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::{Agent, Error};
+use crate::Agent;
+use crate::versions::RELEASE_MIN;
 
 /// The maximum number of members that are asked at a time. That many responses fit into Linux's default receive buffer.
 const CONCURRENT_CALLS_MAX: usize = 64;
@@ -35,28 +36,23 @@ pub(super) async fn fetch_versions(agent: &Agent, members: Vec<SocketAddr>) -> B
         let Ok(Some(finished)) = timeout_at(deadline, calls.join_next()).await else {
             return versions;
         };
-        if let Ok((member, response)) = finished
-            && let Some(version) = parse_version(response.as_deref())
+        if let Ok((member, Ok(response))) = finished
+            && let Some(version) = parse_version(&response)
         {
-            versions.insert(member, version.to_owned());
+            versions.insert(member, version);
         }
     }
 }
 
-/// Reads the release from a response to a hello. Releases before 0.1.4 send no number, but each of them
-/// responds in a way of its own. Release 0.1.0 cannot be a member.
-fn parse_version<'a>(response: Result<&'a [u8], &Error>) -> Option<&'a str> {
-    match response {
-        Err(Error::OldMember(_)) => Some("0.1.1"),
-        Err(_) => None,
-        Ok([]) => Some("0.1.2"),
-        Ok([_capabilities]) => Some("0.1.3"),
-        Ok([_capabilities, length, rest @ ..]) => {
-            let number = rest.get(..usize::from(*length))?;
-            let is_valid = (1..=VERSION_LEN_MAX).contains(&number.len()) && number.iter().all(u8::is_ascii_graphic);
-            std::str::from_utf8(number).ok().filter(|_| is_valid)
-        }
-    }
+/// Reads the release from a response to a hello. An agent that is too old sends no number.
+fn parse_version(response: &[u8]) -> Option<String> {
+    let [_capabilities, length, rest @ ..] = response else {
+        return Some(format!("<{RELEASE_MIN}"));
+    };
+
+    let number = rest.get(..usize::from(*length))?;
+    let is_valid = (1..=VERSION_LEN_MAX).contains(&number.len()) && number.iter().all(u8::is_ascii_graphic);
+    is_valid.then(|| String::from_utf8_lossy(number).into_owned())
 }
 
 #[cfg(test)]
@@ -64,15 +60,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_release_is_recognised_by_its_response_and_a_malformed_number_is_dropped() {
-        assert_eq!(parse_version(Err(&Error::OldMember("n1".to_owned()))), Some("0.1.1"));
-        assert_eq!(parse_version(Ok(b"")), Some("0.1.2"));
-        assert_eq!(parse_version(Ok(b"\x03")), Some("0.1.3"));
-        assert_eq!(parse_version(Ok(b"\x03\x060.1.10 and later additions")), Some("0.1.10"));
+    fn a_release_is_read_from_its_response_and_a_malformed_number_is_dropped() {
+        assert_eq!(parse_version(b"\x07\x060.1.10 and later additions").unwrap(), "0.1.10");
+        assert_eq!(parse_version(b"").unwrap(), "<0.1.4");
+        assert_eq!(parse_version(b"\x03").unwrap(), "<0.1.4");
 
-        assert_eq!(parse_version(Err(&Error::NoResponse("n1".to_owned()))), None);
-        assert_eq!(parse_version(Ok(b"\x03\x00")), None);
-        assert_eq!(parse_version(Ok(b"\x03\x060.1")), None);
-        assert_eq!(parse_version(Ok(b"\x03\x04\x1b[2J")), None);
+        assert_eq!(parse_version(b"\x07\x00"), None);
+        assert_eq!(parse_version(b"\x07\x060.1"), None);
+        assert_eq!(parse_version(b"\x07\x04\x1b[2J"), None);
     }
 }

@@ -15,9 +15,8 @@ use gossip_core::Instant;
 use gossip_core::wire::{self, Datagram, Encoder, Item, Message, Sender};
 
 use super::wire::FLAG_TRANSLATED;
-use super::{AgentView, HANDSHAKE_VERSION_MIN, IDENTITY_LIFETIME, PathOutput, Paths, REORDERING_WINDOW};
+use super::{AgentView, IDENTITY_LIFETIME, PathOutput, Paths, REORDERING_WINDOW};
 use crate::socket::SendRoute;
-use crate::warnings::Trouble;
 
 /// An upper bound on the length of a `Prove`. Longer datagrams skip the check here, so that they are not decoded twice.
 const PROVE_LEN_MAX: usize = 128;
@@ -47,10 +46,10 @@ impl Paths {
             return true;
         }
 
-        let Some(datagram) = decode(view, bytes) else {
+        // The core refuses what cannot be read and what is too old, and says why.
+        let Some(datagram) = decode(view, bytes).filter(|datagram| datagram.version >= wire::VERSION) else {
             return true;
         };
-        let is_old = datagram.version < HANDSHAKE_VERSION_MIN;
         // A `Prove` is a proof if it repeats the number of this node's recent `Join`.
         let is_proof = || view.node.is_proof(view.now, &from, &datagram.message);
 
@@ -58,7 +57,8 @@ impl Paths {
             // `to` is this agent's address as the sender sees it.
             Message::Prove { to, .. } if to != view.node.local() => {
                 if is_proof() || view.is_live(from) {
-                    self.on_other_address(view, from, to, is_old, bytes.len());
+                    // The flag says that addresses are translated between the two agents, so that they use envelopes.
+                    self.greet_in_response(view, from, FLAG_TRANSLATED, bytes.len());
                 }
                 true
             }
@@ -66,7 +66,7 @@ impl Paths {
             Message::Prove { seq, .. } if view.node.member(&from).is_none() && is_proof() => {
                 let is_checked = self.identities.recent(view.now, from, REORDERING_WINDOW) == Some(&from);
                 if !is_checked {
-                    self.hold_prove(view, from, seq, is_old, bytes);
+                    self.hold_prove(view, from, seq, bytes);
                 }
                 is_checked
             }
@@ -79,40 +79,9 @@ impl Paths {
         }
     }
 
-    /// Handles a `Prove` in which the node `by` sees this agent at the address `seen` instead of its advertised one.
-    /// Starts a handshake, or warns if that node is too old for one.
-    fn on_other_address(
-        &mut self,
-        view: AgentView<'_>,
-        by: SocketAddr,
-        seen: SocketAddr,
-        is_old: bool,
-        received_len: usize,
-    ) {
-        if is_old {
-            let trouble = Trouble::OldPeerSeesOtherAddress { by, seen };
-            self.outputs.push_back(PathOutput::Warn(trouble.clone()));
-            self.record_failure(view.now, by, trouble);
-        } else {
-            // The flag says that addresses are translated between the two agents, so that they use envelopes.
-            self.greet_in_response(view, by, FLAG_TRANSLATED, received_len);
-        }
-    }
-
     /// Holds a `Prove` back, and asks its sender for its address: by the handshake, or by requesting its member list.
-    fn hold_prove(&mut self, view: AgentView<'_>, from: SocketAddr, seq: u32, is_old: bool, prove: &[u8]) {
+    fn hold_prove(&mut self, view: AgentView<'_>, from: SocketAddr, seq: u32, prove: &[u8]) {
         let now = view.now;
-        // An old node that was just found to be behind a virtual address is not asked again at once, because each
-        // attempt makes it send its whole member list.
-        if is_old
-            && matches!(
-                self.failures.recent(now, from, REORDERING_WINDOW),
-                Some(Trouble::OldMemberBehindNat { .. })
-            )
-        {
-            return;
-        }
-
         let first_held_at = self
             .held_proves
             .recent(now, from, IDENTITY_LIFETIME)
@@ -121,10 +90,8 @@ impl Paths {
             .insert(now, from, HeldProve { prove: prove.to_vec(), first_held_at });
 
         // With `SendRoute::Advertised`, a datagram leaves from the advertised address, if this machine has it.
-        if !is_old {
-            self.greet(view, from, SendRoute::Advertised);
-        }
-        if is_old || now.since(first_held_at) >= WELCOME_TIMEOUT {
+        self.greet(view, from, SendRoute::Advertised);
+        if now.since(first_held_at) >= WELCOME_TIMEOUT {
             self.outputs
                 .extend(encode_ack(view, seq).map(|ack| PathOutput::Send(SendRoute::Advertised, from, ack)));
         }
@@ -150,10 +117,8 @@ impl Paths {
                     .remove(from)
                     .map(|held| PathOutput::Deliver(from, held.prove)),
             );
-        } else if list.version >= HANDSHAKE_VERSION_MIN {
+        } else {
             self.identities.insert(view.now, from, member);
-        } else if self.failures.recent(view.now, from, REORDERING_WINDOW).is_none() {
-            self.record_failure(view.now, from, Trouble::OldMemberBehindNat { seed: from, member });
         }
     }
 }

@@ -24,7 +24,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use gossip_core::wire::{DecodeError, MAGIC, MAGIC_SEALED};
+use gossip_core::wire::{DecodeError, MAGIC, MAGIC_SEALED, VERSION};
 use gossip_core::{Event, Instant, Keyring, MemberState, Node, Plain};
 
 use crate::socket::SendRoute;
@@ -32,9 +32,6 @@ use crate::warnings::Trouble;
 use admission::HeldProve;
 use table::AddressTable;
 use wire::{FLAG_TRANSLATED, Packet};
-
-/// The first wire version whose agents support the handshake.
-const HANDSHAKE_VERSION_MIN: u8 = 2;
 
 /// The maximum number of entries in each table of called addresses.
 const CALLED_ADDRESSES_MAX: usize = 256;
@@ -223,8 +220,8 @@ impl Paths {
             DecodeError::Cluster(_) => Trouble::OtherNetwork(from),
             // This agent has no keys at all, refuses unencrypted datagrams, or lacks the datagram's key.
             DecodeError::Sealed | DecodeError::Plain | DecodeError::UnknownKey(_) => Trouble::OtherKeys(from),
-            // `Forged` means that decryption failed. The second byte of a datagram is its wire version.
-            DecodeError::Forged if bytes.get(1) < Some(&HANDSHAKE_VERSION_MIN) => Trouble::OldPeerUndecryptable(from),
+            DecodeError::Version(version) if version < VERSION => Trouble::OldPeer(from),
+            // `Forged` means that decryption failed.
             DecodeError::Forged => {
                 let flags = 0;
                 return self.greet_in_response(view, from, flags, bytes.len());

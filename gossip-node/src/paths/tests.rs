@@ -1,5 +1,5 @@
 //! Tests how one agent's `Paths`, the layer that hides address translation from the core, handles spoofed and damaged
-//! datagrams and those of older releases. `tests/agents/addresses.rs` tests whole clusters.
+//! datagrams and those of members without the handshake. `tests/agents/addresses.rs` tests whole clusters.
 //!
 //! An envelope wraps a datagram with its sender's advertised address. A ticket, which a handshake issues, proves that
 //! address. Agents of wire version 1 know neither.
@@ -8,8 +8,9 @@
 //! address. If an address was rewritten, a `Seen` without a ticket also goes to the source address. `Grant` gives the
 //! called agent its ticket, and `OtherKeys` refuses an agent whose encryption keys differ.
 
+use gossip_core::raw::{Command, Input, InputError, MemberTable, Setup};
 use gossip_core::wire::{Encoder, Item, Message, Sender, Update};
-use gossip_core::{Claim, Command, Config, Input, InputError, Key, MemberTable, Setup};
+use gossip_core::{Claim, Config, Key};
 
 use super::wire::{Handshake, HandshakeKind};
 use super::*;
@@ -163,15 +164,11 @@ fn spoofed_and_damaged_packets_draw_at_most_three_times_their_bytes_and_change_n
         let mut host = Host::new(address(1), address(2), is_encrypted);
         let recorded = Host::new(address(3), address(4), is_encrypted).join(address(1));
         let list = plain_datagram(
-            HANDSHAKE_VERSION_MIN,
+            VERSION,
             &Message::SyncList { bits: 0, want: true, buckets: 1 },
             Some(address(7)),
         );
-        let datagrams = [
-            recorded,
-            list,
-            plain_datagram(HANDSHAKE_VERSION_MIN, &Message::Answer, None),
-        ];
+        let datagrams = [recorded, list, plain_datagram(VERSION, &Message::Answer, None)];
 
         let mut packets = datagrams.to_vec();
         for from in [address(1), address(2), address(3), v4(9)] {
@@ -236,58 +233,43 @@ fn only_the_advertised_address_gets_a_ticket_and_only_with_the_key() {
 fn a_seed_without_the_handshake_is_admitted_only_at_an_address_that_it_lists() {
     let seed = v4(5);
     let later = NOW + Duration::from_secs(1);
-    for (version, member) in [
-        (1, seed),
-        (1, v4(6)),
-        (HANDSHAKE_VERSION_MIN, seed),
-        (HANDSHAKE_VERSION_MIN, v4(6)),
-    ] {
+    for member in [seed, v4(6)] {
         let mut host = Host::new(v4(1), v4(2), false);
-        let prove = prove_for(version, &host.join(seed));
+        let prove = prove_for(VERSION, &host.join(seed));
 
         // `MAGIC` begins a datagram of the core, and `wire::MAGIC` begins a handshake or an envelope.
-        assert_eq!(
-            host.receive(NOW, seed, &prove)[0][0],
-            if version == 1 { MAGIC } else { wire::MAGIC }
-        );
+        assert_eq!(host.receive(NOW, seed, &prove)[0][0], wire::MAGIC);
         assert!(
             host.receive(later, seed, &prove).iter().any(|sent| sent[0] == MAGIC),
             "it asks for the list"
         );
-        host.receive(later, seed, &plain_datagram(version, &Message::Members, Some(member)));
+        host.receive(later, seed, &plain_datagram(VERSION, &Message::Members, Some(member)));
 
         assert_eq!(host.node.member(&seed).is_some(), member == seed);
-        let cause = (version == 1 && member != seed).then_some(Trouble::OldMemberBehindNat { seed, member });
-        assert_eq!(host.paths.recent_failure(later, seed), cause.as_ref());
+        assert_eq!(host.paths.recent_failure(later, seed), None);
     }
 }
 
 #[test]
-fn an_old_seed_is_admitted_although_the_start_of_its_list_is_overtaken_or_lost() {
-    for is_lost in [false, true] {
-        let mut host = Host::new(v4(1), v4(2), false);
-        let seed = v4(5);
-        let mut now = NOW;
-        let prove = prove_for(1, &host.join(seed));
-        host.receive(now, seed, &prove);
-        host.receive(now, seed, &plain_datagram(1, &Message::Members, Some(v4(6))));
+fn a_seed_without_the_handshake_is_admitted_although_the_start_of_its_list_is_overtaken() {
+    let mut host = Host::new(v4(1), v4(2), false);
+    let seed = v4(5);
+    let later = NOW + Duration::from_secs(1);
+    let prove = prove_for(VERSION, &host.join(seed));
+    host.receive(NOW, seed, &prove);
+    host.receive(later, seed, &prove);
 
-        if is_lost {
-            assert!(host.receive(now + REORDERING_WINDOW / 2, seed, &prove).is_empty());
-            now += REORDERING_WINDOW;
-            assert_eq!(host.receive(now, seed, &prove).len(), 1, "it asks again");
-        }
-
-        host.receive(now, seed, &plain_datagram(1, &Message::Members, Some(seed)));
-        assert!(host.node.member(&seed).is_some() && host.paths.recent_failure(now, seed).is_none());
+    for listed in [v4(6), seed] {
+        host.receive(later, seed, &plain_datagram(VERSION, &Message::Members, Some(listed)));
     }
+    assert!(host.node.member(&seed).is_some());
 }
 
 #[test]
-fn a_member_that_returns_as_an_older_release_gets_no_envelopes() {
+fn a_member_that_returns_without_the_handshake_gets_no_envelopes() {
     let mut host = Host::new(v4(1), v4(2), false);
     host.paths.tickets.insert(NOW, v4(2), 7);
-    let ping = plain_datagram(1, &Message::Ping { seq: 1 }, None);
+    let ping = plain_datagram(VERSION, &Message::Ping { seq: 1 }, None);
     assert_eq!(
         [NOW, NOW + REORDERING_WINDOW].map(|now| host.receive(now, v4(2), &ping)[0][0]),
         [wire::MAGIC, MAGIC]

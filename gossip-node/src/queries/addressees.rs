@@ -2,8 +2,7 @@
 //!
 //! A label is a member's name, or its address if the name is missing or ambiguous. If the addresses follow, a member
 //! must match both a label and an address. This excludes two kinds of member that the query's origin may not know of
-//! yet: one with the same name, and one that has taken over the address. Agents up to release 0.1.2 only look for their
-//! name, or for their address if they have no name.
+//! yet: one with the same name, and one that has taken over the address.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -106,7 +106,7 @@ impl Agent {
     ///
     /// # Errors
     /// The member has not acted if it is unknown or not alive, if the payload is too long, or after
-    /// [`Error::NotDelivered`]. A payload above 1 kB fails with [`Error::OldMember`] at a member before release 0.1.4.
+    /// [`Error::NotDelivered`] or [`Error::OldMember`].
     ///
     /// It may have acted after the other errors: [`Error::RequestFailed`] if it responds with an error, leaves or is
     /// declared dead; at the timeout, [`Error::Unanswered`] if it has confirmed the request, or else
@@ -257,7 +257,7 @@ impl Agent {
             };
             match reply {
                 Some(QueryReply::Receipt(_)) => is_received = true,
-                Some(QueryReply::Answer(answer, _)) => return Ok(answer.payload),
+                Some(QueryReply::Answer(answer)) => return Ok(answer.payload),
                 Some(QueryReply::Failure(reason)) => return Err(Error::RequestFailed { member, reason }),
                 None => break,
             }

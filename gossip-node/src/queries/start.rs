@@ -17,8 +17,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{Answers, OpenQuery, PING_QUERY, QUEUED_ANSWERS_MAX, Query, addressees};
 use crate::agent::check_name;
-use crate::calls::QUERIES_BY_ADDRESS;
 use crate::parts::Assembly;
+use crate::versions::PeerKind;
 use crate::{Agent, Driver, Error, Member, Stamp, State, frame};
 
 /// The backlog of events above which a query gets a high priority, so that it overtakes them.
@@ -137,17 +137,13 @@ impl Agent {
 
     /// Checks that a member accepts queries that name it by its address.
     async fn check_addressable(&self, name: &str, member: SocketAddr) -> Result<(), Error> {
-        if self
-            .handle
-            .downgrade()
-            .has_capability(member, QUERIES_BY_ADDRESS)
-            .await?
-        {
-            return Ok(());
+        match self.handle.downgrade().peer_kind(member).await? {
+            PeerKind::Agent => Ok(()),
+            PeerKind::CoreOnly => Err(Error::NotDelivered {
+                member: member.to_string(),
+                reason: format!("it is built on gossip-core alone, and shares the name {name} with another member"),
+            }),
         }
-        Err(Error::OldMember(format!(
-            "{member}, which shares the name {name} with a member that is not asked,"
-        )))
     }
 
     /// Returns the live members that a filter accepts, once all tags are known.
@@ -270,7 +266,7 @@ impl Driver {
         }
 
         // `origin` is set later, to the member whose answer was returned last.
-        Ok(Answers { answers: receiver, members, origin: None })
+        Ok(Answers { answers: receiver, members })
     }
 
     /// Returns the live members that a query asks, restricted to `matching` if that is given. Fails if a member that

@@ -286,12 +286,8 @@ impl SeedBook {
     pub(super) fn warnings(&self, view: AgentView<'_>, paths: &Paths) -> Vec<Trouble> {
         let warnings_of_seed = |seed: &Seed| {
             let is_late = view.now.since(seed.changed_at.max(self.joined_at)) >= SEED_TIMEOUT;
-            let is_settled = view.now.since(seed.added_at) >= SEED_TIMEOUT;
             // A cause that is not certain could be a mere delay or a lost datagram, so it is reported only late.
-            let is_due = move |cause: &Trouble| match cause {
-                Trouble::OldMemberBehindNat { .. } => is_settled,
-                _ => is_late || cause.is_certain(),
-            };
+            let is_due = move |cause: &Trouble| is_late || cause.is_certain();
             seed.failure_causes(view, paths).into_iter().filter(is_due)
         };
 

@@ -3,7 +3,8 @@
 
 use std::net::SocketAddr;
 
-use gossip_core::{Config, Instant, MemberTable, Node, SEEDS_MAX, Setup};
+use gossip_core::raw::{MemberTable, Setup};
+use gossip_core::{Config, Instant, Node, SEEDS_MAX};
 
 use super::FoundSeeds;
 use super::{ResolvedAddress, SeedBook};

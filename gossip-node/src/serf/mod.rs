@@ -71,8 +71,14 @@ pub struct Access {
     pub log: Option<Log>,
 }
 
+impl From<Option<&str>> for Access {
+    fn from(token: Option<&str>) -> Self {
+        Self { token: token.map(str::to_owned), ..Self::default() }
+    }
+}
+
 /// Serves Serf's RPC at `address`. Serf's programs look for it at 127.0.0.1:7373. A client has to know the token, if
-/// there is one (`serf members -rpc-auth=TOKEN`).
+/// there is one (`serf members -rpc-auth=TOKEN`). `access` is an optional token, or an [`Access`].
 ///
 /// ```no_run
 /// use gossip_node::{Agent, serf};
@@ -88,19 +94,8 @@ pub struct Access {
 ///
 /// # Errors
 /// [`Error::Config`] if the address cannot be used, or if other machines reach it and there is no token.
-pub async fn serve(agent: &Agent, address: SocketAddr, token: Option<&str>) -> Result<Server, Error> {
-    let access = Access {
-        token: token.map(str::to_owned),
-        ..Access::default()
-    };
-    serve_with(agent, address, access).await
-}
-
-/// Serves the RPC like [`serve`], with more control over what clients may do.
-///
-/// # Errors
-/// Fails in the same cases as [`serve`].
-pub async fn serve_with(agent: &Agent, address: SocketAddr, access: Access) -> Result<Server, Error> {
+pub async fn serve(agent: &Agent, address: SocketAddr, access: impl Into<Access>) -> Result<Server, Error> {
+    let access = access.into();
     let token = access.token.as_deref();
     let config_error = |reason: String| Error::config("serf_rpc", reason);
     if token == Some("") {

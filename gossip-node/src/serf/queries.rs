@@ -75,8 +75,8 @@ impl StartedQuery {
             let _ = match reply {
                 // A receipt only says that the member has received the query.
                 QueryReply::Receipt(from) => send("ack", from, Bytes::new()).await,
-                QueryReply::Answer(answer, _) if !self.is_ping => send("response", answer.who, answer.payload).await,
-                QueryReply::Answer(..) | QueryReply::Failure(_) => continue,
+                QueryReply::Answer(answer) if !self.is_ping => send("response", answer.who, answer.payload).await,
+                QueryReply::Answer(_) | QueryReply::Failure(_) => continue,
             };
         }
 

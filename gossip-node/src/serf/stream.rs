@@ -58,10 +58,9 @@ impl EventFilter {
 
 /// Converts an entry of the history into Serf's event. A gap becomes a log line about the missing events. Returns
 /// `None` for a direct message, because Serf has no such thing.
-///
-/// `time` is the event's Lamport time. `coalesce` allows handlers to skip the event for a later one of the same name.
-pub(super) fn to_stream_record(event: Event, Stamp { time, coalesce, .. }: Stamp) -> Option<StreamRecord> {
-    let Event { id, who, what, .. } = event;
+pub(super) fn to_stream_record(event: Event) -> Option<StreamRecord> {
+    let Event { id, who, stamp, what, .. } = event;
+    let Stamp { time, coalesce, .. } = stamp;
     Some(match what {
         EventKind::Member { change, address, tags } => {
             let (event, status) = match change {
@@ -97,8 +96,13 @@ mod tests {
 
     #[test]
     fn a_client_gets_the_kinds_and_names_that_it_asked_for() {
-        let line =
-            |what| to_stream_record(Event { id: 1, at: 0, who: "n1".to_owned(), what }, Stamp::default()).unwrap();
+        let line = |what| {
+            to_stream_record(Event {
+                who: "n1".to_owned(),
+                ..Event::without_sender(1, 0, what)
+            })
+            .unwrap()
+        };
         let address = "127.0.0.1:7400".parse().unwrap();
         let records = [
             line(EventKind::Event { name: "deploy".to_owned(), payload: "v2".into() }),

@@ -12,7 +12,7 @@ use super::log::LogMonitor;
 use super::messages::{StreamRecord, append_record};
 use super::stream::{EventFilter, to_stream_record};
 use crate::wall::WallClock;
-use crate::{Agent, Event, Events, Stamp};
+use crate::{Agent, Event, Events};
 
 /// The maximum number of streams of one client.
 const STREAMS_MAX: usize = 16;
@@ -62,7 +62,7 @@ impl Subscriptions {
             let from_the_start = Some(0);
             let mut events = agent.events(from_the_start);
             while let Some(event) = events.try_next() {
-                self.on_entry(&mut Vec::new(), event, events.details().stamp);
+                self.on_entry(&mut Vec::new(), event);
             }
             self.coalescer.advance(WallClock::System.now_ms());
             self.events = Some(events);
@@ -108,8 +108,7 @@ impl Subscriptions {
             return flush_after.map(|_| self.flush_coalesced());
         };
         let mut bytes = Vec::new();
-        let stamp = events.details().stamp;
-        self.on_entry(&mut bytes, first, stamp);
+        self.on_entry(&mut bytes, first);
         self.append_available(&mut bytes);
         Some(bytes)
     }
@@ -125,23 +124,22 @@ impl Subscriptions {
     fn append_available(&mut self, bytes: &mut Vec<u8>) {
         for _ in 1..BATCH_ENTRIES_MAX {
             let events = self.events.as_mut().filter(|_| bytes.len() < BATCH_BYTES_MAX);
-            let Some((event, stamp)) = events.and_then(|events| Some((events.try_next()?, events.details().stamp)))
-            else {
+            let Some(event) = events.and_then(Events::try_next) else {
                 return;
             };
-            self.on_entry(bytes, event, stamp);
+            self.on_entry(bytes, event);
         }
     }
 
     /// Appends the records that are due with this entry of the history. A user event whose sender allowed coalescing is
-    /// held back instead. `stamp` has the Lamport time, whereas `event.at` is a time on the wall clock.
-    fn on_entry(&mut self, bytes: &mut Vec<u8>, event: Event, stamp: Stamp) {
-        let at = event.at;
+    /// held back instead. The stamp has the Lamport time, whereas `at` is a time on the wall clock.
+    fn on_entry(&mut self, bytes: &mut Vec<u8>, event: Event) {
+        let Event { at, stamp, .. } = event;
         for released in self.coalescer.advance(at) {
             self.append_for_subscribers(bytes, &released);
         }
 
-        let Some(record) = to_stream_record(event, stamp) else {
+        let Some(record) = to_stream_record(event) else {
             return;
         };
         match &record {

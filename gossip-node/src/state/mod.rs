@@ -28,7 +28,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use gossip_core::{CommandError, Event, Instant, Request};
+use gossip_core::raw::Request;
+use gossip_core::{CommandError, Event, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::warnings::Trouble;
@@ -401,11 +402,8 @@ impl Driver {
 
     /// Returns true if no member is known to hold this agent's last state, although one could.
     pub(crate) fn is_state_at_risk(&self) -> bool {
-        // A member without the protocol's extensions runs an older release, which does not replicate state.
         let could_hold = |member: gossip_core::Member<'_, SocketAddr>| {
-            member.addr != self.node.local()
-                && member.state != gossip_core::MemberState::Left
-                && !self.node.lacks_extensions(&member.addr)
+            member.addr != self.node.local() && member.state != gossip_core::MemberState::Left
         };
         let is_alone = self.node.members().nth(1).is_none();
         !self.state.replicator.is_handed_over() && (is_alone || self.node.members().any(could_hold))

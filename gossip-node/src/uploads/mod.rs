@@ -9,11 +9,11 @@ mod store;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use gossip_core::NOT_AN_AGENT;
 
-use crate::calls::{Service, UPLOAD_AND_SEEN};
+use crate::calls::Service;
 use crate::history::EventKind;
 use crate::parts::{Part, PartReply, Transfer};
+use crate::versions::PeerKind;
 use crate::{Agent, Driver, Error, REQUEST_MAX};
 #[cfg(feature = "long-messages")]
 pub(crate) use store::UploadId;
@@ -142,22 +142,20 @@ impl Agent {
         // A member that takes no uploads is silent. It is asked beside the upload, so that others lose no round trip.
         let handle = self.handle.downgrade();
         let lacks_uploads = async {
-            match handle.capabilities(to).await {
-                Ok(capabilities) if capabilities & UPLOAD_AND_SEEN == 0 => capabilities,
-                _ => std::future::pending().await,
+            match handle.peer_kind(to).await {
+                Ok(PeerKind::CoreOnly) => Ok(()),
+                Err(error @ Error::OldMember(_)) => Err(error),
+                Ok(PeerKind::Agent) | Err(_) => std::future::pending().await,
             }
         };
 
-        let capabilities = tokio::select! {
+        tokio::select! {
             biased;
             result = send => return result,
-            capabilities = lacks_uploads => capabilities,
-        };
+            result = lacks_uploads => result?,
+        }
 
         let member = self.with(move |driver| driver.member_name(to)).await?;
-        if capabilities & NOT_AN_AGENT == 0 {
-            return Err(Error::OldMember(member));
-        }
         let reason = "it is built on gossip-core alone, and takes only what is sent in one datagram".to_owned();
         Err(Error::NotDelivered { member, reason })
     }

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::queries::INCOMING_QUERIES_MAX;
+use crate::versions::RELEASE_MIN;
 
 /// A problem that keeps an agent from joining its members or from working with them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,20 +53,8 @@ pub(crate) enum Trouble {
         seed: SocketAddr,
         member: SocketAddr,
     },
-    /// A peer sees this agent at another address than the advertised one, and its release is too old to handle address
-    /// translation.
-    OldPeerSeesOtherAddress {
-        by: SocketAddr,
-        seen: SocketAddr,
-    },
-    /// A seed leads to a member with another address, whose release is too old to handle address translation.
-    OldMemberBehindNat {
-        seed: SocketAddr,
-        member: SocketAddr,
-    },
-    /// A peer's datagrams cannot be decrypted, and its release is too old to tell whether the cause is another key or
-    /// address translation.
-    OldPeerUndecryptable(SocketAddr),
+    /// A peer speaks an older wire version, so its datagrams are refused.
+    OldPeer(SocketAddr),
     /// This agent has a public address and no encryption keys.
     Unprotected(SocketAddr),
     SameName {
@@ -116,7 +105,6 @@ impl Trouble {
                 | Self::SeedSourcePending
                 | Self::NotReached { .. }
                 | Self::Misadvertised { .. }
-                | Self::OldMemberBehindNat { .. }
         )
     }
 
@@ -137,15 +125,7 @@ impl Trouble {
                 format!("{by} does not reach this agent at its advertised address {advertised}")
             }
             Self::Misadvertised { seed, member } => format!("{seed} advertises {member}, which does not respond"),
-            Self::OldPeerSeesOtherAddress { by, seen } => {
-                format!("{by} runs an older release and sees this agent as {seen}")
-            }
-            Self::OldMemberBehindNat { seed, member } => {
-                format!("{seed} leads to {member}, which runs an older release")
-            }
-            Self::OldPeerUndecryptable(from) => {
-                format!("cannot decrypt datagrams of {from}, which runs an older release")
-            }
+            Self::OldPeer(from) => format!("{from} runs an older release"),
             Self::Unprotected(here) => format!("anybody who reaches {here} can join"),
             Self::SameName { name, members: [one, other] } => format!("{one} and {other} are both called {name}"),
             Self::OutOfContact(name) => format!("{} confirms no events, and may miss some", name.escape_debug()),
@@ -177,9 +157,7 @@ impl Trouble {
         let text = match self {
             Self::NoAnswer(_) => {
                 "is an agent there, with the same network and keyring, and is the UDP port open? \
-                 If that agent has --tls-certificate, this one needs it too. \
-                 (A node of release 0.1.0 must be upgraded, and so must one of release 0.1.1 if addresses are \
-                 translated on the way. Releases up to 0.1.3 all print 0.1.0: docs/compatibility.md tells them apart.)"
+                 If that agent has --tls-certificate, this one needs it too."
             }
             Self::Resolving(_) => "waiting for the name server",
             Self::SeedSourcePending => "waiting for the command or function that lists them",
@@ -196,15 +174,7 @@ impl Trouble {
                 seen.ip()
             ),
             Self::Misadvertised { .. } => "correct --advertise of that agent, or open its port",
-            Self::OldPeerSeesOtherAddress { .. } => {
-                "it cannot follow address translation: upgrade it, or correct --advertise"
-            }
-            Self::OldMemberBehindNat { .. } => {
-                "it cannot follow address translation: upgrade it, or join it at that address"
-            }
-            Self::OldPeerUndecryptable(_) => {
-                "upgrade it if addresses are translated on the way, or else compare the keys"
-            }
+            Self::OldPeer(_) => &format!("upgrade it to {RELEASE_MIN} or later"),
             Self::Unprotected(_) => "use --keyring",
             Self::SameName { .. } => "give each its own --name, unless one has just replaced the other",
             Self::OutOfContact(_) => "check the direct path to it, also for datagrams of datagram_max bytes",

@@ -256,12 +256,7 @@ async fn a_failure_to_join_names_its_cause() {
         let seeds = [seed.to_owned()];
         checks.spawn(async move {
             agent.check_joined().await.unwrap();
-            #[allow(deprecated, reason = "the superseded form must keep its error")]
-            let (plain, explained) = tokio::join!(agent.join(&seeds), agent.join_through(&seeds));
-            assert!(
-                matches!(plain, Err(Error::NoAnswer)),
-                "programs retry after this error: {plain:?}"
-            );
+            let explained = agent.join_through(&seeds).await;
             for error in [explained.unwrap_err(), agent.check_joined().await.unwrap_err()] {
                 assert!(error.to_string().contains(cause), "{cause}: {error}");
             }

@@ -38,8 +38,7 @@ async fn read_events(mut events: Events, count: u64) -> (BTreeSet<(String, u64)>
     while delivered.len() as u64 + gaps.iter().map(|(_, missed)| missed).sum::<u64>() < count {
         let event = next_line(&mut events).await.unwrap();
         match event.what {
-            #[allow(deprecated, reason = "the superseded form must keep working")]
-            EventKind::Event { .. } => assert!(delivered.insert((event.who, events.stamp().time))),
+            EventKind::Event { .. } => assert!(delivered.insert((event.who, event.stamp.time))),
             EventKind::Gap { missed } => gaps.push((event.who, missed.unwrap())),
             _ => {}
         }

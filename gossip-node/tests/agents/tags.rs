@@ -1,15 +1,9 @@
-//! Tests long tags, which do not fit into a member's gossiped metadata and have to be fetched from that member. Members
-//! of wire version 1 do not support them.
+//! Tests long tags, which do not fit into a member's gossiped metadata and have to be fetched from that member.
 
-use std::net::SocketAddr;
-use std::time::Duration;
-
-use gossip_core::{Command, Input, Instant, Node, Setup};
 use gossip_node::{Builder, Change, EventKind, Events, Tags};
 use test_support::until_async;
-use tokio::net::UdpSocket;
 
-use crate::{config, loopback, next_line, start_cluster};
+use crate::{config, next_line};
 
 /// Returns tags of the maximum size of 512 bytes. Each tag counts two bytes in addition to its key and value.
 fn long_tags(letter: &str) -> Tags {
@@ -27,35 +21,6 @@ async fn wait_for_tags(events: &mut Events, expected: &Tags) -> Change {
         {
             return change;
         }
-    }
-}
-
-/// Runs a member named `old` that speaks wire version 1.
-async fn run_old_member(seed: SocketAddr) {
-    let socket = UdpSocket::bind(loopback::unused_address()).await.unwrap();
-    let began = std::time::Instant::now();
-    let now = || Instant::ZERO + began.elapsed();
-    // The metadata are the length of the name, and the name.
-    let setup = Setup {
-        metadata: b"\x03old",
-        ..Setup::zeroed(socket.local_addr().unwrap())
-    };
-    let mut node = Node::new(now(), gossip_core::Config::local(), &setup).unwrap();
-    node.emulate_version_1();
-    node.handle(now(), Input::Command(Command::Join { seeds: vec![seed] }))
-        .unwrap();
-
-    let mut buffer = [0; 1400];
-    loop {
-        while let Some(transmit) = node.poll_transmit(now(), &mut buffer) {
-            socket.send_to(&buffer[..transmit.len], transmit.to).await.unwrap();
-        }
-
-        let input = match tokio::time::timeout(Duration::from_millis(10), socket.recv_from(&mut buffer)).await {
-            Ok(Ok((len, from))) => Input::Datagram { from, bytes: &buffer[..len] },
-            _ => Input::Timeout,
-        };
-        node.handle(now(), input).unwrap();
     }
 }
 
@@ -105,20 +70,4 @@ async fn long_tags_reach_members_and_newcomers_and_can_shrink_again() {
             assert_eq!(n2.tags, tags);
         }
     }
-}
-
-#[tokio::test]
-async fn long_tags_are_refused_with_the_name_of_an_old_member() {
-    // Each agent is paired with a reader of its history.
-    let agents = start_cluster(2).await;
-    tokio::spawn(run_old_member(agents[0].0.address()));
-    let agent = &agents[1].0;
-    until_async("it has joined", async || {
-        agent.members().await.unwrap().iter().any(|member| member.name == "old")
-    })
-    .await;
-
-    let error = agent.set_tags(long_tags("a")).await.unwrap_err().to_string();
-    assert!(error.contains("old runs an older release"), "{error}");
-    assert_eq!(agent.members().await.unwrap()[1].tags, Tags::new());
 }

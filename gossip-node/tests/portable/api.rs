@@ -87,10 +87,20 @@ async fn members_and_events_pass_through_serde() {
     let events: Vec<Event> = n1.events(Some(0)).take(2).collect().await;
     let json = serde_json::to_string(&events).unwrap();
     assert!(
-        json.ends_with(r#""who":"n1","what":{"event":{"name":"deploy","payload":[0,255]}}}]"#),
+        json.ends_with(r#""what":{"event":{"name":"deploy","payload":[0,255]}}}]"#),
         "{json}"
     );
     assert_eq!(serde_json::from_str::<Vec<Event>>(&json).unwrap(), events);
+}
+
+#[test]
+fn events_and_answers_that_were_serialised_without_a_sender_are_read() {
+    let event: Event =
+        serde_json::from_str(r#"{"id":7,"at":9,"who":"n1","what":{"message":{"payload":[1]}}}"#).unwrap();
+    assert_eq!((event.id, event.sender, event.stamp.time), (7, None, 0));
+
+    let answer: gossip_node::Answer = serde_json::from_str(r#"{"who":"n1","payload":[1]}"#).unwrap();
+    assert_eq!((&*answer.who, answer.sender.address.port()), ("n1", 0));
 }
 
 #[tokio::test(start_paused = true)]

@@ -163,24 +163,6 @@ async fn requests_wait_for_their_turn_and_leave_room_for_a_query() {
 }
 
 #[tokio::test(start_paused = true)]
-#[allow(deprecated, reason = "the superseded form must keep its limits")]
-async fn the_former_request_keeps_its_limits() {
-    let network = MemoryNetwork::seeded(1);
-    let [n1, n2] = start_cluster(&network, |builder| builder).await;
-    serve(&n2, MS(100));
-
-    let long = n1.request("n2", "len", [0; 2_000], S(1)).await;
-    assert!(matches!(long, Err(Error::Refused(CommandError::PayloadTooLong { .. }))));
-
-    let results = join_all((0..65).map(|_| n1.request("n2", "len", "", S(1)))).await;
-    let refused: Vec<_> = results.into_iter().filter_map(Result::err).collect();
-    assert!(matches!(
-        refused[..],
-        [Error::Refused(CommandError::TooManyQueries { max: 64 })]
-    ));
-}
-
-#[tokio::test(start_paused = true)]
 async fn long_requests_wait_for_memory_and_displace_no_event() {
     let network = MemoryNetwork::seeded(1);
     let [n1, n2] = start_cluster(&network, |builder| builder).await;
@@ -262,7 +244,7 @@ async fn a_long_request_to_a_crashed_member_is_known_not_to_have_run() {
 async fn a_relayed_message_crosses_a_cut_link_once() {
     let network = MemoryNetwork::seeded(1);
     let [n1, n2, _n3] = start_cluster(&network, |builder| builder).await;
-    let entries = n2.events(None).with_senders();
+    let entries = n2.events(None);
     network.cut(address(1), address(2));
     network.set_loss(0.03);
 

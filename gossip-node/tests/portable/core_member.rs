@@ -4,9 +4,11 @@
 
 use std::convert::Infallible;
 use std::future::poll_fn;
+use std::net::SocketAddr;
 
-use gossip_core::{Event, Node, frame};
-use gossip_node::{Agent, Error, EventKind, MemoryNetwork, Query, Transport as _};
+use gossip_core::raw::Request;
+use gossip_core::{Event, HELLO_QUESTION, Node, frame};
+use gossip_node::{Agent, Error, EventKind, MemoryNetwork, MemoryTransport, Query, Transport as _};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{S, address, builder};
@@ -25,10 +27,6 @@ async fn run_sensor(network: MemoryNetwork, greeting: Greeting) {
     let started = Instant::now();
     let now = || gossip_core::Instant::from(started.elapsed());
 
-    let fill_random = |bytes: &mut [u8]| {
-        bytes.copy_from_slice(b"fixed for a test");
-        Ok::<_, Infallible>(())
-    };
     let builder = Node::builder(address(2)).name("sensor").tag("room", "attic");
     let mut node = builder.start(now(), fill_random).unwrap();
     node.join(now(), [address(1)]).unwrap();
@@ -36,7 +34,6 @@ async fn run_sensor(network: MemoryNetwork, greeting: Greeting) {
         node.broadcast(now(), "awake", b"").unwrap();
     }
 
-    let mut buffer = [0; 2048];
     loop {
         while let Some(event) = node.poll_event() {
             match event {
@@ -56,17 +53,32 @@ async fn run_sensor(network: MemoryNetwork, greeting: Greeting) {
                 _ => {}
             }
         }
-        while let Some(transmit) = node.poll_transmit(now(), &mut buffer) {
-            socket.send(transmit.to, &buffer[..transmit.len]).unwrap();
-        }
-
-        let wait = node.poll_timeout().unwrap().since(now());
-        let receive = poll_fn(|context| socket.poll_receive(context, &mut buffer));
-        if let Ok(Ok((len, from))) = timeout(wait, receive).await {
-            node.handle_datagram(now(), from, &buffer[..len]);
-        }
-        node.handle_timeout(now());
+        exchange_datagrams(&mut node, &mut socket, now).await;
     }
+}
+
+fn fill_random(bytes: &mut [u8]) -> Result<(), Infallible> {
+    bytes.copy_from_slice(b"fixed for a test");
+    Ok(())
+}
+
+/// Sends the node's datagrams, and gives it the next datagram or timeout.
+async fn exchange_datagrams(
+    node: &mut Node<SocketAddr>,
+    socket: &mut MemoryTransport,
+    now: impl Fn() -> gossip_core::Instant,
+) {
+    let mut buffer = [0; 2048];
+    while let Some(transmit) = node.poll_transmit(now(), &mut buffer) {
+        socket.send(transmit.to, &buffer[..transmit.len]).unwrap();
+    }
+
+    let wait = node.poll_timeout().unwrap().since(now());
+    let receive = poll_fn(|context| socket.poll_receive(context, &mut buffer));
+    if let Ok(Ok((len, from))) = timeout(wait, receive).await {
+        node.handle_datagram(now(), from, &buffer[..len]);
+    }
+    node.handle_timeout(now());
 }
 
 async fn start_agent_and_sensor(network: &MemoryNetwork) -> Agent {
@@ -89,7 +101,7 @@ async fn they_exchange_names_tags_events_and_queries() {
     };
     assert_eq!((&*entry.who, entry.what), ("sensor", expected));
 
-    let mut replies = agent.query(Query::new("load")).await.unwrap().with_senders();
+    let mut replies = agent.query(Query::new("load")).await.unwrap();
     let reply = replies.next().await.unwrap();
     assert_eq!((reply.sender.address, reply.payload), (address(2), "load".into()));
     assert_eq!(agent.ask("sensor", "ping", "", S(1)).await.unwrap(), "ping");
@@ -112,6 +124,50 @@ async fn an_agent_does_not_wait_for_what_only_agents_can_do() {
     let (newcomer, _) = newcomer.join(address(2)).start().await.unwrap();
     newcomer.wait_until_synced(S(10)).await.unwrap();
     assert_eq!(newcomer.get_state("n1", "key").await.unwrap().unwrap(), "value");
+}
+
+/// Runs a member that responds to a hello as an agent of release 0.1.3 does.
+async fn run_old_agent(network: MemoryNetwork) {
+    let mut socket = network.bind(address(2)).unwrap();
+    let started = Instant::now();
+    let now = || gossip_core::Instant::from(started.elapsed());
+
+    let builder = Node::builder(address(2)).name("old");
+    let mut node = builder.start(now(), fill_random).unwrap();
+    node.request(now(), Request::ServeCalls).unwrap();
+    node.join(now(), [address(1)]).unwrap();
+
+    loop {
+        while let Some(event) = node.poll_event() {
+            if let Event::ServiceMessage { from, payload, .. } = event
+                && let Some([1, call_id @ ..]) = payload.strip_suffix(HELLO_QUESTION)
+            {
+                let capabilities = 0b011;
+                let payload = [&[0], call_id, &[capabilities]].concat().into();
+                node.request(now(), Request::SendService { to: from, payload }).unwrap();
+            }
+        }
+        exchange_datagrams(&mut node, &mut socket, now).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn work_with_an_agent_that_is_too_old_is_refused_with_its_name() {
+    let network = MemoryNetwork::seeded(1);
+    let (agent, _) = builder(&network, 1).start().await.unwrap();
+    tokio::spawn(run_old_agent(network.clone()));
+    sleep(S(2)).await;
+
+    for error in [
+        agent.wait_until_synced(S(10)).await.unwrap_err(),
+        agent.wait_until_seen(S(1)).await.unwrap_err(),
+        agent.ask("old", "ping", [0; 5_000], S(1)).await.unwrap_err(),
+    ] {
+        assert_eq!(
+            error.to_string(),
+            "old runs an older release: upgrade it to 0.1.4 or later"
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]

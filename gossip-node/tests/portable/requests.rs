@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::{MS, S, address, datagrams_sent, patterned_bytes, start_cluster};
 
-/// Spawns a task that serves queries. It answers `get` with as many bytes as the payload says, answers
-/// `fail` with an error, and ignores all others. The task ends when responding fails, and returns that error.
+/// Spawns a task that serves queries. It answers `get` with as many bytes as the payload says, and ignores all
+/// others. The task ends when responding fails, and returns that error.
 fn spawn_responder(agent: &Agent) -> JoinHandle<Error> {
     let agent = agent.clone();
     // With `None`, the stream has only what happens from now on.
@@ -28,8 +28,6 @@ fn spawn_responder(agent: &Agent) -> JoinHandle<Error> {
                     let len = str::from_utf8(&payload).unwrap().parse().unwrap();
                     agent.answer(event.id, patterned_bytes(len)).await
                 }
-                #[allow(deprecated, reason = "the superseded form must keep working")]
-                "fail" => agent.fail(event.id, "disk full").await,
                 _ => Ok(()),
             };
             if let Err(error) = result {
@@ -96,7 +94,12 @@ async fn a_request_gets_a_response_of_any_length_or_the_error() {
                 "{len} bytes"
             );
         }
-        let error = n1.ask(to, "fail", "", S(5)).await.unwrap_err();
+
+        // While this stream exists, it takes the requests instead of the responder.
+        let mut requests = if to == "n1" { n1.requests() } else { n2.requests() };
+        let fail = async { requests.next().await.unwrap().fail("disk full").await.unwrap() };
+        let (result, ()) = tokio::join!(n1.ask(to, "fail", "", S(5)), fail);
+        let error = result.unwrap_err();
         assert_eq!(error.to_string(), format!("the request failed at {to}: disk full"));
     }
 
@@ -124,10 +127,6 @@ async fn both_sides_learn_what_went_wrong() {
         server.await.unwrap(),
         Error::Refused(CommandError::PayloadTooLong { max: RESPONSE_MAX, .. })
     ));
-
-    let server = spawn_responder(&n2);
-    n1.query(Query::new("fail")).await.unwrap();
-    assert!(server.await.unwrap().to_string().contains("only a request can fail"));
 
     let server = spawn_responder(&n2);
     network.set_latency(MS(50));

@@ -12,7 +12,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use gossip_node::serf::{Access, Server, serve, serve_with};
+use gossip_node::serf::{Access, Server, serve};
 use gossip_node::{Agent, Builder, Config, EventKind, Events, State};
 use rmpv::Value;
 use test_support::{TIMEOUT, need, require, until};
@@ -55,7 +55,7 @@ impl SerfCluster {
             // Clients may manage the encryption keys, although the server has no token.
             let mut access = Access::default();
             access.keys_without_token = true;
-            let server = runtime.block_on(serve_with(&agent, ANY_LOCAL_PORT, access)).unwrap();
+            let server = runtime.block_on(serve(&agent, ANY_LOCAL_PORT, access)).unwrap();
             agents.push((agent, server));
         }
 

@@ -161,7 +161,7 @@ fn a_monitor_gets_the_log_from_its_level_on() {
     access.ignore_unknown = true;
     let server = cluster
         .runtime
-        .block_on(crate::serve_with(&cluster.agents[0].0, crate::ANY_LOCAL_PORT, access))
+        .block_on(crate::serve(&cluster.agents[0].0, crate::ANY_LOCAL_PORT, access))
         .unwrap();
     let mut client = RpcClient::connect_with_handshake(server.address());
 

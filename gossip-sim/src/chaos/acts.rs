@@ -9,10 +9,9 @@ use core::time::Duration;
 use std::net::SocketAddr;
 
 use gossip_core::names::with_name;
+use gossip_core::raw::Command;
 use gossip_core::wire::{Encoder, Item, Message, Rumor, RumorAttributes, Sender, Update};
-use gossip_core::{
-    Bytes, Claim, Command, Config, EventOptions, INCARNATION_MAX, Keyring, MemberState, Priority, QueryOptions,
-};
+use gossip_core::{Bytes, Claim, Config, EventOptions, INCARNATION_MAX, Keyring, MemberState, Priority, QueryOptions};
 use netem::Impairment;
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
 

@@ -9,14 +9,12 @@ mod kinds;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use event_log::compat;
+use event_log::plan::retired;
 use event_log::protocol::Protocol;
 use netem::spec::Span;
 use serde::{Deserialize, Serialize};
 
 use crate::addresses::NodeId;
-#[allow(deprecated)]
-pub use crate::compat::aliases::{Back, What};
 
 /// An `Events` act with at least this many events is reported as an overload.
 pub(super) const OVERLOAD_EVENTS_MIN: u32 = 200;
@@ -273,7 +271,7 @@ pub enum AfterCrash {
 /// The nodes that an act disturbs. While the act lasts, the checks of the protocol's properties do not count these
 /// nodes as healthy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Disturbed {
+pub(crate) enum Disturbed {
     /// No node is disturbed, so all properties must hold.
     Nobody,
     /// These nodes.
@@ -288,12 +286,11 @@ impl Plan {
     /// # Errors
     /// Returns the first problem and where it is.
     pub fn parse(text: &str) -> Result<Self, String> {
-        // A plan is refused if one of its settings asks for behaviour that has been removed.
-        if let Some((line, setting)) = compat::plan::first_removed(text) {
-            return Err(format!("line {line}: {}", setting.message()));
+        if let Some((line, key)) = retired::find(text).first() {
+            return Err(format!("line {line}: {}", key.message()));
         }
 
-        let plan: Self = compat::plan::from_str(text).map_err(|error| error.to_string())?;
+        let plan: Self = toml::from_str(text).map_err(|error| error.to_string())?;
         plan.check()?;
         Ok(plan)
     }
@@ -352,19 +349,19 @@ impl Plan {
 
     /// Returns the time at which an act ends, which is at the latest the end of the fault phase.
     #[must_use]
-    pub fn end_of(&self, act: &Act) -> Duration {
+    pub(crate) fn end_of(&self, act: &Act) -> Duration {
         (act.at.get() + act.lasts.get()).min(self.span.get())
     }
 
     /// Returns the drift of a node's clock in parts per million.
     #[must_use]
-    pub fn drift_of(&self, node: NodeId) -> i32 {
+    pub(crate) fn drift_of(&self, node: NodeId) -> i32 {
         repeating_entry(&self.drift_ppm, node).unwrap_or(0)
     }
 
     /// Returns the length of a node's initial metadata.
     #[must_use]
-    pub fn metadata_of(&self, node: NodeId) -> usize {
+    pub(crate) fn metadata_of(&self, node: NodeId) -> usize {
         repeating_entry(&self.metadata, node).map_or(0, usize::from)
     }
 }

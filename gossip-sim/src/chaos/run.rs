@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use gossip_core::{Bytes, Command, Config, Key, Keyring, QueryOptions};
+use gossip_core::raw::Command;
+use gossip_core::{Bytes, Config, Key, Keyring, QueryOptions};
 use netem::seed::child as child_seed;
 
 use super::acts::{self, ActStep};
@@ -481,7 +482,7 @@ impl<'a> ChaosRun<'a> {
             // The checkers must know the new configuration first, because the node already uses it for the datagrams
             // that it sends while it handles the command.
             self.suite()
-                .on_command(now, node, command, &Ok(gossip_core::Outcome::Done));
+                .on_command(now, node, command, &Ok(gossip_core::raw::Outcome::Done));
         }
 
         let outcome = self.cluster.command(node, command.clone());
@@ -511,7 +512,7 @@ impl Observer<SocketAddr> for ChaosObserver {
         now: Duration,
         local: gossip_core::Instant,
         node: NodeId,
-        input: &gossip_core::Input<'_, SocketAddr>,
+        input: &gossip_core::raw::Input<'_, SocketAddr>,
     ) {
         self.suite.on_input(now, local, node, input);
     }

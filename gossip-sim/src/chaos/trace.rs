@@ -4,7 +4,8 @@ use core::fmt;
 use core::time::Duration;
 use std::net::SocketAddr;
 
-use gossip_core::{ClusterTag, Command, Event, InputError, Key};
+use gossip_core::raw::{Command, InputError};
+use gossip_core::{ClusterTag, Event, Key};
 
 use crate::addresses::{Addresses as _, NodeId};
 use crate::datagram::describe;

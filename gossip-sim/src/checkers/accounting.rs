@@ -14,7 +14,8 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use gossip_core::{Command, Event, InputError, Outcome};
+use gossip_core::Event;
+use gossip_core::raw::{Command, InputError, Outcome};
 
 use super::spread::connected_since;
 use super::world::World;

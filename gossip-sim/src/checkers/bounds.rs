@@ -38,7 +38,7 @@ use gossip_core::{Config, Strategy};
 
 /// Bounds for one configuration.
 #[derive(Debug, Clone, Copy)]
-pub struct Bounds<'a> {
+pub(crate) struct Bounds<'a> {
     /// The configuration.
     pub config: &'a Config,
     /// Number of addresses that ever existed.
@@ -50,13 +50,13 @@ pub struct Bounds<'a> {
 impl Bounds<'_> {
     /// Returns P, the longest protocol period.
     #[must_use]
-    pub fn period(&self) -> Duration {
+    pub(crate) fn period(&self) -> Duration {
         with_drift(self.config.probe_interval * (u32::from(self.health) + 1))
     }
 
     /// Returns S, the longest suspicion.
     #[must_use]
-    pub fn suspicion(&self) -> Duration {
+    pub(crate) fn suspicion(&self) -> Duration {
         let log = libm::log10(self.members.max(1) as f64).max(1.0);
         let alpha = self.config.probe_interval * u32::from(self.config.suspicion_multiplier);
         let timeout_min = alpha.mul_f64(log).max(self.config.suspicion_min);
@@ -65,31 +65,31 @@ impl Bounds<'_> {
 
     /// Returns C, the time in which each member probes every other member.
     #[must_use]
-    pub fn cycle(&self) -> Duration {
+    pub(crate) fn cycle(&self) -> Duration {
         self.period() * (2 * self.peer_count() + 1)
     }
 
     /// Returns D, the time until a crash or departure is known.
     #[must_use]
-    pub fn detection(&self) -> Duration {
+    pub(crate) fn detection(&self) -> Duration {
         self.cycle() + self.period() * 5 + self.suspicion()
     }
 
     /// Returns E, the time until one member has what another member has.
     #[must_use]
-    pub fn spreading(&self) -> Duration {
+    pub(crate) fn spreading(&self) -> Duration {
         self.period() * 10 + with_drift(self.config.sync_interval * 4 + self.config.gossip_interval * 40)
     }
 
     /// Returns R, the time until a member has refuted its death at a peer that it considers alive.
     #[must_use]
-    pub fn refuting(&self) -> Duration {
+    pub(crate) fn refuting(&self) -> Duration {
         self.cycle() + self.spreading() * 2
     }
 
     /// Returns M, the time until two members meet that consider each other dead or unknown.
     #[must_use]
-    pub fn meeting(&self) -> Duration {
+    pub(crate) fn meeting(&self) -> Duration {
         self.period() * (256 + 128) + self.detection() * 4
     }
 
@@ -97,7 +97,7 @@ impl Bounds<'_> {
     /// response, and an attempt to contact a former member every fourth period, or more often if there are many. Under
     /// some strategies, nodes also send gossip calls without news.
     #[must_use]
-    pub fn idle_datagrams(&self) -> f64 {
+    pub(crate) fn idle_datagrams(&self) -> f64 {
         let calls_when_idle = match self.config.strategy {
             Strategy::Pull => true,
             Strategy::Push => false,

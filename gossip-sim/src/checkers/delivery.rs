@@ -10,7 +10,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gossip_core::{Bytes, Command, Event, EventId, InputError, Outcome};
+use gossip_core::raw::{Command, InputError, Outcome};
+use gossip_core::{Bytes, Event, EventId};
 
 use super::world::World;
 use super::{Checker, Start, Verdict, describe_event};

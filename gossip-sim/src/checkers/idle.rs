@@ -1,7 +1,7 @@
 //! Checks that a cluster without news is quiet, which shows that there is no livelock.
 //!
-//! *Promised* after the last news ([`World::set_idle`]), measured over 16 protocol periods or more: all members
-//! together send at most 1.5 times [`Bounds::idle_datagrams`](super::bounds::Bounds::idle_datagrams), plus a few
+//! *Promised* after the last news (`World::set_idle`), measured over 16 protocol periods or more: all members
+//! together send at most 1.5 times `Bounds::idle_datagrams`, plus a few
 //! datagrams. A ping is repeated every `probe_timeout` / `probe_pings` until the response arrives, so it counts as many
 //! times as that interval fits into a round trip. Permanent loss causes repetitions and indirect probes, so ten more
 //! datagrams are allowed for each lost datagram.
@@ -34,7 +34,7 @@ impl Idle {
 }
 
 /// The minimum duration of a measurement, in units of the longest protocol period.
-pub const PERIODS: u32 = 16;
+pub(crate) const PERIODS: u32 = 16;
 
 impl<A: Addresses> Checker<A> for Idle {
     fn name(&self) -> &'static str {

@@ -16,7 +16,8 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use gossip_core::{Command, Config, InputError, Outcome, Strategy};
+use gossip_core::raw::{Command, InputError, Outcome};
+use gossip_core::{Config, Strategy};
 
 use super::world::World;
 use super::{Checker, Nodes, Start, Verdict};

@@ -49,7 +49,8 @@ use core::fmt;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use gossip_core::{Command, Event, EventId, Input, InputError, Instant, Node, Outcome};
+use gossip_core::raw::{Command, Input, InputError, Outcome};
+use gossip_core::{Event, EventId, Instant, Node};
 
 pub use self::accuracy::Accuracy;
 pub use self::completeness::Completeness;
@@ -66,8 +67,6 @@ pub use self::refusals::Refusals;
 pub use self::spread::Spread;
 pub use self::world::World;
 use crate::addresses::{Addresses, NodeId};
-#[allow(deprecated)]
-pub use crate::compat::aliases::{Deaths, Detection};
 use crate::network::Fate;
 use crate::observe::{Handled, Lifecycle, Observer};
 
@@ -231,13 +230,13 @@ impl<A: Addresses + 'static> Suite<A> {
     }
 
     /// Advances the history to `now` and returns it, so that the caller can report what the suite cannot observe.
-    pub fn world_mut(&mut self, now: Duration) -> &mut World {
+    pub(crate) fn world_mut(&mut self, now: Duration) -> &mut World {
         self.world.set_now(now);
         &mut self.world
     }
 
     /// Reports a command of an application and its outcome.
-    pub fn on_command(
+    pub(crate) fn on_command(
         &mut self,
         now: Duration,
         node: NodeId,
@@ -262,7 +261,7 @@ impl<A: Addresses + 'static> Suite<A> {
     }
 
     /// Announces the state with which the node's next process starts. Without this call, a start counts as fresh.
-    pub fn starts_from(&mut self, node: NodeId, start: Start) {
+    pub(crate) fn starts_from(&mut self, node: NodeId, start: Start) {
         self.next_starts.insert(node, start);
     }
 

@@ -7,7 +7,8 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use gossip_core::{Command, Event, InputError, Outcome};
+use gossip_core::Event;
+use gossip_core::raw::{Command, InputError, Outcome};
 
 use super::world::World;
 use super::{Checker, Nodes, Verdict};

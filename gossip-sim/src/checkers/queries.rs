@@ -13,7 +13,8 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use gossip_core::{Bytes, Command, Event, EventId, InputError, Outcome};
+use gossip_core::raw::{Command, InputError, Outcome};
+use gossip_core::{Bytes, Event, EventId};
 
 use super::world::World;
 use super::{Checker, Nodes, Start, Verdict, describe_event};

@@ -13,7 +13,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use gossip_core::InputError;
+use gossip_core::raw::InputError;
 use gossip_core::wire::DecodeError;
 use gossip_core::wire::sealed::Seal;
 

@@ -21,7 +21,8 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use gossip_core::{Command, Event, EventId, InputError, Outcome, event_payload_max};
+use gossip_core::raw::{Command, InputError, Outcome};
+use gossip_core::{Event, EventId, event_payload_max};
 
 use super::world::World;
 use super::{Checker, Nodes, Start, Verdict, describe_event};

@@ -5,10 +5,9 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use gossip_core::raw::{Command, InputError, MemberTable, Outcome, Setup};
 use gossip_core::wire::{DecodeError, Encoder, Message, Sender};
-use gossip_core::{
-    Bytes, Command, Config, Event, EventId, InputError, MemberState, MemberTable, Node, Outcome, Setup, Via,
-};
+use gossip_core::{Bytes, Config, Event, EventId, MemberState, Node, Via};
 
 use super::bounds::Bounds;
 use super::*;

@@ -1,7 +1,7 @@
 //! The true history of all simulated hosts: their lives (runs of a process), their faults, and what each node has
 //! observed of the others.
 //!
-//! The checkers compare the nodes with this history. The test reports faults to it ([`World::disturb`]). A node
+//! The checkers compare the nodes with this history. The test reports faults to it (`World::disturb`). A node
 //! is *healthy* while it is up, is supposed to be a member, and neither it nor the whole network has a fault. The
 //! checkers' properties apply to healthy nodes, whatever happens to the other nodes.
 
@@ -12,12 +12,10 @@ use gossip_core::{Config, Event, MemberState};
 use super::Nodes;
 use super::bounds::Bounds;
 use crate::addresses::{Addresses, NodeId};
-#[allow(deprecated)]
-pub use crate::compat::aliases::{Belief, Truth};
 
 /// State of a member as a node reported it to its application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ObservedState {
+pub(crate) struct ObservedState {
     /// `None` if the member is unknown or forgotten.
     pub state: Option<MemberState>,
     /// Time of the last change.
@@ -29,7 +27,7 @@ pub struct ObservedState {
 impl ObservedState {
     /// Returns whether the member counts as live.
     #[must_use]
-    pub fn is_live(&self) -> bool {
+    pub(crate) fn is_live(&self) -> bool {
         self.state.is_some_and(MemberState::is_live)
     }
 }
@@ -104,7 +102,7 @@ impl World {
 
     /// Returns whether a host is up and is supposed to be a member.
     #[must_use]
-    pub fn is_member(&self, id: NodeId) -> bool {
+    pub(crate) fn is_member(&self, id: NodeId) -> bool {
         self.node(id).is_some_and(|host| host.up && host.member)
     }
 
@@ -115,7 +113,7 @@ impl World {
 
     /// Returns the time since which a member is healthy, or `None` if it is not.
     #[must_use]
-    pub fn healthy_since(&self, id: NodeId) -> Option<Duration> {
+    pub(crate) fn healthy_since(&self, id: NodeId) -> Option<Duration> {
         let host = self
             .node(id)
             .filter(|host| host.up && host.member && host.disturbances == 0)?;
@@ -125,7 +123,7 @@ impl World {
     /// Returns the time since which a host has had no fault, whether it is up or not. Returns `None` while it has a
     /// fault.
     #[must_use]
-    pub fn undisturbed_since(&self, id: NodeId) -> Option<Duration> {
+    pub(crate) fn undisturbed_since(&self, id: NodeId) -> Option<Duration> {
         self.node(id)
             .filter(|host| host.disturbances == 0)
             .map(|host| host.healthy_since)
@@ -133,14 +131,14 @@ impl World {
 
     /// Returns the state of the node `about` as the node `of` last reported it.
     #[must_use]
-    pub fn observed(&self, of: NodeId, about: NodeId) -> Option<&ObservedState> {
+    pub(crate) fn observed(&self, of: NodeId, about: NodeId) -> Option<&ObservedState> {
         self.node(of)?.observed.get(about as usize)
     }
 
     /// Returns the time bounds within which a node must detect failures and spread news, once its configuration is
     /// known.
     #[must_use]
-    pub fn bounds(&self, id: NodeId) -> Option<Bounds<'_>> {
+    pub(crate) fn bounds(&self, id: NodeId) -> Option<Bounds<'_>> {
         let host = self.node(id)?;
         Some(Bounds {
             config: host.config.as_ref()?,
@@ -151,37 +149,37 @@ impl World {
 
     /// Returns the time since which there have been no faults, arrivals or departures.
     #[must_use]
-    pub fn calm_since(&self) -> Option<Duration> {
+    pub(crate) fn calm_since(&self) -> Option<Duration> {
         self.calm_since
     }
 
     /// Returns the time since which all nodes agree, as the caller reported.
     #[must_use]
-    pub fn settled_since(&self) -> Option<Duration> {
+    pub(crate) fn settled_since(&self) -> Option<Duration> {
         self.settled_since
     }
 
     /// Returns the time since which there has been no news to spread, as the caller reported.
     #[must_use]
-    pub fn idle_since(&self) -> Option<Duration> {
+    pub(crate) fn idle_since(&self) -> Option<Duration> {
         self.idle_since
     }
 
     /// Reports that all faults, arrivals and departures are over (`true`), or that new ones begin (`false`). The time
     /// allowed for agreement, which includes detecting outstanding deaths, starts now.
-    pub fn set_calm(&mut self, calm: bool) {
+    pub(crate) fn set_calm(&mut self, calm: bool) {
         self.calm_since = calm.then_some(self.now);
         self.settled_since = None;
         self.idle_since = None;
     }
 
     /// Reports that all nodes agree from now on.
-    pub fn set_settled(&mut self) {
+    pub(crate) fn set_settled(&mut self) {
         self.settled_since = Some(self.now);
     }
 
     /// Reports that there is no more news to spread (`true`), or that there is news again (`false`).
-    pub fn set_idle(&mut self, idle: bool) {
+    pub(crate) fn set_idle(&mut self, idle: bool) {
         self.idle_since = idle.then_some(self.now);
     }
 
@@ -226,12 +224,12 @@ impl World {
     }
 
     /// Reports a new fault of a host.
-    pub fn disturb(&mut self, id: NodeId) {
+    pub(crate) fn disturb(&mut self, id: NodeId) {
         self.host_mut(id).disturbances += 1;
     }
 
     /// Reports the end of one fault of a host.
-    pub fn relieve(&mut self, id: NodeId) {
+    pub(crate) fn relieve(&mut self, id: NodeId) {
         let now = self.now;
         let host = self.host_mut(id);
         host.disturbances = host.disturbances.saturating_sub(1);
@@ -241,12 +239,12 @@ impl World {
     }
 
     /// Reports a fault of the whole network.
-    pub fn disturb_all(&mut self) {
+    pub(crate) fn disturb_all(&mut self) {
         self.network_faults += 1;
     }
 
     /// Reports the end of a fault of the whole network.
-    pub fn relieve_all(&mut self) {
+    pub(crate) fn relieve_all(&mut self) {
         self.network_faults = self.network_faults.saturating_sub(1);
         if self.network_faults == 0 {
             let now = self.now;
@@ -279,7 +277,7 @@ impl World {
 
     /// Reports that the process `id` uses the address of the host `of`. Such a twin never counts as a member or as
     /// healthy.
-    pub fn set_twin(&mut self, id: NodeId, of: NodeId) {
+    pub(crate) fn set_twin(&mut self, id: NodeId, of: NodeId) {
         self.host_mut(id).address = of;
         self.disturb(id);
     }

@@ -4,7 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use gossip_core::{Bytes, Command, EventId, EventOptions, Node, Outcome};
+use gossip_core::raw::{Command, Outcome};
+use gossip_core::{Bytes, EventId, EventOptions, Node};
 
 use super::Cluster;
 use crate::addresses::{Addresses, NodeId};

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use netem::spec::Loss;
-use netem::{Burst, Endpoint, Impairment, Netem};
+use netem::{Endpoint, Impairment, Netem};
 
 use super::run::SimEvent;
 use super::{Cluster, nanos};
@@ -81,11 +80,6 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.start_netem_fault(id, fault, |netem, now| netem.impair(now, fault, impairment));
     }
 
-    /// Applies a loss that comes in bursts, as [`impair`](Self::impair) applies other faults.
-    pub fn impair_in_bursts(&mut self, id: NodeId, fault: u32, loss: Loss, burst: Burst) {
-        self.start_netem_fault(id, fault, |netem, now| netem.impair_in_bursts(now, fault, loss, burst));
-    }
-
     /// Applies a fault from an experiment's plan, as [`impair`](Self::impair) does.
     pub(crate) fn start_fault(&mut self, id: NodeId, fault: u32, model: &netem::Fault<Endpoint>) {
         self.start_netem_fault(id, fault, |netem, now| netem.start(now, fault, model));
@@ -118,7 +112,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     }
 
     /// Ends all faults that [`impair`](Self::impair) applied to a host.
-    pub fn heal(&mut self, id: NodeId) {
+    pub(crate) fn heal(&mut self, id: NodeId) {
         if let Some(netem) = self
             .host_mut(id)
             .faults

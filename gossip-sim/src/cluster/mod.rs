@@ -126,8 +126,6 @@ pub struct Cluster<A: Addresses = SocketAddr, O = ()> {
     twins: BTreeMap<NodeId, (NodeId, bool)>,
     /// The configuration of the host that was started last. Hosts with an equal configuration share this allocation.
     last_config: Option<Arc<Config>>,
-    /// True if each node that starts behaves like one of release 0.1.3.
-    starts_nodes_as_0_1_3: bool,
     network: Network,
     time_per_byte: Duration,
     seeds: NetworkSeeds,
@@ -159,7 +157,6 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             hosts: Vec::new(),
             twins: BTreeMap::new(),
             last_config: None,
-            starts_nodes_as_0_1_3: false,
             network: Network::default(),
             time_per_byte: Duration::ZERO,
             seeds: NetworkSeeds::new(seed),
@@ -251,12 +248,6 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Returns the observer mutably.
     pub fn observer_mut(&mut self) -> &mut O {
         &mut self.observer
-    }
-
-    /// Ends the run and returns the observer.
-    #[must_use]
-    pub fn into_observer(self) -> O {
-        self.observer
     }
 
     /// Returns the counts so far.

@@ -2,7 +2,7 @@
 //! The responses are sent where a node's events are handled, in `wire.rs`.
 
 use event_log::plan::{Requests, Traffic};
-use gossip_core::Command;
+use gossip_core::raw::Command;
 
 use super::Cluster;
 use super::run::SimEvent;

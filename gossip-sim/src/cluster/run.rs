@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use gossip_core::Input;
+use gossip_core::raw::Input;
 
 use super::{Cluster, nanos};
 use crate::addresses::{Addresses, NodeId};

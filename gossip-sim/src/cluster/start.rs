@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip_core::{Command, CommandError, Config, Input, InputError, MemberTable, Node, RestoreError, Setup, Snapshot};
+use gossip_core::raw::{Command, Input, InputError, MemberTable, Setup};
+use gossip_core::{CommandError, Config, Node, RestoreError, Snapshot};
 
 use super::Cluster;
 use crate::addresses::{Addresses, HOSTS_MAX, NodeId};
@@ -245,10 +246,6 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         host.timeout_at = u64::MAX;
         host.is_up = true;
         host.has_left = false;
-
-        if self.starts_nodes_as_0_1_3 {
-            self.emulate_0_1_3(id);
-        }
         Ok(())
     }
 
@@ -345,7 +342,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     ///
     /// # Errors
     /// As [`command`](Self::command).
-    pub fn request(&mut self, id: NodeId, request: gossip_core::Request<A>) -> Result<(), CommandError> {
+    pub fn request(&mut self, id: NodeId, request: gossip_core::raw::Request<A>) -> Result<(), CommandError> {
         if !self.is_up(id) {
             return Err(CommandError::Left);
         }
@@ -355,35 +352,6 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let result = node.request(now, request);
         self.drain_outputs(id);
         result
-    }
-
-    /// Makes a node that was just started behave like a node of wire version 1.
-    #[doc(hidden)]
-    pub fn emulate_version_1(&mut self, id: NodeId) {
-        if let Some(node) = &mut self.host_mut(id).node {
-            node.emulate_version_1();
-        }
-    }
-
-    /// Makes a node that was just started behave like a node of release 0.1.2.
-    #[doc(hidden)]
-    pub fn emulate_a4a1164(&mut self, id: NodeId) {
-        if let Some(node) = &mut self.host_mut(id).node {
-            node.emulate_a4a1164();
-        }
-    }
-
-    /// Makes a node that was just started behave like a node of release 0.1.3.
-    #[doc(hidden)]
-    pub fn emulate_0_1_3(&mut self, id: NodeId) {
-        if let Some(node) = &mut self.host_mut(id).node {
-            node.emulate_0_1_3();
-        }
-    }
-
-    /// Makes every node that starts or restarts from now on behave like a node of release 0.1.3.
-    pub(crate) fn start_nodes_as_0_1_3(&mut self) {
-        self.starts_nodes_as_0_1_3 = true;
     }
 
     /// Hands a datagram directly to a node, bypassing the network and the faults of its host.

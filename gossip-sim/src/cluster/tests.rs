@@ -4,7 +4,8 @@
 
 use std::time::Duration;
 
-use gossip_core::{Bytes, ClusterTag, Command, Config, Event, EventId, Input, Instant, MemberState};
+use gossip_core::raw::{Command, Input};
+use gossip_core::{Bytes, ClusterTag, Config, Event, EventId, Instant, MemberState};
 use netem::Impairment;
 use netem::spec::{Direction, DropNext, Loss, Probability, Sleep, Span};
 

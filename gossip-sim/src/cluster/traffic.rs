@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use gossip_core::{Bytes, Command};
+use gossip_core::Bytes;
+use gossip_core::raw::Command;
 
 use super::run::SimEvent;
 use super::{Cluster, nanos};

@@ -4,7 +4,8 @@
 
 use std::time::Duration;
 
-use gossip_core::{Command, Event, Input, Transmit};
+use gossip_core::raw::{Command, Input};
+use gossip_core::{Event, Transmit};
 use netem::Endpoint;
 use netem::spec::Direction;
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use event_log::plan::{ExtendedPlan, RunKey};
+use event_log::plan::{Plan, RunKey};
 use gossip_sim::run::Show;
 use gossip_sim::run::measure::{Measured, Rates, measure};
 
@@ -48,14 +48,14 @@ pub(crate) fn run(arguments: &CostArguments) -> Result<ExitCode, String> {
     let mut checked = Vec::new();
     for path in &arguments.plans {
         let plan = plans::load(path)?;
-        if plan.extensions.repeat < 3 {
+        if plan.repeat < 3 {
             return Err(format!(
                 "{}: an interval needs three clusters or more: write repeat = 5",
                 path.display()
             ));
         }
         // `idle` is the time before a run's first event, in which the idle traffic is measured.
-        if plan.extensions.idle.get().is_zero() {
+        if plan.events.idle.get().is_zero() {
             return Err(format!(
                 "{}: idle traffic cannot be measured in no time: remove `idle`",
                 path.display()
@@ -67,14 +67,14 @@ pub(crate) fn run(arguments: &CostArguments) -> Result<ExitCode, String> {
 
     let mut rows = vec![output::header_row(HEADER)];
     for (index, (threads, plan)) in checked.iter().enumerate() {
-        output::note(&format!("plan {} of {}: {}", index + 1, checked.len(), plan.name()));
+        output::note(&format!("plan {} of {}: {}", index + 1, checked.len(), plan.name));
         let reduce = |measured: Measured| ClusterCost {
             all_know_ms: measured.all_know_ms(),
             idle: measured.idle.unwrap_or_default(),
             busy: measured.busy,
         };
         let progress = Show::Yes;
-        let runs = measure(plan, *threads, progress, reduce).map_err(|error| format!("{}: {error}", plan.name()))?;
+        let runs = measure(plan, *threads, progress, reduce).map_err(|error| format!("{}: {error}", plan.name))?;
 
         for (first, _) in runs.iter().filter(|(run, _)| run.repetition == 0) {
             let clusters: Vec<&ClusterCost> = runs
@@ -96,7 +96,7 @@ pub(crate) fn run(arguments: &CostArguments) -> Result<ExitCode, String> {
 }
 
 /// Returns the table's row for one size and setting, from the clusters that ran it.
-fn table_row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&ClusterCost]) -> Vec<String> {
+fn table_row(plan: &Plan, key: &RunKey, clusters: &[&ClusterCost]) -> Vec<String> {
     let mean = |metric: fn(&ClusterCost) -> f64| {
         let samples: Vec<f64> = clusters.iter().map(|cluster| metric(cluster)).collect();
         Estimate::mean(&samples)
@@ -125,7 +125,7 @@ fn table_row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&ClusterCost]) -> Ve
     let values = [time.value, low.max(0.0), high, slowest]
         .into_iter()
         .chain(traffic.map(|metric| mean(metric).value));
-    let names = [plan.name().to_owned(), total_loss(plan, &key.setting).to_string()].into_iter();
+    let names = [plan.name.to_owned(), total_loss(plan, &key.setting).to_string()].into_iter();
     names
         .chain(values.map(|value| format!("{value:.2}")))
         .chain([key.size.to_string(), key.setting.clone()])
@@ -134,12 +134,11 @@ fn table_row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&ClusterCost]) -> Ve
 
 /// Returns the probability that a datagram is lost in the network, or by the fault that a sweep of `loss` adds.
 /// A *sweep* varies one parameter of a plan, and each of its values is a *point*.
-fn total_loss(plan: &ExtendedPlan, setting: &str) -> f64 {
-    let definition = plan.plan.setting(setting).expect("a setting of the plan");
-    let network_loss = plan.plan.network_of(definition).loss.value();
+fn total_loss(plan: &Plan, setting: &str) -> f64 {
+    let network_loss = plan.network_of(setting).loss.value();
     let point = plan
         .sweep_point(setting)
-        .filter(|_| plan.extensions.sweep.as_deref() == Some("loss"));
+        .filter(|_| plan.swept_key.as_deref() == Some("loss"));
     let Some(percent) = point.and_then(|point| point.number) else {
         return network_loss;
     };

@@ -5,11 +5,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use event_log::plan::ExtendedPlan;
+use event_log::plan::Plan;
 use event_log::protocol::{Fanout, FanoutLaw};
 use gossip_sim::run::Show;
 use gossip_sim::run::measure::measure;
-use netem::spec::Span;
 
 use super::estimate::median;
 use super::{output, plans};
@@ -112,15 +111,15 @@ pub(crate) fn run(arguments: &FanoutsArguments) -> Result<ExitCode, String> {
 }
 
 /// Returns the fan-out of the first setting of `source`, followed by the two rivals, without repetitions.
-fn compared_fanouts(source: &ExtendedPlan) -> Result<Vec<Fanout>, String> {
-    let setting = &source.settings()[0].name;
-    if source.program(setting).is_some() {
+fn compared_fanouts(source: &Plan) -> Result<Vec<Fanout>, String> {
+    let setting = &source.settings[0].name;
+    if source.program_of(setting).is_some() {
         return Err(format!(
             "the first setting, {setting:?}, runs a program, whose fan-out is unknown: give a plan that runs Hearsay"
         ));
     }
 
-    let own = source.protocol(setting).config()?.fanout;
+    let own = source.protocol_of(setting).config()?.fanout;
     let rivals = [CONSTANT_RIVAL, Fanout::Growing];
     Ok([own]
         .into_iter()
@@ -130,21 +129,19 @@ fn compared_fanouts(source: &ExtendedPlan) -> Result<Vec<Fanout>, String> {
 
 /// Returns a plan that runs the protocol and the network of the first setting of `source` with `fanout` on `size`
 /// nodes. The seeds do not depend on the fan-out, so that less of a difference between fan-outs is chance.
-fn variant_plan(source: &ExtendedPlan, fanout: Fanout, size: u32) -> Result<ExtendedPlan, String> {
+fn variant_plan(source: &Plan, fanout: Fanout, size: u32) -> Result<Plan, String> {
     let text = format!("cluster.sizes = [{size}]{COMMON_KEYS}");
-    let mut variant = ExtendedPlan::parse("fanouts", &text).map_err(|error| error.to_string())?;
+    let mut variant = Plan::parse("fanouts", &text).map_err(|error| error.to_string())?;
 
-    let setting = &source.settings()[0];
-    variant.plan.protocol = source.protocol(&setting.name).clone();
-    variant.plan.protocol.fanout = Some(FanoutLaw(fanout));
-    variant.plan.events.limit = source.events().limit;
-    variant.plan.events.payload_bytes = source.payload_bytes(&setting.name);
+    let setting = &source.settings[0];
+    variant.protocol = source.protocol_of(&setting.name).clone();
+    variant.protocol.fanout = Some(FanoutLaw(fanout));
+    variant.events.limit = source.events.limit;
+    variant.events.payload_bytes = source.payload_bytes_of(&setting.name);
 
-    *variant.network_mut() = source.as_released().network(setting);
-    variant.extensions.time_per_byte =
-        Span::new(source.time_per_byte(&setting.name)).map_err(|error| error.to_string())?;
+    variant.network = Some(source.network_of(&setting.name).into_owned());
 
-    variant.set_root_seed(netem::seed::child(source.root_seed(), "fanouts"));
-    variant.extensions.repeat = (NODES_PER_SIZE / size).clamp(CLUSTERS_MIN, CLUSTERS_MAX);
+    variant.seed = netem::seed::child(source.seed, "fanouts");
+    variant.repeat = (NODES_PER_SIZE / size).clamp(CLUSTERS_MIN, CLUSTERS_MAX);
     Ok(variant)
 }

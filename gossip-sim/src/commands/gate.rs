@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use event_log::plan::ExtendedPlan;
-use gossip_sim::gate::{Measurement, SEEDS, Table, check_rows, keys_of, read_table, table_of};
+use event_log::plan::Plan;
+use gossip_sim::gate::{Measurement, SEEDS, Table, check_rows, keys_of, table_of};
 use gossip_sim::run::Show;
 
 use super::{output, plans};
@@ -52,7 +52,7 @@ pub(crate) fn run(arguments: &GateArguments) -> ExitCode {
 fn find_regressions(arguments: &GateArguments) -> Result<Vec<String>, String> {
     let plan = plans::load(&arguments.plan)?;
     let path = arguments.table.clone().unwrap_or_else(|| table_of(&arguments.plan));
-    output::check_not_input(&path, &ExtendedPlan::inputs(&arguments.plan)?, "--table")?;
+    output::check_not_input(&path, &Plan::inputs(&arguments.plan)?, "--table")?;
     let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
 
     // The table is checked first, so that a problem with it shows before the simulation runs.
@@ -98,7 +98,7 @@ fn find_regressions(arguments: &GateArguments) -> Result<Vec<String>, String> {
         return Ok(verdict.worse);
     }
 
-    if path.exists() && !event_log::file::read(&path).is_ok_and(|bytes| read_table(&bytes).is_ok()) {
+    if path.exists() && !event_log::file::read(&path).is_ok_and(|bytes| Table::read(&bytes).is_ok()) {
         let backup = gossip_node::set_aside(&path).map_err(|error| with_path(&error))?;
         output::warn(&format!(
             "the old table is unreadable: set aside as {}",

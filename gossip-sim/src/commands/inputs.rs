@@ -13,15 +13,15 @@ use std::time::Duration;
 use clap::Args;
 use gossip_core::Key;
 use gossip_core::recording::Reader;
-use gossip_sim::compat::listing;
 use gossip_sim::inputs::recordings;
-use gossip_sim::inputs::replay::{End, play_whole};
+use gossip_sim::inputs::replay::{End, play};
 use gossip_sim::inputs::show::Trace;
+use gossip_sim::inputs::version_1;
 use netem::spec::Span;
 
 /// Gives the recorded inputs of a node (`hearsay-node --record`) to a new one, and compares the outputs. Ends with 0 if
-/// all are equal, else with 1. Recordings of format version 1 are only listed and counted. Those of version 2 may
-/// differ without failing.
+/// all are equal, else with 1. Recordings of format version 1 are only listed and counted. Those of other earlier
+/// releases may differ without failing.
 #[derive(Debug, Args)]
 pub(crate) struct InputsArguments {
     /// A recording, a folder of recordings, or a result folder.
@@ -56,7 +56,7 @@ pub(crate) fn run(arguments: &InputsArguments) -> Result<ExitCode, String> {
     let mut all_equal = true;
     for path in &paths {
         let replayed = replay_recording(arguments, path, &keys, &mut out);
-        all_equal &= matches!(replayed, Ok(end) if end != Some(End::Different));
+        all_equal &= matches!(replayed, Ok(end) if !matches!(end, Some(End::Different { .. })));
         if let Err(error) = replayed {
             // The error is printed and the loop continues, so that one damaged file does not hide the results of the
             // others.
@@ -88,22 +88,19 @@ fn replay_recording(
     let between = (arguments.from.get(), arguments.to.map_or(Duration::MAX, Span::get));
     let members_at = arguments.members.map(Span::get);
 
-    if listing::is_version_1(&bytes) {
+    if version_1::is_version_1(&bytes) {
         let name = path.display().to_string();
         let trace = arguments.trace.then_some(between);
-        listing::list(&name, &bytes, trace, members_at, out).map_err(|error| error.to_string())?;
+        version_1::list(&name, &bytes, trace, members_at, out).map_err(|error| error.to_string())?;
         return Ok(None);
     }
 
     let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| error.to_string())?;
-    // The reader adds a label to the recordings of releases 0.1.2 and 0.1.3. That label is not in the file, so it is
-    // not printed.
-    let added_labels = [gossip_core::recording::A4A1164, gossip_core::recording::PROTOCOL_0_1_3];
-    let stored_labels = birth
+    let labels: Vec<String> = birth
         .labels
         .iter()
-        .filter(|(name, value)| !added_labels.contains(&(&**name, &**value)));
-    let labels: Vec<String> = stored_labels.map(|(name, value)| format!("{name} {value}")).collect();
+        .map(|(name, value)| format!("{name} {value}"))
+        .collect();
     let _ = writeln!(
         out,
         "{}: {}, seed {:#018x}",
@@ -117,7 +114,7 @@ fn replay_recording(
 
     let is_from_earlier_release = recording.is_older();
     let played = if arguments.trace {
-        play_whole(
+        play(
             &birth,
             recording,
             keys,
@@ -125,21 +122,14 @@ fn replay_recording(
         )
     } else {
         // `()` is the observer that prints nothing.
-        play_whole(&birth, recording, keys, &mut ())
+        play(&birth, recording, keys, &mut ())
     };
-    let (played, difference) = played.map_err(|error| error.to_string())?;
+    let played = played.map_err(|error| error.to_string())?;
 
-    let is_irreproducible = is_from_earlier_release && played.end == End::Different;
+    let is_irreproducible = is_from_earlier_release && matches!(played.end, End::Different { .. });
     let end = (!is_irreproducible).then_some(played.end);
     let older_verdict = "read whole, but the replay differs: an earlier release recorded it, with another protocol";
-    let verdict = match (end, difference) {
-        (None, _) => older_verdict.to_owned(),
-        (_, Some(first)) => {
-            let seconds = first.at.since(birth.at).as_secs_f64();
-            format!("DIFFERENT outputs, first after input {} at {seconds:.6} s", first.input)
-        }
-        (Some(end), None) => end.to_string(),
-    };
+    let verdict = end.map_or_else(|| older_verdict.to_owned(), |end| end.to_string());
 
     let _ = writeln!(
         out,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use event_log::folder::RECORDS;
-use event_log::read::extended_manifest_of;
+use event_log::read::manifest_of;
 use gossip_sim::inputs::latency::{Collected, Measured, quantiles};
 use gossip_sim::inputs::recordings;
 use netem::spec::Span;
@@ -77,15 +77,15 @@ pub(crate) fn run(arguments: &LatencyArguments) -> Result<ExitCode, String> {
 fn refuse_drifting_clocks(path: &Path) -> Result<(), String> {
     // The path is a result, its folder of recordings, or one of these recordings.
     let mut logs = path.ancestors().take(3).map(|folder| folder.join(RECORDS));
-    let Some(header) = logs.find_map(|log| extended_manifest_of(&log).ok()) else {
+    let Some(manifest) = logs.find_map(|log| manifest_of(&log).ok()) else {
         return Ok(());
     };
 
-    let plan = &header.manifest.plan;
+    let plan = &manifest.plan;
     if plan
         .settings
         .iter()
-        .any(|setting| plan.network_of(setting).drift_ppm > 0)
+        .any(|setting| plan.network_of(&setting.name).drift_ppm > 0)
     {
         return Err(format!(
             "{}: the clocks of its nodes drifted, so their times cannot be compared: record without drift_ppm",

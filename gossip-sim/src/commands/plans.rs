@@ -1,14 +1,13 @@
 //! Loads the plan of an experiment for the simulator, from a plan file or from the result folder of an earlier run.
-//! Several `gossip-sim` commands share these functions. `ExtendedPlan::as_released` gives the part of a plan that the
-//! released type `Plan` can hold.
+//! Several `gossip-sim` commands share these functions.
 
 use std::path::Path;
 use std::time::Duration;
 
 use event_log::folder::RECORDS;
 use event_log::plan::network::{Latency, Network};
-use event_log::plan::{Backend, ExtendedPlan, Run};
-use event_log::read::extended_manifest_of;
+use event_log::plan::{Backend, Plan, Run, Setting};
+use event_log::read::manifest_of;
 use netem::spec::Span;
 
 use super::output;
@@ -17,9 +16,8 @@ use super::output;
 const SAME_MACHINE_LATENCY: Duration = Duration::from_micros(100);
 
 /// Reads a plan file, checks that the simulator can run it, and prints its warnings.
-pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
-    let plan = ExtendedPlan::load(path).map_err(|error| error.to_string())?;
-    event_log::compat::plan::warn(path);
+pub(crate) fn load(path: &Path) -> Result<Plan, String> {
+    let plan = Plan::load(path).map_err(|error| error.to_string())?;
     // Warn of names that a spreadsheet would take for formulas.
     plan.warn_of_formula_names(path);
     plan.check_backend(path, Backend::Sim)
@@ -30,11 +28,10 @@ pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
         .chain(plan.describe_edge_files())
         .for_each(|line| output::note(&line));
     let networks = plan
-        .plan
         .settings
         .iter()
         .filter_map(|setting| setting.network.as_ref())
-        .chain(&plan.as_released().network);
+        .chain(&plan.network);
     if let Some(warning) = networks.filter_map(Network::warning).next() {
         output::warn(&format!("{}: {warning}", path.display()));
     }
@@ -44,25 +41,24 @@ pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
 /// Returns the plan of a result folder, with the seed that the result used. If the result is from real nodes that
 /// emulated no network, the plan gets the latency within one machine. Fails if the simulator cannot run the result's
 /// nodes.
-pub(crate) fn load_from_result(folder: &Path) -> Result<ExtendedPlan, String> {
+pub(crate) fn load_from_result(folder: &Path) -> Result<Plan, String> {
     let log = folder.join(RECORDS);
-    let header = extended_manifest_of(&log).map_err(|error| error.to_string())?;
+    let manifest = manifest_of(&log).map_err(|error| error.to_string())?;
 
     let refuse = |reason: String| Err(format!("{}: {reason}", folder.display()));
-    let mut plan = header.plan();
-    if !plan.application().is_empty() {
-        let application = plan.application().join(" ");
+    let mut plan = manifest.plan;
+    if !plan.application.is_empty() {
+        let application = plan.application.join(" ");
         return refuse(format!(
             "its nodes ran the application `{application}`, which cannot run in virtual time"
         ));
     }
-    // `removed` lists the options of the plan that ask for behaviour that this release no longer has.
-    if let Some(removed) = event_log::compat::manifest::removed(plan.as_released()) {
+    if let Some(removed) = plan.removed_behaviour() {
         return refuse(format!(
             "it was made with {removed}, which this version cannot simulate"
         ));
     }
-    if let Some(program) = &header.node_program {
+    if let Some(program) = &manifest.node_program {
         return refuse(format!(
             "its nodes were {}, and the simulator runs only Hearsay's",
             program.name
@@ -70,16 +66,17 @@ pub(crate) fn load_from_result(folder: &Path) -> Result<ExtendedPlan, String> {
     }
 
     // A result does not contain the files of its programs.
-    plan.remove_program_settings();
-    if plan.settings().is_empty() {
+    let runs_hearsay = |setting: &&Setting| plan.program_of(&setting.name).is_none();
+    plan.settings = plan.settings.iter().filter(runs_hearsay).cloned().collect();
+    if plan.settings.is_empty() {
         return refuse("its nodes ran a program, whose files are not in the result: name its plan instead".to_owned());
     }
     if is_serf_log(&log) {
         return refuse("its nodes were Serf agents, and the simulator runs only Hearsay's".to_owned());
     }
 
-    plan.set_root_seed(header.manifest.seed);
-    if header.manifest.backend != Backend::Sim && plan.as_released().network.is_none() {
+    plan.seed = manifest.seed;
+    if manifest.backend != Backend::Sim && plan.network.is_none() {
         set_latency(&mut plan, Span::new(SAME_MACHINE_LATENCY).expect("less than a day"));
     }
     Ok(plan)
@@ -107,22 +104,22 @@ fn is_serf_log(log: &Path) -> bool {
 }
 
 /// Sets the latency of the settings that have no network of their own.
-pub(crate) fn set_latency(plan: &mut ExtendedPlan, latency: Span) {
-    plan.network_mut().latency = Latency::Constant(latency);
+pub(crate) fn set_latency(plan: &mut Plan, latency: Span) {
+    plan.network.get_or_insert_default().latency = Latency::Constant(latency);
 }
 
 /// Changes a plan to run `clusters` clusters of each size and setting, without idle time. These clusters give the band
 /// of simulated times with which a result is compared, and share no seed with the plan's own clusters.
-pub(crate) fn comparison_plan(mut plan: ExtendedPlan, clusters: u32) -> ExtendedPlan {
-    plan.set_root_seed(netem::seed::child(plan.root_seed(), "band"));
-    plan.extensions.repeat = clusters;
-    plan.extensions.idle = Span::default();
+pub(crate) fn comparison_plan(mut plan: Plan, clusters: u32) -> Plan {
+    plan.seed = netem::seed::child(plan.seed, "band");
+    plan.repeat = clusters;
+    plan.events.idle = Span::default();
     plan
 }
 
 /// Returns the number of threads to use: `wanted` (by default one per processor), or fewer if that many runs do not fit
 /// into memory together.
-pub(crate) fn threads_for(plan: &ExtendedPlan, runs: &[Run], wanted: Option<usize>) -> Result<usize, String> {
+pub(crate) fn threads_for(plan: &Plan, runs: &[Run], wanted: Option<usize>) -> Result<usize, String> {
     let wanted = super::run::thread_count(wanted);
     let fit = gossip_sim::run::memory::fit(plan, runs, wanted).map_err(|error| error.to_string())?;
     if let Some(note) = &fit.note {

@@ -5,9 +5,11 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use event_log::compat;
+use event_log::plan::retired;
 use gossip_sim::chaos::{Outcome, Plan, Trace, plan_of, run as run_plan};
+use serde::Deserialize as _;
 
+use super::output;
 use super::seeds::print_line;
 
 /// Runs one plan again and prints what happens.
@@ -73,22 +75,24 @@ pub(super) fn load_plan(source: &str) -> Result<Plan, String> {
     }
 
     let text = event_log::file::read_text(Path::new(source)).map_err(|error| format!("{source}: {error}"))?;
-    let plan = Plan::parse(&text).map_err(|error| format!("{source}: {error}"))?;
-    // This warns of each retired setting in the file.
-    compat::plan::warn(Path::new(source));
-    Ok(plan)
+    Plan::parse(&text).map_err(|error| format!("{source}: {error}"))
 }
 
-/// Checks the plan that `source` names, and returns its text. A file with retired settings is returned as written,
-/// because `Plan` would drop those settings.
+/// Checks the plan that `source` names, and returns its text. A file with retired keys cannot run, and is returned as
+/// written, with a warning for each of them.
 fn plan_text(source: &str) -> Result<String, String> {
-    match event_log::file::read_text(Path::new(source)) {
-        Ok(text) if source.parse::<u64>().is_err() && !compat::plan::retired(&text).is_empty() => {
-            let plan: Plan = compat::plan::from_str(&text).map_err(|error| format!("{source}: {error}"))?;
-            plan.check().map_err(|error| format!("{source}: {error}"))?;
-            compat::plan::warn(Path::new(source));
-            Ok(text)
-        }
-        _ => Ok(load_plan(source)?.to_text()),
+    let text = event_log::file::read_text(Path::new(source)).unwrap_or_default();
+    let retired_keys = retired::find(&text);
+    if source.parse::<u64>().is_ok() || retired_keys.is_empty() {
+        return Ok(load_plan(source)?.to_text());
     }
+
+    let plan = retired::parse_without(&text).and_then(|rest| Plan::deserialize(toml::de::Deserializer::from(rest)));
+    let plan = plan.map_err(|error| format!("{source}: {error}"))?;
+    plan.check().map_err(|error| format!("{source}: {error}"))?;
+
+    for (line, key) in retired_keys {
+        output::warn(&format!("{source}:{line}: {}", key.message()));
+    }
+    Ok(text)
 }

@@ -7,9 +7,9 @@ use std::process::ExitCode;
 
 use clap::Args;
 use event_log::folder::RECORDS;
-use event_log::read::extended_manifest_of;
+use event_log::read::manifest_of;
 use gossip_sim::run::Show;
-use gossip_sim::run::rerun::rerun_with_programs;
+use gossip_sim::run::rerun::rerun;
 
 /// Runs a simulated result again, from its folder alone, and compares the records.
 #[derive(Debug, Args)]
@@ -37,19 +37,19 @@ pub(crate) fn run(arguments: &RerunArguments) -> Result<ExitCode, String> {
     } else {
         arguments.result.clone()
     };
-    let header = extended_manifest_of(&log).map_err(|error| error.to_string())?;
+    let manifest = manifest_of(&log).map_err(|error| error.to_string())?;
     let programs = arguments.programs.as_deref();
-    if header.plan().has_programs() && programs.is_none() {
+    if manifest.plan.has_programs() && programs.is_none() {
         let result = arguments.result.display();
         return Err(format!(
             "{result}: its nodes ran a program: name the folder of its files with --programs"
         ));
     }
-    let threads = super::plans::threads_for(&header.plan(), &header.runs(), arguments.threads)?;
+    let threads = super::plans::threads_for(&manifest.plan, &manifest.runs(), arguments.threads)?;
 
     let show_progress = Show::Yes;
-    let outcome = rerun_with_programs(&arguments.result, programs, out, build, threads, show_progress)
-        .map_err(|error| error.to_string())?;
+    let outcome =
+        rerun(&arguments.result, programs, out, build, threads, show_progress).map_err(|error| error.to_string())?;
 
     let mut stdout = std::io::stdout().lock();
     for warning in &outcome.warnings {
@@ -69,6 +69,13 @@ pub(crate) fn run(arguments: &RerunArguments) -> Result<ExitCode, String> {
     let _ = writeln!(stdout, "DIFFERENT: {hash}, it was {}", outcome.expected);
     if let Some((line, old, new)) = &outcome.difference {
         let _ = writeln!(stdout, "line {line} was {old}\nline {line} is  {new}");
+    }
+    if outcome.is_of_other_release {
+        let _ = writeln!(
+            stdout,
+            "another release made this result, and releases can differ in their protocol: to get the same records, \
+             rerun it with the gossip-sim that made it; `gossip-sim verify` checks that it is unmodified"
+        );
     }
     Ok(ExitCode::FAILURE)
 }

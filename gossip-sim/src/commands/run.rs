@@ -10,7 +10,7 @@ use clap::Args;
 use event_log::circumstances::Build;
 use event_log::folder::RECORDS;
 use event_log::plan::Part;
-use event_log::read::extended_manifest_of;
+use event_log::read::manifest_of;
 use gossip_sim::run::{Finished, Show, Sweep};
 
 use super::{output, plans};
@@ -42,36 +42,33 @@ pub(crate) struct RunArguments {
 }
 
 pub(crate) fn run(arguments: &RunArguments) -> Result<ExitCode, String> {
-    // The header is the manifest in the first line of the result's log.
-    let resumed_header = arguments
+    let resumed = arguments
         .resume
         .as_deref()
-        .map(|folder| extended_manifest_of(&folder.join(RECORDS)));
-    let resumed_header = resumed_header
+        .map(|folder| manifest_of(&folder.join(RECORDS)));
+    let resumed = resumed
         .transpose()
         .map_err(|error| format!("--resume needs a result folder: {error}"))?;
 
-    let (mut plan, source) = match (&arguments.plan, &resumed_header, &arguments.resume) {
+    let (mut plan, source) = match (&arguments.plan, &resumed, &arguments.resume) {
         (Some(path), ..) => (plans::load(path)?, path),
-        (None, Some(header), Some(folder)) => (header.plan(), folder),
+        (None, Some(manifest), Some(folder)) => (manifest.plan.clone(), folder),
         _ => unreachable!("the arguments have a plan or --resume"),
     };
     if plan.has_programs() && arguments.plan.is_none() {
         return Err("the nodes of this result run a program in the folder of its plan: name that plan too".to_owned());
     }
-    plan.set_root_seed(arguments.seed.unwrap_or(plan.root_seed()));
-    plan.extensions.place = arguments.place.unwrap_or(plan.extensions.place);
+    plan.seed = arguments.seed.unwrap_or(plan.seed);
+    plan.place = arguments.place.unwrap_or(plan.place);
 
     let mut sweep = Sweep::new(&plan, find_build(source));
     let show_progress = Show::Yes;
     sweep.show = show_progress;
-    sweep.part = arguments
-        .part
-        .or(resumed_header.as_ref().and_then(|header| header.part));
+    sweep.part = arguments.part.or(resumed.as_ref().and_then(|manifest| manifest.part));
     sweep.threads = plans::threads_for(&plan, &sweep.runs(), arguments.threads)?;
 
     let finished = if let Some(folder) = &arguments.resume {
-        if sweep.build.dirty || resumed_header.is_some_and(|header| header.manifest.dirty) {
+        if sweep.build.dirty || resumed.is_some_and(|manifest| manifest.dirty) {
             output::warn(
                 "a build had local changes, so the commit does not prove that both sittings ran the same code",
             );

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use event_log::folder::{PLAN, RECORDS};
-use event_log::plan::ExtendedPlan;
+use event_log::plan::Plan;
 use gossip_sim::run::Show;
 use gossip_sim::run::measure::{Measured, measure};
 use netem::spec::Span;
@@ -50,7 +50,7 @@ pub(crate) fn run(arguments: &TimesArguments) -> Result<ExitCode, String> {
     } else {
         plans::load(&arguments.plan)?
     };
-    plan.set_root_seed(arguments.seed.unwrap_or(plan.root_seed()));
+    plan.seed = arguments.seed.unwrap_or(plan.seed);
     if let Some(latency) = arguments.latency {
         plans::set_latency(&mut plan, latency);
     }
@@ -66,7 +66,7 @@ pub(crate) fn run(arguments: &TimesArguments) -> Result<ExitCode, String> {
         let inputs = if is_result {
             vec![source.join(RECORDS), source.join(PLAN)]
         } else {
-            ExtendedPlan::inputs(source)?
+            Plan::inputs(source)?
         };
         output::check_not_input(out, &inputs, "--out")?;
         output::check_writable(out)?;
@@ -139,9 +139,7 @@ mod tests {
     use super::*;
 
     fn curve_of(events: Vec<Vec<f64>>) -> Vec<(usize, f64)> {
-        let mut cluster = Measured::default();
-        cluster.events = events;
-        spread_curve(&cluster)
+        spread_curve(&Measured { events, ..Measured::default() })
     }
 
     #[test]

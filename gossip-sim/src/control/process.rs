@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use control::host::System;
-use control::model::options::LEVEL;
 use control::session::Order;
 
 use super::disk::{Disk, File};
@@ -239,8 +238,6 @@ impl System for Process {
 
     fn facts(&self, _: &Path) -> String {
         let mut facts = serde_json::json!(self.machine.borrow().update_site.facts());
-        // `LEVEL` tells the server which options of a task this host supports.
-        facts["options"] = LEVEL.into();
         facts["services"] = serde_json::json!(self.machine.borrow().update_site.member_reports());
         facts.to_string()
     }

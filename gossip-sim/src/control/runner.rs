@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use control::host::{Folder, without_code};
 use control::installer::Failure;
+use control::model::action::Action;
 use control::model::options::Work;
 use control::model::step::{LATER, Step, YIELDED};
 use control::session::{Order, Outcome, TaskResult};
@@ -217,10 +218,7 @@ impl Runner {
         );
 
         machine.commands.insert(self.folder.clone(), command);
-        if let Some(step) = Work::from_json(&self.order.action)
-            .ok()
-            .and_then(|work| work.action.view().into_step())
-        {
+        if let Ok(Work { action: Action::Step(step), .. }) = Work::from_json(&self.order.action) {
             self.reboots = matches!(step, Step::Reboot(_));
             self.state = RunnerState::RunningStep(now, !step.is_uninterruptible());
             return machine.update_site.start_step(&self.folder.to_string_lossy(), step);

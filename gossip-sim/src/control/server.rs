@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use control::engine::{Answer, Call, Change, Effect, Engine, Enrolment, Input, Problem, Refusal, Request};
+use control::engine::{Answer, Change, Effect, Engine, Enrolment, Input, Problem, Refusal, Request};
 use control::fleet::{self, Decisions, Fleet, Save};
 use control::model::job::{State, Task};
 use control::session::{FromHost, Hello, Log, LogSaved, ToHost, Welcome};
@@ -78,7 +78,7 @@ impl Server {
                 return;
             }
 
-            let engine = Engine::load_with(context.now, self.store.load(), self.store.open_options());
+            let engine = Engine::load(context.now, self.store.load());
             let mut saved = fleet::Saved::default();
             (saved.updates, saved.components) = self.store.updates.load();
             saved.services.extend(self.store.updates.service.clone());
@@ -130,11 +130,6 @@ impl Server {
     /// Submits a user's request to the engine.
     pub(super) fn request(&mut self, context: &SimContext, request: Request) {
         self.submit(context, request, Requester::User);
-    }
-
-    /// Submits a user's request that carries job options.
-    pub(super) fn request_with_options(&mut self, context: &SimContext, call: Call) {
-        self.submit_to_fleet(context, Requester::User, |id| fleet::Input::Call(id, call));
     }
 
     /// Submits a user's request about an update.
@@ -284,9 +279,8 @@ impl Server {
         for save in saves {
             match save {
                 Save::Engine(change) => changes.push(change),
-                Save::Options(job, options) => drop(self.store.options.insert(job, options)),
                 Save::Fleet(change) => fleet_changes.push(change),
-                other => unreachable!("nobody in this world causes {other:?}"),
+                Save::Service(change) => unreachable!("nobody in this world causes {change:?}"),
             }
         }
         self.commit(context, changes, fleet_changes);
@@ -317,12 +311,8 @@ impl Server {
                 verdicts.push(batches::check_success(&mut self.store, task, context.now.steady));
             }
             match &change {
-                Change::Job(job) => {
-                    if !self.store.jobs.contains_key(&job.id) {
-                        new_jobs.push(job.id);
-                    }
-                    changed_jobs.push(job.id);
-                }
+                Change::NewJob(saved) => new_jobs.push(saved.job.id),
+                Change::Job(job) => changed_jobs.push(job.id),
                 Change::Task(task) if task.reported_at.is_some() => {
                     self.reported_tasks.push(self.store.task_name(task));
                 }

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use control::engine::{Change, Former, Saved, SavedJob};
 use control::model::host::Host;
 use control::model::job::{Job, JobId, Stage, Task};
-use control::model::options::JobOptions;
 
 use super::checkers::{Checkers, Verdict, check_job_change, check_stage_change, check_task_change};
 use super::updates::UpdateTables;
@@ -22,8 +21,8 @@ pub(super) struct Store {
     /// Keys of removed hosts.
     removed_keys: BTreeSet<String>,
     pub(super) jobs: BTreeMap<JobId, Job>,
-    /// The options of the jobs that have any.
-    pub(super) options: BTreeMap<JobId, JobOptions>,
+    /// The jobs that have `keep_going`.
+    keep_going: BTreeSet<JobId>,
     stages: BTreeMap<(JobId, u32), Stage>,
     pub(super) tasks: BTreeMap<TaskKey, Task>,
     /// The task of each order, by host and order number.
@@ -75,6 +74,16 @@ impl Store {
                 self.removed_keys
                     .extend(self.hosts.remove(&name).map(|host| host.key_hash));
             }
+            Change::NewJob(saved) => {
+                let SavedJob { job, keep_going, stages, tasks } = *saved;
+                self.keep_going.extend(keep_going.then_some(job.id));
+
+                let rows = [Change::Job(job)]
+                    .into_iter()
+                    .chain(stages.into_iter().map(Box::new).map(Change::Stage))
+                    .chain(tasks.into_iter().map(Change::Task));
+                rows.for_each(|row| self.apply(row, jobs_created, checkers));
+            }
             Change::Job(row) => {
                 let id = row.id;
                 if let Some(old) = self.jobs.insert(id, row) {
@@ -86,7 +95,7 @@ impl Store {
             }
             Change::Stage(row) => {
                 let key = (row.job, row.number);
-                if let Some(old) = self.stages.insert(key, row) {
+                if let Some(old) = self.stages.insert(key, *row) {
                     checkers.record("final_states", check_stage_change(&old, &self.stages[&key]));
                 }
             }
@@ -173,13 +182,12 @@ impl Store {
         let begin = (id, 0, String::new());
         let end = (id + 1, 0, String::new());
         let tasks = self.tasks.range(begin..end).map(|(_, task)| task.clone()).collect();
-        SavedJob { job: self.jobs[&id].clone(), stages, tasks }
-    }
-
-    /// Returns the options of the open jobs.
-    pub(super) fn open_options(&self) -> BTreeMap<JobId, JobOptions> {
-        let open = self.options.iter().filter(|(id, _)| self.jobs[id].state.is_open());
-        open.map(|(&id, options)| (id, options.clone())).collect()
+        SavedJob {
+            job: self.jobs[&id].clone(),
+            keep_going: self.keep_going.contains(&id),
+            stages,
+            tasks,
+        }
     }
 
     /// Returns what the server loads when it restarts.

@@ -8,10 +8,10 @@
 
 use std::time::Duration;
 
-use control::engine::{Call, Input, Request, Submission};
+use control::engine::{Input, Request, Submission};
 use control::model::action::{Action, Exec};
 use control::model::job::{NewJob, NewStage};
-use control::model::options::{JobOptions, StageOptions};
+use control::model::spec::Parallel;
 
 use super::Outcome;
 use super::base::{SimContext, Trace};
@@ -205,32 +205,26 @@ impl World {
             }
             5..10 => {
                 let mut submission = self.draw_submission();
-                let options = self.add_options(&mut submission.job);
+                self.add_options(&mut submission.job);
                 self.context.count_event("jobs with options", &submission.job.name);
-                self.server
-                    .request_with_options(&self.context, Call::Submit(submission, options));
+                self.server.request(&self.context, Request::Submit(submission));
             }
             10..13 => self.server.request(&self.context, Request::Cancel { who, job }),
             13..15 if self.server.store.jobs.contains_key(&job) => {
-                let options = self.server.store.options.get(&job).cloned();
                 let job = self.server.store.job(job);
-                match options {
-                    Some(options) => self
-                        .server
-                        .request_with_options(&self.context, Call::Retry { who, job, options }),
-                    None => self.server.request(&self.context, Request::Retry { who, job }),
-                }
+                self.server
+                    .request(&self.context, Request::Retry { who, job: Box::new(job) });
             }
             _ => {}
         }
     }
 
     /// Draws options for a job, and marks the job so that the checkers know them.
-    fn add_options(&mut self, job: &mut NewJob) -> JobOptions {
+    fn add_options(&mut self, job: &mut NewJob) {
         let draw = &mut self.context.draw;
-        let mut options = JobOptions::default();
+
         if draw.chance(70) {
-            options.keep_going = true;
+            job.keep_going = true;
             KEEP_GOING_JOB_NAME.clone_into(&mut job.name);
         }
 
@@ -239,12 +233,10 @@ impl World {
                 exec.command
                     .extend(draw.chance(60).then(|| draw.below(1000).to_string()));
             }
-            let mut stage_options = StageOptions::default();
+
             // The options are derived from the argument that was just drawn, so the checkers can derive them too.
-            stage_options.host = host_options(&stage.action);
-            options.stages.push(stage_options);
+            stage.options = host_options(&stage.action);
         }
-        options
     }
 
     /// Draws a random job of one to three stages.
@@ -252,7 +244,7 @@ impl World {
         let draw = &mut self.context.draw;
         let stages = (0..draw.between(1, 3)).map(|_| {
             let mut stage = new_stage(draw.pick(&["all", "h1", "h2", "h1,h2"]));
-            stage.parallel = draw.below(3) as u32;
+            stage.parallel = Parallel::Hosts(draw.below(3) as u32);
             stage.tolerate = draw.below(2) as u32;
             stage.wait = draw.chance(30).then(|| Duration::from_secs(draw.below(100)));
             stage.timeout = Duration::from_secs(draw.between(1, 60));
@@ -261,6 +253,7 @@ impl World {
         let stages = stages.collect();
         new_submission(NewJob {
             name: String::new(),
+            keep_going: false,
             exclusive: Some(draw.chance(60)),
             stage: stages,
         })
@@ -295,6 +288,7 @@ impl World {
 
         let job = NewJob {
             name: String::new(),
+            keep_going: false,
             exclusive: Some(true),
             stage: vec![new_stage("all")],
         };

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use event_log::plan::{Action, ExtendedPlan, Fault};
+use event_log::plan::{Action, Fault, Plan};
 use event_log::record::{EventKey, Line, MemberState, RecordBody};
 
 /// The time of something that has not happened.
@@ -85,17 +85,12 @@ impl Spread {
 }
 
 impl RunFacts {
-    pub(super) fn new(plan: &ExtendedPlan, setting: &str) -> Self {
-        let is_outage = |(index, fault): &(u32, &Fault)| {
-            matches!(fault.action(), Ok(Action::Sleep(_) | Action::Partition(_)))
-                && plan.fault_options(setting, *index).peers.is_none()
+    pub(super) fn new(plan: &Plan, setting: &str) -> Self {
+        let is_outage = |(_, fault): &(u32, &Fault)| {
+            matches!(fault.action, Action::Sleep(_) | Action::Pause(_) | Action::Partition(_))
         };
 
-        let faults = plan
-            .plan
-            .setting(setting)
-            .into_iter()
-            .flat_map(|setting| &setting.faults);
+        let faults = plan.faults_of(setting);
         Self {
             outage_faults: (0..).zip(faults).filter(is_outage).map(|(index, _)| index).collect(),
             lives: Vec::new(),

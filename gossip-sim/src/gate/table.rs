@@ -8,8 +8,8 @@ use event_log::plan::RunKey;
 use event_log::sheet::{self, Notation, Row, Sheet};
 use thiserror::Error;
 
+use super::Cell;
 use super::metrics::{DETECTION_INDEX, METRICS, REQUIRED_METRICS};
-use super::{Cell, GateError};
 
 /// Names of the columns that every table has.
 pub(super) const HEADER: &str = "nodes,setting,half_know_ms,all_know_ms,bytes_per_node_and_event,incomplete_events";
@@ -17,7 +17,6 @@ pub(super) const HEADER: &str = "nodes,setting,half_know_ms,all_know_ms,bytes_pe
 /// Reason why a stored table cannot serve as the baseline.
 #[derive(Debug, Error)]
 #[error("{}{message}", line.map(|line| format!("line {line}: ")).unwrap_or_default())]
-#[non_exhaustive]
 pub struct TableError {
     /// Number of the line, from 1, if one line is at fault.
     pub line: Option<usize>,
@@ -43,34 +42,6 @@ pub struct Table {
     pub(super) values: Vec<[Option<f64>; METRICS.len()]>,
     /// The indices in `METRICS` of the metrics that have a column, in order.
     pub(super) columns: Vec<usize>,
-}
-
-/// Writes a table as CSV.
-#[must_use]
-pub fn to_csv(cells: &[Cell]) -> String {
-    let mut table = Table::with_columns((0..REQUIRED_METRICS).collect());
-    for cell in cells {
-        let values = std::array::from_fn(|metric| cell.values().get(metric).copied());
-        table.push(cell.nodes, cell.setting.clone(), values);
-    }
-    table.to_csv()
-}
-
-/// Reads a table as [`read_table`] does.
-///
-/// # Errors
-/// [`GateError::Table`].
-pub fn from_csv(text: &str) -> Result<Vec<Cell>, GateError> {
-    read_table(text.as_bytes()).map_err(|error| GateError::Table { line: error.line.unwrap_or(1) })
-}
-
-/// Reads a table that [`to_csv`] wrote and a spreadsheet may have saved again. Columns are found by their names, and
-/// further ones are ignored.
-///
-/// # Errors
-/// [`TableError`], also for a value that is not finite and for a repeated row.
-pub fn read_table(bytes: &[u8]) -> Result<Vec<Cell>, TableError> {
-    Table::read(bytes).map(|table| table.cells)
 }
 
 impl Table {
@@ -111,10 +82,11 @@ impl Table {
         sheet::write(&rows)
     }
 
-    /// Reads a table as [`read_table`] does, but keeps all metric columns.
+    /// Reads a table that [`Self::to_csv`] wrote and a spreadsheet may have saved again. Columns are found by their
+    /// names, and further ones are ignored.
     ///
     /// # Errors
-    /// [`TableError`].
+    /// [`TableError`], also for a value that is not finite and for a repeated row.
     pub fn read(bytes: &[u8]) -> Result<Self, TableError> {
         let text = sheet::decode(bytes).map_err(|problem| TableError::new(None, &problem))?;
         let sheet = Sheet::parse(&text);

@@ -8,16 +8,18 @@
 //! A received datagram is matched with the latest identical datagram that was sent earlier on the same link. Identical
 //! datagrams are gossip rounds apart, so the match is wrong only for latencies as long as a round.
 
-mod compat;
+mod version_1;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use gossip_core::raw::{Command, Input};
 use gossip_core::recording::Reader;
-use gossip_core::{Command, Input, Instant, Key, Node};
+use gossip_core::{Instant, Key, Node};
 
 use super::replay::{End, Watch, play};
+use super::version_1::is_version_1;
 
 /// Sender, receiver, and hash of a datagram.
 type DatagramKey = (SocketAddr, SocketAddr, u64);
@@ -64,22 +66,23 @@ impl Collected {
     pub fn add(&mut self, path: &Path, keys: &[Key]) -> Result<(), String> {
         let with_path = |reason: String| format!("{}: {reason}", path.display());
         let bytes = event_log::file::read(path).map_err(|error| with_path(error.to_string()))?;
-        // The module `compat` reads recordings in the old format, without replaying them.
-        if crate::compat::recording::is_version_1(&bytes) {
+        if is_version_1(&bytes) {
             return self.add_version_1(&bytes).map_err(with_path);
         }
 
         let (node_start, recording) =
             Reader::new::<SocketAddr>(&bytes).map_err(|error| with_path(error.to_string()))?;
         self.check_clock(&node_start.labels).map_err(with_path)?;
+        let is_older = recording.is_older();
         let mut collector = TimeCollector { local: node_start.local, collected: self };
         let played =
             play(&node_start, recording, keys, &mut collector).map_err(|error| with_path(error.to_string()))?;
-        if played.end == End::Different {
-            return Err(with_path(format!(
-                "its replay differs after input {}: run gossip-sim inputs",
-                played.inputs
-            )));
+        if let End::Different { input, .. } = played.end {
+            return Err(with_path(if is_older {
+                "its replay differs, because an earlier release recorded it: measure it with that release".to_owned()
+            } else {
+                format!("its replay differs after input {input}: run gossip-sim inputs")
+            }));
         }
 
         self.nodes.push(node_start.local);

@@ -1,9 +1,10 @@
 //! Works with recordings, the files in which real nodes log all their inputs (`hearsay-node --record`). The submodules
-//! replay a recording, print a trace of the replay, and measure latencies.
+//! replay a recording, print a trace of the replay, and measure latencies. `version_1` reads the oldest format.
 
 pub mod latency;
 pub mod replay;
 pub mod show;
+pub mod version_1;
 
 use std::io;
 use std::path::{Path, PathBuf};

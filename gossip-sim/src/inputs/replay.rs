@@ -3,9 +3,11 @@
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::time::Duration;
 
+use gossip_core::raw::{Input, Request};
 use gossip_core::recording::{Birth, Entry, Frame, Outputs, Reader, ReplayError};
-use gossip_core::{Event, Input, Instant, Key, Node, Request};
+use gossip_core::{Event, Instant, Key, Node};
 
 use crate::observe::Handled;
 
@@ -51,8 +53,13 @@ pub enum End {
         /// Number of bytes after the last whole frame.
         rest: usize,
     },
-    /// The outputs after the last input differ from the recording.
-    Different,
+    /// Some outputs differ from the recording.
+    Different {
+        /// The number of the last input before the first of these outputs, counted from 1.
+        input: u64,
+        /// The time of the first of these outputs, after the node's birth.
+        after: Duration,
+    },
 }
 
 impl fmt::Display for End {
@@ -64,7 +71,11 @@ impl fmt::Display for End {
                 f,
                 "equal outputs; the agent was killed or still runs, and {rest} bytes follow the last whole frame"
             ),
-            Self::Different => f.write_str("DIFFERENT outputs after the last input"),
+            Self::Different { input, after } => write!(
+                f,
+                "DIFFERENT outputs, first after input {input} at {:.6} s",
+                after.as_secs_f64()
+            ),
         }
     }
 }
@@ -86,58 +97,18 @@ pub struct Played {
     pub end: End,
 }
 
-/// Replays a recording to its end or to the first difference. A recording from an earlier release is always replayed to
-/// its end. `keys` must have all keys that were ever in the node's keyring.
+/// Replays a recording to its end, whether or not the outputs differ. `keys` must have all keys that were ever in the
+/// node's keyring.
 ///
 /// # Errors
 /// [`ReplayError`] for a damaged recording, or if a key is missing.
 pub fn play(
     birth: &Birth<SocketAddr>,
-    recording: Reader<'_>,
-    keys: &[Key],
-    watch: &mut impl Watch,
-) -> Result<Played, ReplayError> {
-    let keep_going = recording.is_older();
-    replay(birth, recording, keys, watch, keep_going).map(|(played, _)| played)
-}
-
-/// The first outputs that differ from a recording.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Difference {
-    /// The number of the last input before these outputs, counted from 1.
-    pub input: u64,
-    /// The time of these outputs.
-    pub at: Instant,
-}
-
-/// Replays a recording to its end, whether or not the outputs differ, and returns the first difference too.
-///
-/// # Errors
-/// Fails in the same cases as [`play`].
-pub fn play_whole(
-    birth: &Birth<SocketAddr>,
-    recording: Reader<'_>,
-    keys: &[Key],
-    watch: &mut impl Watch,
-) -> Result<(Played, Option<Difference>), ReplayError> {
-    let keep_going = true;
-    replay(birth, recording, keys, watch, keep_going)
-}
-
-/// Replays a recording. If `keep_going` is true, the replay continues after the first difference.
-fn replay(
-    birth: &Birth<SocketAddr>,
     mut recording: Reader<'_>,
     keys: &[Key],
     watch: &mut impl Watch,
-    keep_going: bool,
-) -> Result<(Played, Option<Difference>), ReplayError> {
+) -> Result<Played, ReplayError> {
     let mut node = birth.node_with_keys(keys)?;
-    // An "older" recording comes from an earlier release, which spoke wire version 1.
-    if recording.is_older() {
-        node.emulate_version_1();
-    }
 
     let mut first_difference = None;
     let mut buffer = vec![0; birth.config.datagram_max];
@@ -190,10 +161,7 @@ fn replay(
                 }
 
                 if outputs.take() != checksum {
-                    first_difference.get_or_insert(Difference { input: played.inputs, at });
-                    if !keep_going {
-                        break End::Different;
-                    }
+                    first_difference.get_or_insert(End::Different { input: played.inputs, after: at.since(birth.at) });
                 }
             }
 
@@ -202,10 +170,6 @@ fn replay(
         }
     };
 
-    played.end = if first_difference.is_some() {
-        End::Different
-    } else {
-        end
-    };
-    Ok((played, first_difference))
+    played.end = first_difference.unwrap_or(end);
+    Ok(played)
 }

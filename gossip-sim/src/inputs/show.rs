@@ -4,7 +4,8 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use gossip_core::{Event, Input, Instant, Key, Node, Request};
+use gossip_core::raw::{Input, Request};
+use gossip_core::{Event, Instant, Key, Node};
 
 use super::replay::Watch;
 use crate::datagram::describe;

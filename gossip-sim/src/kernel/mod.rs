@@ -19,10 +19,8 @@ mod error;
 mod nodes;
 mod outcome;
 mod random;
-#[doc(hidden)]
 pub mod skewed;
 mod strategy;
-#[doc(hidden)]
 pub mod tree;
 
 pub use chain::simulate_chain;

@@ -15,7 +15,6 @@ const SKEW_EXPONENT: u32 = 5;
 
 /// A cluster with skewed partners.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Skewed {
     pub(super) nodes: u64,
     pub(super) loss: f64,

@@ -190,7 +190,7 @@ impl HeavyTail {
     /// Returns the probability and the fan-out (before rescaling) of each class j. The last class gets all the
     /// remaining probability.
     #[must_use]
-    pub fn classes(&self, nodes: u64) -> Vec<(f64, u64)> {
+    pub(crate) fn classes(&self, nodes: u64) -> Vec<(f64, u64)> {
         let ratio = self.ratio();
         let cap = self.cap(nodes);
         let mut classes = Vec::with_capacity(CLASS_LAST as usize + 1);

@@ -109,7 +109,7 @@ pub enum Cause {
 
 impl Cause {
     /// Number of causes.
-    pub const COUNT: usize = Self::InboxFull as usize + 1;
+    pub(crate) const COUNT: usize = Self::InboxFull as usize + 1;
 }
 
 impl From<netem::Cause> for Cause {

@@ -108,7 +108,7 @@ impl<A: Addresses> Journal<A> {
     }
 
     /// Returns the record of a host for modification, and creates it if necessary.
-    pub fn of_mut(&mut self, id: NodeId) -> &mut HostJournal<A> {
+    pub(crate) fn of_mut(&mut self, id: NodeId) -> &mut HostJournal<A> {
         let index = id as usize;
         if index >= self.hosts.len() {
             self.hosts.resize_with(index + 1, HostJournal::default);

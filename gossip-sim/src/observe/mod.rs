@@ -7,7 +7,8 @@ mod journal;
 
 use std::time::Duration;
 
-use gossip_core::{Address, Event, Input, InputError, Instant, Outcome};
+use gossip_core::raw::{Input, InputError, Outcome};
+use gossip_core::{Address, Event, Instant};
 
 use crate::addresses::NodeId;
 use crate::network::{Cause, Fate};

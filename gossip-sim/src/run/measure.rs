@@ -4,16 +4,15 @@
 
 use std::time::Duration;
 
-use event_log::plan::{ExtendedPlan, Run};
+use event_log::plan::{Plan, Run};
 use thiserror::Error;
 
-use super::conductor::{Conductor, WarmUp};
+use super::conductor::Conductor;
 use super::recorder::Recorder;
 use super::{Gauge, RunError, Show, pool};
 
 /// The measurements of one cluster.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Measured {
     /// For each event, the sorted times in milliseconds until each awake node knew it, including 0 for its origin. The
     /// time is infinite for a node that did not know the event within the plan's `limit`.
@@ -26,7 +25,6 @@ pub struct Measured {
 
 /// Traffic per second, without IP and UDP headers.
 #[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
 pub struct Rates {
     /// Datagrams that a node sends on average.
     pub datagrams: f64,
@@ -39,7 +37,6 @@ pub struct Rates {
 /// A run failed.
 #[derive(Debug, Error)]
 #[error("{run}: {error}")]
-#[non_exhaustive]
 pub struct MeasureError {
     /// Name of the run.
     pub run: String,
@@ -61,16 +58,14 @@ impl Measured {
 /// # Errors
 /// Returns the error of the first run that fails.
 pub fn measure<R: Send>(
-    plan: &ExtendedPlan,
+    plan: &Plan,
     threads: usize,
     show: Show,
     reduce: impl Fn(Measured) -> R + Sync,
 ) -> Result<Vec<(Run, R)>, MeasureError> {
-    // Each run waits until the gossip about the joins has died down, and then leaves the cluster idle for this time.
-    let warm_up = WarmUp::Idle(plan.extensions.idle.get());
     let work = |run: &Run, progress: &Gauge| {
         let program_log = None;
-        Conductor::new(plan, run, warm_up, Recorder::measuring(), progress, program_log)?
+        Conductor::new(plan, run, Recorder::measuring(), progress, program_log)?
             .measure()
             .map(&reduce)
     };

@@ -1,12 +1,11 @@
 //! Estimates how much memory the runs of a simulated experiment need, before they begin, and compares that with what
 //! this process may use. The caller then uses fewer threads, or refuses a plan whose largest run does not fit.
 //!
-//! A run's *setting* is one of the named variants, such as a set of faults, that the plan compares. `as_released`
-//! returns the basic `Plan` within an `ExtendedPlan`.
+//! A run's *setting* is one of the named variants, such as a set of faults, that the plan compares.
 
 mod room;
 
-use event_log::plan::{Action, ExtendedPlan, Run, Start};
+use event_log::plan::{Action, Plan, Run, Setting, Start};
 use thiserror::Error;
 
 use self::room::Headroom;
@@ -38,7 +37,6 @@ const SUSPICIOUS_LOSS: f64 = 0.15;
 
 /// The number of threads whose runs fit into memory together.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Fit {
     /// The number of threads to use.
     pub threads: usize,
@@ -54,7 +52,6 @@ pub struct Fit {
     format_bytes(*needed),
     format_bytes(*available)
 )]
-#[non_exhaustive]
 pub struct MemoryError {
     /// The number of nodes in the run.
     pub size: u32,
@@ -69,12 +66,12 @@ pub struct MemoryError {
 
 /// Estimates the peak memory of one run, in bytes. `docs/lab/simulation.md` compares the estimate with measurements.
 #[must_use]
-pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
-    if plan.program(&run.key.setting).is_some() {
+pub fn estimate(plan: &Plan, run: &Run) -> u64 {
+    if plan.program_of(&run.key.setting).is_some() {
         return u64::from(run.key.size) * PROGRAM_NODE_BYTES;
     }
 
-    let events = plan.events();
+    let events = &plan.events;
     let joins = |action| {
         if let Action::Churn(churn) = action {
             churn.joins * churn.duration.get().as_secs_f64()
@@ -85,14 +82,14 @@ pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
     let nodes = f64::from(run.key.size) + fault_actions(plan, run).map(joins).sum::<f64>();
 
     // A node keeps an event for `event_lifetime`, and at most `events_max` events at a time.
-    let events_kept = plan.protocol(&run.key.setting).config().map_or(0.0, |config| {
+    let events_kept = plan.protocol_of(&run.key.setting).config().map_or(0.0, |config| {
         // Events start once in each interval `every`. Without that, each is followed by the pause `quiet`.
         let gap = events.every.unwrap_or(events.quiet).get().as_secs_f64();
         (config.event_lifetime.as_secs_f64() / gap)
             .ceil()
             .min(config.events_max as f64)
     });
-    let payload_bytes = plan.payload_bytes(&run.key.setting);
+    let payload_bytes = plan.payload_bytes_of(&run.key.setting);
     let event_bytes =
         events_kept.min(f64::from(events.count)) * (EVENT_BYTES + PAYLOAD_FACTOR * f64::from(payload_bytes));
 
@@ -107,12 +104,8 @@ pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
 }
 
 /// Returns the actions of the faults in the run's setting.
-fn fault_actions<'a>(plan: &'a ExtendedPlan, run: &Run) -> impl Iterator<Item = Action> + use<'a> {
-    plan.as_released()
-        .setting(&run.key.setting)
-        .into_iter()
-        .flat_map(|setting| &setting.faults)
-        .filter_map(|fault| fault.action().ok())
+fn fault_actions<'a>(plan: &'a Plan, run: &Run) -> impl Iterator<Item = Action> + use<'a> {
+    plan.faults_of(&run.key.setting).iter().map(|fault| fault.action)
 }
 
 /// The way in which nodes store their members. It determines the part of the memory that grows with N².
@@ -129,23 +122,27 @@ enum MemberStorage {
 }
 
 impl MemberStorage {
-    fn for_run(extended: &ExtendedPlan, run: &Run) -> Self {
-        let plan = &extended.plan;
+    fn for_run(plan: &Plan, run: &Run) -> Self {
         let changes_members = |action| match action {
-            Action::Loss(loss) => loss.probability.value() >= SUSPICIOUS_LOSS,
-            Action::Delay(_) | Action::DropNext(_) => false,
-            Action::Sleep(_) | Action::Partition(_) | Action::Leave | Action::Crash(_) | Action::Churn(_) => true,
+            Action::Loss(loss, _) => loss.probability.value() >= SUSPICIOUS_LOSS,
+            Action::Delay(_) | Action::ExponentialDelay(..) | Action::Bandwidth(_) | Action::DropNext(_) => false,
+            Action::Sleep(_)
+            | Action::Pause(_)
+            | Action::Partition(_)
+            | Action::CutLinks(_)
+            | Action::Leave
+            | Action::Crash(_)
+            | Action::Churn(_) => true,
         };
-        let is_lossy = |setting| plan.network_of(setting).loss.value() >= SUSPICIOUS_LOSS;
+        let is_lossy = |setting: &Setting| plan.network_of(&setting.name).loss.value() >= SUSPICIOUS_LOSS;
 
         if plan.cluster.start != Start::Preloaded {
             Self::Joined
-        } else if fault_actions(extended, run).any(changes_members)
-            || plan.setting(&run.key.setting).is_some_and(is_lossy)
+        } else if fault_actions(plan, run).any(changes_members) || plan.setting(&run.key.setting).is_some_and(is_lossy)
         {
             Self::Copied
-        } else if extended
-            .protocol(&run.key.setting)
+        } else if plan
+            .protocol_of(&run.key.setting)
             .config()
             .is_ok_and(|config| config.probe_timeout_min < config.probe_timeout)
         {
@@ -175,7 +172,7 @@ impl MemberStorage {
 ///
 /// # Errors
 /// Returns an error if the largest run does not fit even alone.
-pub fn fit(plan: &ExtendedPlan, runs: &[Run], threads: usize) -> Result<Fit, MemoryError> {
+pub fn fit(plan: &Plan, runs: &[Run], threads: usize) -> Result<Fit, MemoryError> {
     let is_off = std::env::var_os(CHECK_VARIABLE).is_some_and(|value| value == "0");
     let rooms = if is_off { Vec::new() } else { room::read_headrooms() };
     fit_into(plan, runs, threads, &rooms)
@@ -183,7 +180,7 @@ pub fn fit(plan: &ExtendedPlan, runs: &[Run], threads: usize) -> Result<Fit, Mem
 
 /// Does the work of `fit` for the given memory limits. It assumes the worst case, in which the largest runs execute at
 /// the same time.
-fn fit_into(plan: &ExtendedPlan, runs: &[Run], threads: usize, rooms: &[Headroom]) -> Result<Fit, MemoryError> {
+fn fit_into(plan: &Plan, runs: &[Run], threads: usize, rooms: &[Headroom]) -> Result<Fit, MemoryError> {
     let mut needs: Vec<(u64, &Run)> = runs.iter().map(|run| (estimate(plan, run), run)).collect();
     needs.sort_by_key(|&(needed, _)| std::cmp::Reverse(needed));
 
@@ -235,7 +232,7 @@ mod tests {
 
     #[test]
     fn threads_are_lowered_before_a_plan_is_refused() {
-        let plan = ExtendedPlan::parse("p", "name = 'p'\nrepeat = 4\ncluster.sizes = [2000]").expect("a plan");
+        let plan = Plan::parse("p", "name = 'p'\nrepeat = 4\ncluster.sizes = [2000]").expect("a plan");
         let runs = plan.runs();
         let one_run = estimate(&plan, &plan.runs()[0]);
         let fit = |bytes, per_thread| {

@@ -27,13 +27,12 @@ mod store;
 mod sweep;
 pub mod verify;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use event_log::circumstances::Build;
 use event_log::folder::StoreError;
 use event_log::manifest::Manifest;
-use event_log::plan::{ExtendedPlan, Plan, RunKey};
+use event_log::plan::RunKey;
 use thiserror::Error;
 
 pub use conductor::{RunDone, RunError};
@@ -41,26 +40,6 @@ pub use network::network;
 pub use progress::{Gauge, Show};
 pub use recorder::FORMATION_RECORDED_MAX;
 pub use sweep::{ResumeError, Sweep};
-
-#[allow(deprecated)]
-pub use crate::compat::aliases::FORMATION_TOLD_MAX;
-
-/// A plan to run, and its options.
-#[derive(Debug, Clone)]
-pub struct Request<'a> {
-    /// The plan.
-    pub plan: &'a Plan,
-    /// The text of the plan's file, which is stored in the result folder.
-    pub plan_text: &'a str,
-    /// The folder in which the result folder is created.
-    pub out: &'a Path,
-    /// The commit from which this program was built, for the manifest.
-    pub build: Build,
-    /// Number of parallel runs.
-    pub threads: usize,
-    /// Selects whether progress is shown.
-    pub show: Show,
-}
 
 /// A finished result of an experiment.
 #[derive(Debug, Clone)]
@@ -91,19 +70,4 @@ pub enum SimError {
     /// duration of one run.
     #[error("a run may take {0:?} of virtual time, more than a log can stamp: lower count or limit")]
     TooLong(Duration),
-}
-
-/// Runs a whole plan and writes its result. Use [`Sweep`] for a plan with extensions (keys that `Plan` has no field
-/// for), or to execute only some of the runs.
-///
-/// # Errors
-/// Returns a [`SimError`] if a run fails, the runs could last too long, or the result cannot be written.
-pub fn run(request: &Request<'_>) -> Result<Finished, SimError> {
-    let plan = ExtendedPlan::from(request.plan.clone());
-    let sweep = Sweep {
-        threads: request.threads,
-        show: request.show,
-        ..Sweep::new(&plan, request.build.clone())
-    };
-    sweep.start(request.out, request.plan_text)
 }

@@ -34,7 +34,7 @@ fn convert_latency(description: &plan::Latency) -> Result<Latency, String> {
             sigma: *sigma,
         },
         plan::Latency::Table(quantiles) => Latency::Table(quantiles.iter().map(|time| time.get()).collect()),
-        plan::Latency::File(name) => return Err(format!("the file {name} with latencies was not read")),
+        plan::Latency::File(file) => return Err(format!("the file {} with latencies was not read", file.name)),
         plan::Latency::Regions(plan::Regions { between }) => {
             let row = |row: &Vec<plan::Latency>| row.iter().map(convert_latency).collect::<Result<Vec<_>, _>>();
             let between = between.iter().map(row).collect::<Result<Vec<_>, _>>()?;

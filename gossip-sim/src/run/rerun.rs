@@ -60,6 +60,8 @@ pub struct Rerun {
     pub expected: String,
     /// The first line that differs, as (line number, old text, new text).
     pub difference: Option<(usize, String, String)>,
+    /// True if another release made the result.
+    pub is_of_other_release: bool,
 }
 
 impl Rerun {
@@ -70,19 +72,12 @@ impl Rerun {
     }
 }
 
-/// Repeats the experiment that the manifest of `result` describes, and writes a new result folder in `out`. `show`
-/// selects whether progress is shown.
+/// Repeats the experiment that the manifest of `result` describes, and writes a new result folder in `out`. If its
+/// nodes ran a program, `program_folder` has the program's files.
 ///
 /// # Errors
 /// Returns a [`RerunError`] if the result is unreadable, unfinished or not from the simulator, or if the new run fails.
-pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show) -> Result<Rerun, RerunError> {
-    let program_folder = None;
-    rerun_with_programs(result, program_folder, out, build, threads, show)
-}
-
-/// Does the same as [`rerun`], for a result whose nodes may have run a program. `program_folder` has its files.
-#[doc(hidden)]
-pub fn rerun_with_programs(
+pub fn rerun(
     result: &Path,
     program_folder: Option<&Path>,
     out: &Path,
@@ -91,11 +86,8 @@ pub fn rerun_with_programs(
     show: Show,
 ) -> Result<Rerun, RerunError> {
     let path = log_path(result);
-    let header = event_log::read::extended_manifest_of(&path)?;
-    let mut plan = header.plan();
-    // This is the share of the plan's runs that the log contains, if it does not contain all of them.
-    let part = header.part;
-    let manifest = header.manifest;
+    let manifest = event_log::read::manifest_of(&path)?;
+    let mut plan = manifest.plan.clone();
 
     if manifest.backend != Backend::Sim {
         return Err(RerunError::Real(manifest.name, manifest.backend));
@@ -104,13 +96,11 @@ pub fn rerun_with_programs(
         return Err(RerunError::Unfinished(manifest.name));
     };
 
-    // Retired settings are those that this version no longer uses. A plan with a removed one cannot be repeated.
-    let (_question, retired) = event_log::compat::manifest::split_question(&manifest.plan);
-    if let Some(setting) = retired.iter().find(|setting| setting.is_removed) {
+    if let Some(removed) = plan.retired.iter().find(|key| key.is_removed) {
         return Err(ReadError::Line {
             file: path.display().to_string(),
             line: 1,
-            message: setting.message(),
+            message: removed.message(),
         }
         .into());
     }
@@ -118,10 +108,10 @@ pub fn rerun_with_programs(
     let mut warnings = build_warnings(&manifest, &build);
     if let Some(folder) = program_folder {
         let hashes = plan.hash_program_files(folder);
-        let stored_hashes = plan.extensions.program_files.iter();
+        let stored_hashes = plan.program_files.iter();
         let changed = stored_hashes.filter(|(name, hash)| hashes.get(*name) != Some(hash));
         warnings.extend(changed.map(|(name, _)| format!("it was made with another version of {name}")));
-        plan.set_program_folder(folder.to_owned());
+        plan.folder = Some(folder.to_owned());
     }
 
     let io_error = |source| RerunError::Io { path: path.clone(), source };
@@ -133,19 +123,14 @@ pub fn rerun_with_programs(
         ));
     }
 
-    // The new records must have the schema and the node version of the old ones to get the same hash.
-    let schema = event_log::Version {
-        minor: manifest.schema.minor.min(event_log::SCHEMA.minor),
-        ..manifest.schema
-    };
+    // The new records must have the node version of the old ones to get the same hash.
     let recorded_version = first_node_version(&path).map_err(io_error)?;
     let node_version = recorded_version.as_deref().unwrap_or(&manifest.version);
 
     let sweep = Sweep {
         threads,
         show,
-        part,
-        schema,
+        part: manifest.part,
         node_version,
         ..Sweep::new(&plan, build)
     };
@@ -157,7 +142,14 @@ pub fn rerun_with_programs(
     } else {
         first_difference(&path, &finished.folder.join(RECORDS)).map_err(io_error)?
     };
-    Ok(Rerun { warnings, finished, expected, difference })
+    let is_of_other_release = manifest.version != env!("CARGO_PKG_VERSION");
+    Ok(Rerun {
+        warnings,
+        finished,
+        expected,
+        difference,
+        is_of_other_release,
+    })
 }
 
 /// Returns the version number that the first node of a log states. It differs from the manifest's if the log is

@@ -12,7 +12,7 @@ use std::io::{self, BufRead as _, BufReader, Read, Seek as _, SeekFrom, Write as
 use std::path::{Path, PathBuf};
 
 use event_log::folder::RECORDS;
-use event_log::manifest::{ExtendedManifest, Simulation};
+use event_log::manifest::{Manifest, Simulation};
 use event_log::trace::Assembly;
 use serde::{Deserialize, Serialize};
 
@@ -57,9 +57,9 @@ pub(super) struct SweepStore {
 
 impl SweepStore {
     /// Creates the log and the journal of a new result.
-    pub(super) fn create(folder: &Path, header: &ExtendedManifest) -> io::Result<Self> {
+    pub(super) fn create(folder: &Path, manifest: &Manifest) -> io::Result<Self> {
         let journal = lock_journal(folder)?;
-        Assembly::create_extended(&folder.join(RECORDS), header)?;
+        Assembly::create(&folder.join(RECORDS), manifest)?;
         Self::with_journal(folder, journal)
     }
 
@@ -149,23 +149,23 @@ impl SweepStore {
 
     /// Rewrites the log with the runs in the order of the plan, adds the hash and the totals to the manifest, and
     /// removes the journal.
-    pub(super) fn finish(self, header: &mut ExtendedManifest, threads: u32, wall_ns: u64) -> io::Result<()> {
+    pub(super) fn finish(self, manifest: &mut Manifest, threads: u32, wall_ns: u64) -> io::Result<()> {
         let sorted = self.folder.join(SORTED_LOG_FILE);
         remove_if_exists(&sorted)?;
-        let mut log = Assembly::create_extended(&sorted, header)?;
+        let mut log = Assembly::create(&sorted, manifest)?;
         for run in self.saved.values() {
             log.append(read_records(&self.log, run)?)?;
         }
 
-        header.manifest.trace_hash = Some(log.hash());
-        header.manifest.simulation = Some(Simulation {
+        manifest.trace_hash = Some(log.hash());
+        manifest.simulation = Some(Simulation {
             records: log.records(),
             virtual_ns: self.saved.values().map(|run| run.virtual_ns).sum(),
             steps: self.saved.values().map(|run| run.steps).sum(),
             wall_ns: self.earlier_wall_ns + wall_ns,
             threads,
         });
-        log.finish_extended(header)?;
+        log.finish(manifest)?;
 
         base::atomic::rename(&sorted, &self.folder.join(RECORDS))?;
         remove_journal(&self.folder)

@@ -1,9 +1,6 @@
 //! Executes a *sweep* in the simulator: all runs of an experiment's plan, or a selected part of them. A *run* is one
 //! repetition of one setting of the plan at one cluster size. Each run is saved as soon as it ends, so that an
 //! interrupted sweep can be resumed.
-//!
-//! An `ExtendedPlan` consists of the keys that the released type `Plan` has (`as_released`), and of the later keys,
-//! its *extensions*.
 
 use std::fs::File;
 use std::io::{self, Seek as _};
@@ -12,31 +9,22 @@ use std::time::{Duration, Instant, SystemTime};
 
 use event_log::circumstances::{Build, describe};
 use event_log::folder::{RECORDS, StoreError};
-use event_log::manifest::ExtendedManifest;
-use event_log::plan::{Action, Backend, ExtendedPlan, Fault, FaultOptions, Part, Run, Setting};
-use event_log::read::{ReadError, extended_manifest_of};
+use event_log::manifest::Manifest;
+use event_log::plan::{Action, Backend, Fault, Part, Plan, Run, Setting};
+use event_log::read::{ReadError, manifest_of};
 use event_log::sweep::{create_folder, differences};
-use event_log::{SCHEMA, Version};
 use thiserror::Error;
 
-use super::conductor::{Conductor, WarmUp};
+use super::conductor::Conductor;
 use super::recorder::Recorder;
 use super::store::{self, SweepStore};
 use super::{Finished, Gauge, RunDone, RunError, Show, SimError, pool};
 
-/// The first minor version of the log's schema whose runs have a prelude: they wait until the gossip about the joins
-/// has died down, and then measure the idle traffic.
-const PRELUDE_SCHEMA_MINOR: u32 = 4;
-
-/// The minor version that release 0.1.3 wrote.
-const RELEASE_0_1_3_SCHEMA_MINOR: u32 = 5;
-
 /// A plan to run, and its options.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Sweep<'a> {
     /// The plan.
-    pub plan: &'a ExtendedPlan,
+    pub plan: &'a Plan,
     /// The commit from which this program was built, for the manifest.
     pub build: Build,
     /// Number of parallel runs.
@@ -45,8 +33,6 @@ pub struct Sweep<'a> {
     pub show: Show,
     /// The part of the runs to execute. `None` selects all runs.
     pub part: Option<Part>,
-    /// The schema of the log. It is older than the current schema when an old result is repeated.
-    pub(super) schema: Version,
     /// The version number in the records of nodes. A repetition uses the version of the original result, because the
     /// number is part of the records' hash.
     pub(super) node_version: &'a str,
@@ -54,7 +40,6 @@ pub struct Sweep<'a> {
 
 /// Reason why a result cannot be continued.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum ResumeError {
     /// The result cannot be read.
     #[error(transparent)]
@@ -82,14 +67,13 @@ pub enum ResumeError {
 impl<'a> Sweep<'a> {
     /// Prepares all runs of a plan, for one thread and without progress.
     #[must_use]
-    pub fn new(plan: &'a ExtendedPlan, build: Build) -> Self {
+    pub fn new(plan: &'a Plan, build: Build) -> Self {
         Self {
             plan,
             build,
             threads: 1,
             show: Show::No,
             part: None,
-            schema: SCHEMA,
             node_version: env!("CARGO_PKG_VERSION"),
         }
     }
@@ -112,10 +96,10 @@ impl<'a> Sweep<'a> {
     pub fn start(&self, out: &Path, plan_text: &str) -> Result<Finished, SimError> {
         let slot_ns = self.run_slot_ns()?;
         let started = SystemTime::now();
-        let mut header = self.new_header(started);
-        let folder = create_folder(out, &mut header, plan_text, started)?;
-        let store = SweepStore::create(&folder, &header).map_err(write_error_in(&folder))?;
-        self.run_remaining(folder, header, store, slot_ns)
+        let mut manifest = self.new_manifest(started);
+        let folder = create_folder(out, &mut manifest, plan_text, started)?;
+        let store = SweepStore::create(&folder, &manifest).map_err(write_error_in(&folder))?;
+        self.run_remaining(folder, manifest, store, slot_ns)
     }
 
     /// Executes the runs that the result in `folder` lacks, including those that failed. The records come out the same
@@ -124,48 +108,42 @@ impl<'a> Sweep<'a> {
     /// # Errors
     /// Returns a [`ResumeError`] if the result is unreadable, damaged or from another experiment, or if a run fails.
     pub fn resume(&self, folder: &Path) -> Result<Finished, ResumeError> {
-        let mut header = extended_manifest_of(&folder.join(RECORDS))?;
+        let mut manifest = manifest_of(&folder.join(RECORDS))?;
         let folder = folder.to_owned();
 
-        let mut differences = differences(&header, &self.new_header(SystemTime::UNIX_EPOCH));
-        if header.part != self.part {
+        let mut differences = differences(&manifest, &self.new_manifest(SystemTime::UNIX_EPOCH));
+        if manifest.part != self.part {
             let name = |part: Option<Part>| part.map_or("all runs".to_owned(), |part| format!("part {part}"));
-            differences.push(format!("{} instead of {}", name(header.part), name(self.part)));
+            differences.push(format!("{} instead of {}", name(manifest.part), name(self.part)));
         }
         if !differences.is_empty() {
             return Err(ResumeError::Foreign { folder, differences });
         }
 
         // Only a finished result has a hash.
-        if let Some(hash) = &header.manifest.trace_hash {
+        if let Some(hash) = &manifest.trace_hash {
             let (actual_hash, _) = event_log::trace::hash_of(&folder.join(RECORDS)).map_err(write_error_in(&folder))?;
             if actual_hash != *hash {
                 return Err(ResumeError::Damaged(folder));
             }
             store::remove_journal(&folder).map_err(write_error_in(&folder))?;
-            return Ok(Finished { folder, manifest: header.manifest });
+            return Ok(Finished { folder, manifest });
         }
 
         // A build is dirty if its checkout differed from its commit.
-        header.manifest.dirty |= self.build.dirty;
+        manifest.dirty |= self.build.dirty;
         let store = SweepStore::open(&folder).map_err(write_error_in(&folder))?;
         let slot_ns = self.run_slot_ns()?;
-        Ok(self.run_remaining(folder, header, store, slot_ns)?)
+        Ok(self.run_remaining(folder, manifest, store, slot_ns)?)
     }
 
-    fn new_header(&self, started: SystemTime) -> ExtendedManifest {
+    fn new_manifest(&self, started: SystemTime) -> Manifest {
         // The empty string stands for the name of the result's folder, which is not known yet.
-        let mut manifest = describe(
-            String::new(),
-            self.plan.as_released(),
-            Backend::Sim,
-            self.build.clone(),
-            started,
-        );
+        let mut manifest = describe(String::new(), self.plan, Backend::Sim, self.build.clone(), started);
         // The timestamps of records are virtual times, which begin at zero.
         manifest.started_ns = 0;
-        manifest.schema = self.schema;
-        ExtendedManifest::new(manifest, self.plan.extensions.clone(), self.part)
+        manifest.part = self.part;
+        manifest
     }
 
     /// Executes the runs that `store` does not have yet, and finishes the result. `slot_ns` is the time that the log
@@ -174,7 +152,7 @@ impl<'a> Sweep<'a> {
     fn run_remaining(
         &self,
         folder: PathBuf,
-        mut header: ExtendedManifest,
+        mut manifest: Manifest,
         mut store: SweepStore,
         slot_ns: u64,
     ) -> Result<Finished, SimError> {
@@ -224,9 +202,9 @@ impl<'a> Sweep<'a> {
         }
 
         store
-            .finish(&mut header, threads as u32, started.elapsed().as_nanos() as u64)
+            .finish(&mut manifest, threads as u32, started.elapsed().as_nanos() as u64)
             .map_err(write_error_in(&folder))?;
-        Ok(Finished { folder, manifest: header.manifest })
+        Ok(Finished { folder, manifest })
     }
 
     /// Executes one run, and returns the file with its records together with its outcome. The file is an unnamed
@@ -243,51 +221,35 @@ impl<'a> Sweep<'a> {
             .with_node_version(self.node_version);
         let program_log = folder.join(format!("nodes/run-{}.log", run.index + 1));
 
-        let mut conductor = Conductor::new(self.plan, run, self.prelude(), recorder, gauge, Some(&program_log));
-        if self.schema.minor <= RELEASE_0_1_3_SCHEMA_MINOR {
-            conductor = conductor.map(Conductor::emulating_0_1_3);
-        }
-        let outcome = conductor.and_then(Conductor::run);
+        let outcome = Conductor::new(self.plan, run, recorder, gauge, Some(&program_log)).and_then(Conductor::run);
         Ok((records, outcome))
-    }
-
-    fn prelude(&self) -> WarmUp {
-        if self.schema.minor < PRELUDE_SCHEMA_MINOR {
-            WarmUp::None
-        } else {
-            WarmUp::Idle(self.plan.extensions.idle.get())
-        }
     }
 
     /// Returns an upper bound on the duration of a run, in nanoseconds. The log reserves this much time for each run,
     /// so that the timestamps of runs do not overlap.
     fn run_slot_ns(&self) -> Result<u64, SimError> {
-        let plan = self.plan.as_released();
+        let plan = self.plan;
         let limit = plan.events.limit.get();
 
         // A fault ends when its last occurrence is over.
-        let fault_end = |(fault, options): (&Fault, &FaultOptions)| {
-            let last_beginning = options.beginnings(fault.at.get()).next_back().unwrap_or_default();
-            let duration = match fault.action() {
-                Ok(Action::Sleep(sleep)) => sleep.duration.get(),
-                Ok(Action::Partition(partition)) => partition.duration.get(),
-                Ok(Action::Churn(churn)) => churn.duration.get(),
-                Ok(Action::Crash(crash)) => crash.restart.unwrap_or_default().get(),
+        let fault_end = |fault: &Fault| {
+            let last_beginning = fault.beginnings().next_back().unwrap_or_default();
+            let duration = match fault.action {
+                Action::Sleep(sleep) | Action::Pause(sleep) => sleep.duration.get(),
+                Action::Partition(partition) | Action::CutLinks(partition) => partition.duration.get(),
+                Action::Churn(churn) => churn.duration.get(),
+                Action::Crash(crash) => crash.restart.unwrap_or_default().get(),
                 _ => Duration::ZERO,
             };
             last_beginning + duration
         };
-        let faults = plan.settings.iter().flat_map(|setting| {
-            (0..)
-                .zip(&setting.faults)
-                .map(|(index, fault)| (fault, self.plan.fault_options(&setting.name, index)))
-        });
+        let faults = plan.settings.iter().flat_map(|setting| &setting.faults);
         let faults_end = faults.map(fault_end).max().unwrap_or_default();
 
         // Each event may need a random pause of up to one gossip interval, the wait for an awake origin, and the wait
         // for the last node to receive it.
         let longest_pause = |setting: &Setting| {
-            let config = self.plan.protocol(&setting.name).config();
+            let config = self.plan.protocol_of(&setting.name).config();
             let round = config.map_or(Duration::ZERO, |config| config.gossip_interval);
             round.max(self.plan.phase_span(&setting.name))
         };
@@ -299,11 +261,8 @@ impl<'a> Sweep<'a> {
         // After the last fault, a run may wait for nodes to catch up, and then for crashes to be detected.
         let ending = faults_end + limit + limit.max(Duration::from_secs(60));
         let convergence = plan.cluster.convergence_limit.get();
-        let prelude = if let WarmUp::Idle(idle) = self.prelude() {
-            convergence + idle
-        } else {
-            Duration::ZERO
-        };
+        // Before its first event, a run waits until the gossip about the joins has died down, and then stays idle.
+        let prelude = convergence + self.plan.events.idle.get();
         let forming = convergence + prelude + Duration::from_secs(20);
         let longest_run = forming.saturating_add(events).saturating_add(ending) + Duration::from_secs(60);
 

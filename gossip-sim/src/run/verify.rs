@@ -1,27 +1,18 @@
 //! Checks that the result of an experiment is complete and unmodified, without running it again. This is the work of
 //! `gossip-sim verify`. The log and the stored plan file are compared with the *manifest*, the first line of the log.
-//!
-//! The *extensions* of a plan are its keys that the released type `Plan` lacks. The *master* is the program that
-//! conducts an experiment.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
 
-use event_log::compat::manifest::{split_question, stored_plan_sha256};
-use event_log::compat::{self, Retired};
 use event_log::folder::PLAN;
-use event_log::manifest::ExtendedManifest;
-use event_log::plan::network::Latency;
-use event_log::plan::{Backend, ExtendedPlan, Plan, Setting};
-use event_log::read::{Summary, Visit, extended_manifest_of, visit};
+use event_log::plan::retired::{self, RetiredKey};
+use event_log::plan::{Backend, Network, Plan, Topology};
+use event_log::read::{Summary, Visit, stored_plan_sha256, visit};
 use event_log::record::{Line, MASTER, RecordBody};
 use event_log::trace::hash_of;
 
-pub use super::rerun::{Rerun, rerun};
 use super::rerun::{RerunError, log_path};
-#[allow(deprecated)]
-pub use crate::compat::aliases::VerifyError;
 
 /// The outcome of one check.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,8 +41,7 @@ pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
     let Summary { manifest, truncated, unknown } = visit(&path, &mut tally)?;
     // Records of an unknown kind, which a newer version has written, are not visited.
     let records = tally.records + unknown;
-    let header = extended_manifest_of(&path)?;
-    let runs = header.runs();
+    let runs = manifest.runs();
     let complete = runs
         .iter()
         .filter(|run| tally.complete_runs.contains(&run.index))
@@ -78,7 +68,7 @@ pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
             text: format!("{complete} of {run_count} runs are complete"),
         },
     ];
-    findings.push(compare_plan_file(&path.with_file_name(PLAN), &header));
+    findings.push(compare_plan_file(&path.with_file_name(PLAN), &manifest.plan));
 
     if manifest.backend == Backend::Sim {
         let (records_hash, _) = hash_of(&path).map_err(io_error)?;
@@ -114,9 +104,9 @@ fn compare<T: PartialEq + fmt::Display>(what: &str, found: &T, stated: Option<&T
 }
 
 /// Compares the plan file of a result with the plan in its manifest. A missing or empty file is not a failure.
-fn compare_plan_file(path: &Path, header: &ExtendedManifest) -> Finding {
+fn compare_plan_file(path: &Path, stated: &Plan) -> Finding {
     let (good, verdict) = if path.metadata().is_ok_and(|file| file.len() > 0) {
-        match is_same_plan(path, header) {
+        match is_same_plan(path, stated) {
             Ok(true) => (true, "is the plan of the manifest".to_owned()),
             Ok(false) => (false, "is not the plan of the manifest".to_owned()),
             Err(error) => (false, format!("is unreadable: {error}")),
@@ -127,84 +117,55 @@ fn compare_plan_file(path: &Path, header: &ExtendedManifest) -> Finding {
     Finding { good, text: format!("{PLAN} {verdict}") }
 }
 
-/// Returns true if the plan file at `path` describes the same experiment as the manifest.
-fn is_same_plan(path: &Path, header: &ExtendedManifest) -> Result<bool, String> {
+/// Returns true if the plan file at `path` describes the same experiment as `stated`, the plan of the manifest.
+fn is_same_plan(path: &Path, stated: &Plan) -> Result<bool, String> {
     let text = event_log::file::read_to_string(path).map_err(|error| error.to_string())?;
-    let ExtendedPlan { mut plan, mut extensions, .. } =
-        ExtendedPlan::unchecked(&text).map_err(|error| error.message().to_owned())?;
-    let manifest = &header.manifest;
-    // The manifest stores the plan's retired settings, which are keys of release 0.1.0, in the text of its question.
-    let (question, retired) = split_question(&manifest.plan);
-    let stated = Plan {
-        question: question.to_owned(),
-        ..manifest.plan.clone()
-    };
+    let mut plan = Plan::unchecked(&text)?;
 
-    // Command-line flags can override the default place of faults (node or network), the seed, and whether the nodes'
-    // inputs are recorded. In these values, the manifest may differ from the file.
-    extensions.place = header.extensions.place;
+    // Command-line flags can override these values.
+    plan.place = stated.place;
     plan.seed = stated.seed;
     plan.record.inputs |= stated.record.inputs;
 
-    // Where the plan names a file of latencies, the manifest has that file's contents. The file is not part of the
-    // result, so the manifest's values are taken as they are.
-    let settings = plan
-        .settings
-        .iter_mut()
-        .zip(&stated.settings)
-        .map(|(in_file, stated)| (&mut in_file.network, &stated.network));
-    for pair in settings.chain([(&mut plan.network, &stated.network)]) {
-        if let (Some(in_file), Some(stated)) = pair
-            && names_a_file(&in_file.latency)
-        {
-            in_file.latency.clone_from(&stated.latency);
-        }
+    // The files that the plan names are not part of the result, so the manifest's values are taken as they are.
+    plan.program_files.clone_from(&stated.program_files);
+    adopt_latencies(plan.network.as_mut(), stated.network.as_ref());
+    adopt_edges(plan.topology.as_mut(), stated.topology.as_ref());
+    for (in_file, stated) in plan.settings.iter_mut().zip(&stated.settings) {
+        adopt_latencies(in_file.network.as_mut(), stated.network.as_ref());
+        adopt_edges(in_file.topology.as_mut(), stated.topology.as_ref());
     }
 
-    // Keys that this version has removed are not part of the parsed plans, so they are compared separately.
-    let removed = |setting: Retired| setting.is_removed.then(|| setting.to_string());
-    let removed_in_file: BTreeSet<String> = compat::plan::retired(&text)
-        .into_iter()
-        .filter_map(|(_, setting)| removed(setting))
-        .collect();
-    let removed_stated: BTreeSet<String> = retired.into_iter().filter_map(removed).collect();
+    // Retired keys count only if they have an effect, because not every manifest has the others.
+    let retired_in_file: Vec<RetiredKey> = retired::find(&text).into_iter().map(|(_, key)| key).collect();
+    let has_same_behaviour = removed_behaviours(&retired_in_file) == removed_behaviours(&stated.retired);
+    plan.retired.clone_from(&stated.retired);
 
-    let same_extensions =
-        extension_effects(&ExtendedPlan::new(plan.clone(), extensions)) == extension_effects(&header.plan());
-    Ok(plan == stated && same_extensions && removed_in_file == removed_stated)
+    Ok(has_same_behaviour && plan == *stated)
 }
 
-/// Returns a comparable summary of what the extensions of a plan do. The extensions themselves cannot be compared,
-/// because a setting without an entry behaves like a setting with an empty one.
-fn extension_effects(plan: &ExtendedPlan) -> impl PartialEq + use<> {
-    let setting_effects = |Setting { name, .. }: &Setting| {
-        let program = plan
-            .program(name)
-            .map(|program| (program.to_vec(), plan.topology(name).to_string()));
-        let nodes = (
-            plan.protocol(name).clone(),
-            program,
-            plan.traffic(name),
-            plan.origin(name).map(str::to_owned),
-        );
-        (plan.describe_faults(name), plan.time_per_byte(name), nodes)
-    };
-    (
-        plan.runs(),
-        // `idle` is the time before a run's first event in which the idle traffic is measured.
-        plan.extensions.idle,
-        // `judge` is the kind of packets that faults in the network affect.
-        plan.extensions.judge,
-        plan.extensions.image.clone(),
-        plan.settings().iter().map(setting_effects).collect::<Vec<_>>(),
-    )
+fn removed_behaviours(keys: &[RetiredKey]) -> BTreeSet<String> {
+    keys.iter()
+        .filter(|key| key.is_removed)
+        .map(RetiredKey::to_string)
+        .collect()
 }
 
-/// Returns true if the latency, or that of any pair of regions, is to be read from a file.
-fn names_a_file(latency: &Latency) -> bool {
-    match latency {
-        Latency::Regions(regions) => regions.between.iter().flatten().any(names_a_file),
-        other => matches!(other, Latency::File(_)),
+/// Takes over the stated latencies, if the plan file names files for them.
+fn adopt_latencies(in_file: Option<&mut Network>, stated: Option<&Network>) {
+    if let Some((in_file, stated)) = in_file.zip(stated)
+        && !in_file.latency.files().is_empty()
+    {
+        in_file.latency.clone_from(&stated.latency);
+    }
+}
+
+/// Takes over the stated edges, if the plan file names the same topology.
+fn adopt_edges(in_file: Option<&mut Topology>, stated: Option<&Topology>) {
+    if let Some((in_file, stated)) = in_file.zip(stated)
+        && in_file.to_string() == stated.to_string()
+    {
+        in_file.clone_from(stated);
     }
 }
 

@@ -12,7 +12,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use gossip_core::{Command, Config, Event, Fanout};
+use gossip_core::raw::Command;
+use gossip_core::{Config, Event, Fanout};
 use gossip_sim::kernel::{Spec, Strategy, Stream, simulate_chain};
 use gossip_sim::{Cluster, Latency, Network, NodeId, Observer};
 

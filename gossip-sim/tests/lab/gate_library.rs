@@ -2,13 +2,14 @@
 //! The test uses the shipped plan `experiments/gate.toml`.
 
 use event_log::plan::Plan;
-use gossip_sim::gate::{Cell, compare, from_csv, measure, to_csv};
+use gossip_sim::gate::{Measurement, Table, compare};
+use gossip_sim::run::Show;
 
 const PLAN: &str = include_str!("../../../experiments/gate.toml");
 
 /// Measures the shipped plan with this fan-out, given as a TOML value. Only 50 nodes and the settings before `outages`
-/// are simulated. A `Cell` of the result has the figures for one cluster size and one setting.
-fn measure_with_fanout(fanout: &str) -> Vec<Cell> {
+/// are simulated.
+fn measure_with_fanout(fanout: &str) -> Table {
     let losses = PLAN
         .split("[[setting]]\nname = \"outages\"")
         .next()
@@ -20,21 +21,22 @@ fn measure_with_fanout(fanout: &str) -> Vec<Cell> {
     let seeds = test_support::size(2, 4);
     let threads = 2;
 
-    measure(&Plan::parse("gate.toml", &text).expect("a valid plan"), seeds, threads).expect("it runs")
+    let plan = Plan::parse("gate.toml", &text).expect("a valid plan");
+    Measurement::of(&plan, seeds, threads, Show::No).expect("it runs").table
 }
 
 #[test]
 fn the_same_settings_pass_and_a_smaller_fanout_fails_in_every_cell() {
     let stored = measure_with_fanout("\"logarithmic\"");
-    let read = from_csv(&to_csv(&stored)).expect("a table");
+    let read = Table::read(stored.to_csv().as_bytes()).expect("a table");
     assert_eq!(read, stored);
 
     assert_eq!(
-        compare(&read, &measure_with_fanout("\"logarithmic\"")),
+        compare(&read.cells, &measure_with_fanout("\"logarithmic\"").cells),
         Vec::<String>::new()
     );
 
-    let worse = compare(&read, &measure_with_fanout("2"));
+    let worse = compare(&read.cells, &measure_with_fanout("2").cells);
     let slower = worse.iter().filter(|text| text.contains("half know")).count();
-    assert_eq!(slower, stored.len(), "{worse:#?}");
+    assert_eq!(slower, stored.cells.len(), "{worse:#?}");
 }

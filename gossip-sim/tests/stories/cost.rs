@@ -1,4 +1,4 @@
-//! Compares the traffic of events, and the time until all nodes have them, with release 0.1.3, which nodes can emulate.
+//! Bounds the traffic of events, and the time until all nodes have them.
 //!
 //! The clusters have the preset `lan`, IPv4 addresses, and the latencies of `experiments/gate.toml`. Events have 64
 //! bytes. Traffic is the UDP payload that a node sends, including the datagrams that the network then loses.
@@ -21,19 +21,6 @@ const MS: fn(u64) -> Duration = Duration::from_millis;
 const SUCCESSOR_SEQUENCES: Range<u32> = 16_384..24_576;
 
 const LOSS_RATES: [f64; 4] = [0.0, 0.1, 0.25, 0.5];
-
-/// The releases that the nodes of a cluster behave like.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Releases {
-    Old,
-    /// Old and new nodes alternate on the ring.
-    Mixed,
-    New,
-}
-
-impl Releases {
-    const ALL: [Self; 3] = [Self::Old, Self::Mixed, Self::New];
-}
 
 /// The conditions of a measurement.
 #[derive(Debug, Clone, Copy)]
@@ -124,14 +111,8 @@ impl fmt::Display for EventCost {
     }
 }
 
-fn start_cluster(seed: u64, workload: &Workload, releases: Releases) -> Cluster<SocketAddr, CostObserver> {
+fn start_cluster(seed: u64, workload: &Workload) -> Cluster<SocketAddr, CostObserver> {
     let mut cluster = Cluster::with_members(seed, &Config::lan(), workload.nodes, CostObserver::default());
-    for id in 0..workload.nodes {
-        if releases == Releases::Old || (releases == Releases::Mixed && id % 2 == 0) {
-            cluster.emulate_0_1_3(id);
-        }
-    }
-
     cluster.set_latency(Latency::Lognormal {
         floor: Duration::from_micros(100),
         median: Duration::from_micros(300),
@@ -149,13 +130,13 @@ fn start_cluster(seed: u64, workload: &Workload, releases: Releases) -> Cluster<
 }
 
 /// Runs the workload, and asserts that each event is delivered as many times as there are other nodes.
-fn measure(workload: &Workload, releases: Releases) -> EventCost {
+fn measure(workload: &Workload) -> EventCost {
     let seconds = (workload.event_interval * workload.events_per_cluster).as_secs_f64();
     let node_seconds = seconds * f64::from(workload.nodes) * workload.clusters as f64;
     let mut cost = EventCost::default();
 
     for seed in 0..workload.clusters {
-        let mut cluster = start_cluster(seed, workload, releases);
+        let mut cluster = start_cluster(seed, workload);
         let mut starts = Vec::new();
         for turn in 0..workload.events_per_cluster {
             let origin = 1 + (seed as NodeId + turn * 11) % (workload.nodes - 1);
@@ -172,7 +153,7 @@ fn measure(workload: &Workload, releases: Releases) -> EventCost {
         cluster.run_for(MS(5_000));
         for (id, started_at) in starts {
             let (count, last_at) = cluster.observer().deliveries[&id];
-            assert_eq!(count, receivers, "{workload:?}, {releases:?}, seed {seed}");
+            assert_eq!(count, receivers, "{workload:?}, seed {seed}");
             cost.times.push(last_at - started_at);
         }
     }
@@ -181,59 +162,58 @@ fn measure(workload: &Workload, releases: Releases) -> EventCost {
     cost
 }
 
-/// Asserts that these percentiles of `cost` are at most `factor` times those of `old`.
+/// Measures the workload, and asserts that it is at most a tenth dearer or slower than `expected`: the bytes per node
+/// and second, and the 90th and the 99th percentile of the times in milliseconds.
 #[track_caller]
-fn assert_tails_within(factor: f64, percentiles: &[f64], old: &EventCost, cost: &EventCost) {
-    for &percent in percentiles {
-        assert!(
-            cost.percentile_ms(percent) <= factor * old.percentile_ms(percent),
-            "percentile {percent}:\nold: {old}\nnow: {cost}"
-        );
+fn assert_cost(workload: &Workload, expected: [f64; 3]) {
+    let cost = measure(workload);
+    println!("{workload:?}\n  {cost}");
+
+    let figures = [cost.bytes(), cost.percentile_ms(90.0), cost.percentile_ms(99.0)];
+    for (figure, expected) in figures.into_iter().zip(expected) {
+        assert!(figure <= 1.1 * expected, "{workload:?}: expected {expected}: {cost}");
     }
 }
 
-/// Measures the workload with all releases, and asserts that new nodes make it neither dearer nor much slower.
-fn compare_releases(workload: &Workload) -> [EventCost; 3] {
-    let [old, mixed, new] = Releases::ALL.map(|releases| measure(workload, releases));
-    println!("{workload:?}\n  old:   {old}\n  mixed: {mixed}\n  new:   {new}");
-
-    assert!(new.bytes() < old.bytes() && mixed.bytes() < old.bytes());
-    assert_tails_within(1.1, &[90.0, 99.0], &old, &new);
-
-    // New nodes save forwards although old nodes serve only one of the three rings. Without loss, the last node of a
-    // mixed cluster therefore needs one more hop a little more often.
-    let mixed_factor = if workload.loss == 0.0 { 1.2 } else { 1.1 };
-    // At 50 nodes and 10 % loss, about a tenth of the events wait for a repetition, in old and mixed clusters alike.
-    // Their 90th percentile lies on that step from 2 to 25 ms, and so is unfit for a comparison.
-    assert_tails_within(mixed_factor, &[99.0], &old, &mixed);
-
-    [old, mixed, new]
+#[test]
+fn without_loss_events_cost_few_bytes() {
+    let bytes = [50, 150].map(|nodes| measure(&Workload::new(nodes, 0.0, 2)).bytes().round() as u32);
+    assert_eq!(bytes, [727, 1090]);
 }
 
 #[test]
-fn without_loss_events_cost_less_than_half_of_their_former_bytes() {
-    let bytes = [50, 150].map(|nodes| {
-        let workload = Workload::new(nodes, 0.0, 2);
-        Releases::ALL.map(|releases| measure(&workload, releases).bytes().round() as u32)
-    });
-    assert_eq!(bytes, [[1762, 1247, 727], [2562, 1828, 1090]]);
-}
-
-#[test]
-fn cheaper_events_keep_their_tails_at_each_loss_rate() {
-    let p99_ms = LOSS_RATES.map(|loss| {
-        let costs = compare_releases(&Workload::new(50, loss, 10));
-        costs.map(|cost| cost.percentile_ms(99.0).round() as u32)
-    });
-    assert_eq!(p99_ms, [[2, 3, 2], [27, 27, 16], [77, 78, 69], [520, 493, 442]]);
+fn events_keep_their_tails_at_each_loss_rate() {
+    let costs = LOSS_RATES.map(|loss| measure(&Workload::new(50, loss, 10)));
+    assert_eq!(
+        costs.each_ref().map(|cost| cost.percentile_ms(99.0).round() as u32),
+        [2, 16, 69, 442]
+    );
+    assert_eq!(
+        costs.each_ref().map(|cost| cost.bytes().round() as u32),
+        [725, 1541, 1760, 2825]
+    );
 }
 
 #[test]
 #[ignore = "takes minutes: .ci/long library/tail"]
 fn thousands_of_events_keep_their_tails_at_both_sizes() {
-    for (nodes, clusters) in [(50, 75), (150, 25)] {
-        for loss in LOSS_RATES {
-            compare_releases(&Workload::new(nodes, loss, clusters));
+    // These are the measured figures, one row for each loss rate.
+    let of_50_nodes = [
+        [725.0, 1.91, 2.16],
+        [1531.0, 2.02, 25.86],
+        [1761.0, 26.49, 53.66],
+        [2816.0, 135.01, 479.56],
+    ];
+    let of_150_nodes = [
+        [1092.0, 1.84, 2.05],
+        [2239.0, 1.93, 2.70],
+        [2554.0, 2.74, 45.17],
+        [5122.0, 102.88, 200.84],
+    ];
+
+    for (nodes, clusters, figures) in [(50, 75, of_50_nodes), (150, 25, of_150_nodes)] {
+        for (loss, expected) in LOSS_RATES.into_iter().zip(figures) {
+            assert_cost(&Workload::new(nodes, loss, clusters), expected);
         }
     }
 }
@@ -245,22 +225,18 @@ fn a_crash_that_nobody_has_noticed_delays_no_event() {
         events_per_cluster: 2,
         ..Workload::new(50, 0.0, 100)
     };
-    let cost = measure(&workload, Releases::New);
+    let cost = measure(&workload);
     assert!(cost.percentile_ms(100.0) < 3.0, "{cost}");
 }
 
 #[test]
-fn a_burst_is_no_slower_and_no_dearer() {
+fn a_burst_stays_fast_and_cheap() {
     let workload = Workload {
         events_per_cluster: 400,
         event_interval: MS(10),
         ..Workload::new(50, 0.0, 1)
     };
-    let old = measure(&workload, Releases::Old);
-    let new = measure(&workload, Releases::New);
-
-    assert_tails_within(1.1, &[90.0, 99.0], &old, &new);
-    assert!(new.bytes() < old.bytes(), "old: {old}\nnew: {new}");
+    assert_cost(&workload, [73_342.0, 33.02, 66.86]);
 }
 
 /// Spreads an event, and returns the mean number of copies that the nodes received in the following second.

@@ -11,9 +11,8 @@
 
 use std::time::Duration;
 
-use gossip_core::{
-    Bytes, Command, CommandError, Config, EventOptions, Fanout, InputError, Priority, Strategy, Via, event_payload_max,
-};
+use gossip_core::raw::{Command, InputError};
+use gossip_core::{Bytes, CommandError, Config, EventOptions, Fanout, Priority, Strategy, Via, event_payload_max};
 use gossip_sim::{Addresses, Journal};
 
 use crate::{Cluster, converged_cluster, start_newcomer, suspend};
@@ -703,15 +702,8 @@ fn events_of_low_priority_are_forgotten_first() {
 
 /// Spreads 200 events among 50 nodes, and returns the milliseconds until all nodes had each event, in ascending order.
 /// A hop takes one millisecond.
-///
-/// With `has_ring`, each node also forwards an event to its successor by address. Otherwise the nodes emulate wire
-/// version 1, and forward only to random members.
-fn times_until_all_know(has_ring: bool) -> Vec<u128> {
+fn times_until_all_know() -> Vec<u128> {
     let mut cluster = crate::preloaded_cluster(5, &Config::lan(), 50);
-    if !has_ring {
-        (1..=50).for_each(|id| cluster.emulate_version_1(id));
-    }
-
     let spread = |turn: u32| {
         cluster.run_for(S(1));
         let id = cluster.start_event(1 + turn % 50, b"event");
@@ -728,8 +720,6 @@ fn times_until_all_know(has_ring: bool) -> Vec<u128> {
 
 #[test]
 fn without_loss_no_event_waits_for_a_round() {
-    let [random, ring] = [false, true]
-        .map(times_until_all_know)
-        .map(|times| (times[100], times[199]));
-    assert_eq!((random, ring), ((4, 164), (4, 5)), "median and slowest");
+    let times = times_until_all_know();
+    assert_eq!((times[100], times[199]), (4, 5), "median and slowest");
 }

@@ -14,8 +14,9 @@
 
 use std::time::Duration;
 
+use gossip_core::raw::Command;
 use gossip_core::wire::{Encoder, Item, Message, Rumor, RumorAttributes, Sender, Update};
-use gossip_core::{Bytes, Claim, Command, Config, INCARNATION_MAX, MemberState, Metadata};
+use gossip_core::{Bytes, Claim, Config, INCARNATION_MAX, MemberState, Metadata};
 
 use crate::{Cluster, converged_cluster, start_newcomer};
 

@@ -7,8 +7,9 @@
 
 use std::time::Duration;
 
+use gossip_core::raw::Command;
 use gossip_core::wire::{MAGIC_SEALED, SEALED_HEADER_LEN};
-use gossip_core::{Bytes, ClusterTag, Command, Config, Counters, EventId, Key, Keyring, Plain, event_payload_max};
+use gossip_core::{Bytes, ClusterTag, Config, Counters, EventId, Key, Keyring, Plain, event_payload_max};
 use gossip_sim::{Addresses, Captured, Journal, NodeId, Restart, StartOptions};
 
 use crate::{Cluster, converged_cluster};

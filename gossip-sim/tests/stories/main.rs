@@ -4,9 +4,9 @@
 //! Hosts are numbered from 1, so "node 3" is the third. The behaviour of a single node is tested in `gossip-core`.
 //!
 //! `found` has the bugs that random faults have revealed, `lab` compares synchronous rounds with the theory, and `tail`
-//! compares worst cases with release 0.1.2. `limit` tests the rate limit, `narrow` networks that drop long datagrams,
+//! bounds the worst cases. `limit` tests the rate limit, `narrow` networks that drop long datagrams,
 //! and `trouble` clusters with a single disturbed node. `swim` switches the gossip calls off, as in the SWIM paper.
-//! `cost` compares the traffic and the times of events with those of release 0.1.3.
+//! `cost` bounds the traffic and the times of events.
 
 mod coordinates;
 mod cost;

@@ -7,10 +7,9 @@
 
 use std::time::Duration;
 
+use gossip_core::raw::{Command, InputError, MemberTable};
 use gossip_core::wire::{Item, Message, Update};
-use gossip_core::{
-    Bytes, Claim, ClusterTag, Command, CommandError, Config, InputError, MemberState, MemberTable, Metadata,
-};
+use gossip_core::{Bytes, Claim, ClusterTag, CommandError, Config, MemberState, Metadata};
 use gossip_sim::{Host, Journal, Latency, Network, NodeId, Restart, StartOptions};
 
 use crate::hostile::forge;

@@ -7,7 +7,8 @@
 
 use std::time::Duration;
 
-use gossip_core::{Command, Config};
+use gossip_core::Config;
+use gossip_core::raw::Command;
 use gossip_sim::{Journal, Network};
 
 use crate::{Cluster, converged_cluster};

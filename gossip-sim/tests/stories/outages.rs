@@ -7,7 +7,8 @@
 
 use std::time::Duration;
 
-use gossip_core::{Command, Config, MemberState};
+use gossip_core::raw::Command;
+use gossip_core::{Config, MemberState};
 use gossip_sim::NodeId;
 
 use crate::{Cluster, converged_cluster};

@@ -11,10 +11,11 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use gossip_core::{Bytes, Command, CommandError, Config, Event, EventOptions, Priority, QueryOptions, Request};
+use gossip_core::raw::{Command, Request};
+use gossip_core::{Bytes, CommandError, Config, Event, EventOptions, Priority, QueryOptions};
 use gossip_sim::{Latency, Network, NodeId, Restart};
 
-use crate::{Cluster, converged_cluster, preloaded_cluster, start_newcomer};
+use crate::{Cluster, converged_cluster, start_newcomer};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
@@ -258,9 +259,9 @@ fn new_and_restarted_members_report_nothing_from_before_their_start() {
 #[test]
 fn a_member_that_only_others_reach_delays_the_origin_once_and_reports_its_holes() {
     let mut cluster = converged_cluster(9, &Config::lan(), 5);
-    // Nodes of release 0.1.2 (commit a4a1164) cannot relay around the broken link.
-    (2..=4).for_each(|cannot_relay| cluster.emulate_a4a1164(cannot_relay));
-    cluster.block(&[1], &[5]);
+    // Only node 4 reaches node 5, and node 1 reaches neither. So no helper can relay from node 1 to node 5.
+    cluster.block(&[1, 2, 3], &[5]);
+    cluster.block(&[1], &[4]);
 
     assert_eq!(flood(&mut cluster, 1..=1, 8_000, 400).as_secs(), 11);
     cluster.run_for(S(100));
@@ -273,23 +274,6 @@ fn a_member_that_only_others_reach_delays_the_origin_once_and_reports_its_holes(
         delivered_and_missed(&cluster, 5, 1),
         (delivered, 8_000 - delivered as u64)
     );
-}
-
-#[test]
-fn members_of_wire_version_1_receive_a_whole_burst() {
-    for loss in [0.0, 0.05] {
-        let mut cluster = preloaded_cluster(10, &Config::lan(), 5);
-        (4..=5).for_each(|old| cluster.emulate_version_1(old));
-        cluster.set_loss(loss);
-
-        flood(&mut cluster, 1..=2, 3_000, 100);
-        cluster.run_for(S(10));
-        assert_all_delivered(&cluster, 1..=2, 3_000);
-        assert_eq!(
-            [3, 4].map(|member| cluster.node(1).lacks_extensions(&member)),
-            [false, true]
-        );
-    }
 }
 
 #[test]

@@ -11,10 +11,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use gossip_core::raw::{Command, InputError, Outcome};
 use gossip_core::wire::{Item, Message, Part, Response, Rumor, RumorAttributes, RumorKind};
 use gossip_core::{
-    Bytes, Command, CommandError, Config, Counters, Event, EventId, Fanout, InputError, Outcome, Priority,
-    QueryOptions, Strategy, event_payload_max,
+    Bytes, CommandError, Config, Counters, Event, EventId, Fanout, Priority, QueryOptions, Strategy, event_payload_max,
 };
 use gossip_sim::{Network, NodeId};
 

@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use gossip_core::{Command, Config, Fanout, Strategy};
+use gossip_core::raw::Command;
+use gossip_core::{Config, Fanout, Strategy};
 use gossip_sim::NodeId;
 
 use crate::{Cluster, converged_cluster};

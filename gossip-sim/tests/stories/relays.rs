@@ -2,19 +2,15 @@
 //! (*repairs*), queries, responses and calls between applications. Also tests that long events reach members whose
 //! datagrams are too small to pass them on.
 //!
-//! "Old" members emulate wire version 1 or release 0.1.2 (`emulate_a4a1164`), which cannot relay.
-//!
 //! `converged_cluster` and `preloaded_cluster` take a seed, a configuration and the number of nodes.
 //! `flood(cluster, origins, count, len)` lets each origin start `count` events of `len` bytes as fast as it can, and
 //! `delivered_and_missed(cluster, node, origin)` counts what became of them at one node.
 
 use std::time::Duration;
 
+use gossip_core::raw::{Command, Outcome, Request};
 use gossip_core::wire::Message;
-use gossip_core::{
-    Bytes, Command, CommandError, Config, Event, EventId, Key, Keyring, Outcome, Plain, QueryOptions, Request,
-    event_payload_max,
-};
+use gossip_core::{Bytes, CommandError, Config, Event, EventId, Key, Keyring, Plain, QueryOptions, event_payload_max};
 use gossip_sim::NodeId;
 
 use crate::hostile::forge;
@@ -104,42 +100,6 @@ fn a_burst_crosses_a_broken_link() {
 }
 
 #[test]
-fn the_one_helper_that_can_relay_is_found_among_old_members() {
-    let mut cluster = preloaded_cluster(1, &Config::lan(), 6);
-    cluster.emulate_version_1(1);
-    (4..=5).for_each(|id| cluster.emulate_a4a1164(id));
-    cluster.block(&[2], &[3]);
-
-    flood(&mut cluster, 2..=2, 4_000, 100);
-    cluster.run_for(S(10));
-    assert_eq!(delivered_and_missed(&cluster, 3, 2), (4_000, 0));
-    assert_eq!(
-        cluster.node(6).counters().datagrams_relayed,
-        datagrams_relayed(&cluster)
-    );
-}
-
-#[test]
-fn a_helper_that_only_forwards_probes_is_not_the_only_one_asked() {
-    for seed in 0..6 {
-        let mut cluster = preloaded_cluster(seed, &Config::lan(), 30);
-        (4..=20).for_each(|id| cluster.emulate_a4a1164(id));
-        cluster.block(&[2], &[3]);
-        cluster.run_for(S(70));
-
-        // `RepeatService` sends a call as if it had got no response, so that a copy also goes through a helper.
-        for _ in 0..30 {
-            cluster
-                .request(2, Request::RepeatService { to: 3, payload: Bytes::from("call") })
-                .unwrap();
-            cluster.run_for(MS(10));
-        }
-
-        assert!(service_messages(&cluster, 3) > 0, "seed {seed}");
-    }
-}
-
-#[test]
 fn a_burst_passes_helpers_with_a_smaller_datagram_max() {
     let mut cluster = converged_cluster(1, &Config::lan(), 5);
     let config = Box::new(Config { datagram_max: 1400, ..Config::lan() });
@@ -218,10 +178,8 @@ fn a_query_to_one_member_takes_three_datagrams_and_one_round_trip() {
 }
 
 #[test]
-fn a_direct_query_is_delivered_once_under_loss_and_at_old_members() {
+fn a_direct_query_is_delivered_once_under_loss() {
     let mut cluster = preloaded_cluster(1, &Config::lan(), 20);
-    cluster.emulate_version_1(4);
-    cluster.emulate_a4a1164(5);
     cluster.set_loss(0.2);
 
     for round in 1..=50 {
@@ -230,14 +188,12 @@ fn a_direct_query_is_delivered_once_under_loss_and_at_old_members() {
         assert_eq!([3, 4, 5].map(|id| cluster.journal(id).asked.len()), [round; 3]);
     }
 
-    // Old members spread the query like any other, so all 19 other nodes get it. For this case, the payload of an
-    // agent's query names its addressees.
     assert_eq!(
         (
             cluster.journal(2).answers.len(),
             cluster.node(2).counters().queries_dropped
         ),
-        (19 * 50, 0)
+        (3 * 50, 0)
     );
 }
 
@@ -321,9 +277,8 @@ fn only_live_members_send_relay_and_receive() {
 
 #[test]
 fn an_event_that_only_its_origin_can_send_reaches_all_members() {
-    for (size, old) in [(2, 0), (5, 0), (100, 0), (10, 5)] {
+    for size in [2, 5, 100] {
         let mut cluster = preloaded_cluster(1, &Config::lan(), size);
-        (size - old + 1..=size).for_each(|id| cluster.emulate_a4a1164(id));
         let config = Box::new(Config { datagram_max: 1400, ..Config::lan() });
         cluster.command(1, Command::Reconfigure { config }).unwrap();
         cluster.run_for(S(5));

@@ -8,7 +8,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip_core::{Bytes, Command, Config, EventId, MemberState};
+use gossip_core::raw::Command;
+use gossip_core::{Bytes, Config, EventId, MemberState};
 use gossip_sim::{NodeId, Restart, StartOptions};
 
 use crate::{Cluster, converged_cluster, start_newcomer, suspend};

@@ -12,7 +12,8 @@
 
 use std::time::Duration;
 
-use gossip_core::{Command, Config, Event, MemberState};
+use gossip_core::raw::Command;
+use gossip_core::{Config, Event, MemberState};
 use gossip_sim::{Journal, Restart};
 
 use crate::{Cluster, converged_cluster, start_newcomer, suspend};

@@ -2,25 +2,20 @@
 //! through the server. Nothing in them is expanded or executed.
 //!
 //! An unquoted value is the literal rest of its line. A value that begins with a quote is read as sh reads one word.
-//! Release 0.1.1 read all values literally; `compat` implements that reading, and chooses between the two.
+//! A file with the line `# hearsay: literal`, such as one that is shared with Docker, has no quoting rules.
 
-mod compat;
 #[cfg(test)]
 mod tests;
 
 use std::str::Chars;
 
-pub(super) use compat::parse;
-
-// The texts of the three errors, and then of the three warnings.
+// The texts of the three errors, and then of the two warnings.
 const NO_ASSIGNMENT: &str = "this is no line NAME=value";
 const UNCLOSED_QUOTE: &str =
     "a quote of this value is not closed: close it, or put the whole value in the other kind of quotes";
 const TEXT_AFTER_QUOTE: &str = "only a comment may follow a quoted value: put the whole value in quotes";
 const HASH_IN_VALUE: &str =
     "` #` and what follows are part of this value: if that is a comment, put the value in quotes";
-const INNER_QUOTES: &str =
-    "sh would not read this as one value, so all between its outer quotes is taken literally: escape the inner ones";
 const SPANS_LINES: &str =
     "this value continues on the next line, although its line ends with a quote: check its quotes";
 
@@ -47,8 +42,66 @@ struct ParsedValue {
     warning: Option<&'static str>,
 }
 
+/// The treatment of a value such as `'it's'`, which sh cannot read although its line ends with its opening quote.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum InnerQuotes {
+    Refuse,
+    /// The value is everything between the outer quotes.
+    Keep,
+}
+
+/// Parses a file in the way that its first line `# hearsay: sh` or `# hearsay: literal` asks for, and by default as sh
+/// would.
+pub(super) fn parse(bytes: &[u8]) -> Result<EnvFile, Diagnostic> {
+    parse_as_marked(bytes, InnerQuotes::Refuse)
+}
+
+/// Parses the copy that an agent has saved for a member of a service.
+///
+/// Releases up to 0.1.4 also saved files that sh cannot read. The member runs with the values that they gave it: with
+/// inner quotes kept, or else with the whole file read literally.
+pub(super) fn parse_saved_copy(bytes: &[u8]) -> Result<EnvFile, Diagnostic> {
+    parse_as_marked(bytes, InnerQuotes::Keep)
+        .or_else(|error| parse_literally(&decode_literally(bytes)?).map_err(|_| error))
+}
+
+fn parse_as_marked(bytes: &[u8], inner_quotes: InnerQuotes) -> Result<EnvFile, Diagnostic> {
+    let text = decode_literally(bytes)?;
+    for line in text.split(['\n', '\r']) {
+        match line.replace(char::is_whitespace, "").to_ascii_lowercase().as_str() {
+            "#hearsay:sh" => break,
+            "#hearsay:literal" if text.contains('\n') => return parse_literally(&text),
+            // In a file without any line feed, the carriage returns are the line endings.
+            "#hearsay:literal" => return parse_literally(&text.replace('\r', "\n")),
+            _ => {}
+        }
+    }
+    parse_as_sh(bytes, inner_quotes)
+}
+
+/// Reads one assignment per line. The only change to a value is that a pair of matching quotes around it is removed.
+fn parse_literally(text: &str) -> Result<EnvFile, Diagnostic> {
+    let read = |(line, text): (usize, &str)| {
+        let assignment = text
+            .split_once('=')
+            .filter(|(name, value)| is_variable_name(name) && !value.contains('\0'));
+        let (name, value) = assignment.ok_or(Diagnostic { line, text: NO_ASSIGNMENT })?;
+        let unquoted = ['"', '\'']
+            .iter()
+            .find_map(|&quote| value.strip_prefix(quote)?.strip_suffix(quote));
+        Ok((name.to_owned(), unquoted.unwrap_or(value).to_owned()))
+    };
+
+    let variables = (1..)
+        .zip(text.lines().map(str::trim))
+        .filter(|(_, text)| !text.is_empty() && !text.starts_with('#'))
+        .map(read)
+        .collect::<Result<_, _>>()?;
+    Ok(EnvFile { variables, warnings: Vec::new() })
+}
+
 /// Parses a file with the quoting rules of sh.
-fn parse_as_sh(bytes: &[u8]) -> Result<EnvFile, Diagnostic> {
+fn parse_as_sh(bytes: &[u8], inner_quotes: InnerQuotes) -> Result<EnvFile, Diagnostic> {
     let text = decode(bytes)?;
     let mut rest = text.as_str();
     let mut line = 1;
@@ -63,14 +116,21 @@ fn parse_as_sh(bytes: &[u8]) -> Result<EnvFile, Diagnostic> {
             return Ok(file);
         }
 
-        rest = file.read_entry(entry, line).map_err(|text| Diagnostic { line, text })?;
+        rest = file
+            .read_entry(entry, line, inner_quotes)
+            .map_err(|text| Diagnostic { line, text })?;
         line += entry[..entry.len() - rest.len()].matches('\n').count();
     }
 }
 
 impl EnvFile {
     /// Reads one comment or assignment from the start of `text`, and returns the remaining text.
-    fn read_entry<'a>(&mut self, text: &'a str, line: usize) -> Result<&'a str, &'static str> {
+    fn read_entry<'a>(
+        &mut self,
+        text: &'a str,
+        line: usize,
+        inner_quotes: InnerQuotes,
+    ) -> Result<&'a str, &'static str> {
         let exported = text.strip_prefix("export").filter(|rest| rest.starts_with(is_blank));
         let entry = exported.map_or(text, |rest| rest.trim_start_matches(is_blank));
         let entry_line = first_line(entry);
@@ -93,7 +153,7 @@ impl EnvFile {
             .filter(|(name, _)| is_variable_name(name))
             .ok_or(NO_ASSIGNMENT)?;
         let rest = &entry[name.len() + 1..];
-        let value = read_value(rest)?;
+        let value = read_value(rest, inner_quotes)?;
         self.variables.push((name.to_owned(), value.text));
         self.warnings
             .extend(value.warning.map(|text| Diagnostic { line, text }));
@@ -107,8 +167,14 @@ fn decode(bytes: &[u8]) -> Result<String, Diagnostic> {
     Ok(text.replace('\r', "\n"))
 }
 
+/// Decodes the bytes of a file. In valid UTF-8 it keeps carriage returns, which may be part of a literal value.
+fn decode_literally(bytes: &[u8]) -> Result<String, Diagnostic> {
+    let text = str::from_utf8(bytes).map_or_else(|_| decode(bytes), |text| Ok(text.to_owned()))?;
+    Ok(base::text::strip_bom(&text).to_owned())
+}
+
 /// Reads the value at the start of a text.
-fn read_value(text: &str) -> Result<ParsedValue, &'static str> {
+fn read_value(text: &str, inner_quotes: InnerQuotes) -> Result<ParsedValue, &'static str> {
     let line = first_line(text);
     let literal = |value: &str, warning| ParsedValue {
         text: value.to_owned(),
@@ -121,16 +187,15 @@ fn read_value(text: &str) -> Result<ParsedValue, &'static str> {
         return Ok(literal(trimmed, seems_commented.then_some(HASH_IN_VALUE)));
     };
 
-    // Release 0.1.1 took everything between the outer quotes of a line. That is the fallback if sh cannot read the
-    // value, so that lines such as `A='it's'` still work.
     let enclosed = trimmed[1..].strip_suffix(quote);
-    match read_word(text) {
-        Ok((text, length)) => Ok(ParsedValue {
+    match (read_word(text), enclosed) {
+        (Ok((text, length)), _) => Ok(ParsedValue {
             text,
             length,
             warning: (enclosed.is_some() && length > line.len()).then_some(SPANS_LINES),
         }),
-        Err(problem) => enclosed.map(|value| literal(value, Some(INNER_QUOTES))).ok_or(problem),
+        (Err(_), Some(value)) if inner_quotes == InnerQuotes::Keep => Ok(literal(value, None)),
+        (Err(problem), _) => Err(problem),
     }
 }
 

@@ -40,9 +40,9 @@ impl StepFailure {
 
 /// Runs the command of a step, and returns its exit code. If the step exits with 1 and its last line is `hearsay:
 /// REASON`, the task ends with that reason instead.
-pub(super) fn run_step(step: Step, exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, TaskStop> {
+pub(super) fn run_step(step: &Step, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, TaskStop> {
     let is_survey = step.is_survey();
-    let code = run_with_options(exec, Some(step), options, task)?;
+    let code = run_with_options(&step.to_exec(), Some(step.clone()), options, task)?;
 
     // A survey step leaves a result in a file, for the job's next stage. It travels as the reason of a successful task.
     if is_survey && code == 0 {

@@ -1,5 +1,5 @@
-//! Collects the *facts* that an agent reports to the control server: the host's system and resources, the features that
-//! the agent supports, and the state of the software that Hearsay has installed.
+//! Collects the *facts* that an agent reports to the control server: the host's system and resources, the agent's
+//! version, and the state of the software that Hearsay has installed.
 
 use std::fs;
 use std::path::Path;
@@ -8,6 +8,7 @@ use rustix::fs::statvfs;
 use rustix::system::{sysinfo, uname};
 use serde_json::{Value, json};
 
+use super::levels;
 use super::steps::{members, report};
 
 /// Returns the facts as a JSON object. `folder` is `orders/` in the agent's data folder, and the disk figures refer to
@@ -18,16 +19,12 @@ pub(super) fn read(folder: &Path) -> Value {
     let disk = statvfs(folder).ok();
     let memory_unit = u64::from(system_info.mem_unit);
 
-    // `options`, `files` and `stdout_only` are feature levels: numbers that tell the server how much of each feature
-    // this agent supports. The kernel gives the load as a fixed-point number with 16 fractional bits.
+    // The kernel gives the load as a fixed-point number with 16 fractional bits.
     let mut facts = json!({
         "system": distribution_name().unwrap_or_else(|| "Linux".to_owned()),
         "kernel": machine.release().to_string_lossy(),
         "architecture": machine.machine().to_string_lossy(),
         "agent": env!("CARGO_PKG_VERSION"),
-        "options": control::model::options::LEVEL,
-        "files": control::model::step::transfer::LEVEL,
-        "stdout_only": 1,
         "processors": std::thread::available_parallelism().ok(),
         "load": system_info.loads[0] as f64 / 65536.0,
         "memory_bytes": widen(system_info.totalram) * memory_unit,
@@ -40,6 +37,7 @@ pub(super) fn read(folder: &Path) -> Value {
     let parts = [
         json!(report::read_facts(data)),
         json!(members::tracker::read_facts(data)),
+        levels::of_own_host(),
     ];
     for (key, value) in parts.iter().filter_map(Value::as_object).flatten() {
         facts[key] = value.clone();

@@ -36,6 +36,7 @@ mod exec;
 mod facts;
 mod file;
 mod identity;
+mod levels;
 mod log;
 mod machine;
 mod mask;

@@ -9,7 +9,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use control::model::action::ActionView;
+use control::model::action::Action;
 use control::model::options::Work;
 use control::model::step::Step;
 use control::services::MASKED_SERVICE_VARIABLE;
@@ -73,31 +73,31 @@ fn run_action(task: &mut Task<'_>) -> Result<i32, TaskStop> {
     }
 
     let Work { action, options, .. } = work;
-    match action.view() {
-        ActionView::Command(exec) => exec::run(exec, &options, task),
+    match &action {
+        Action::Exec(exec) => exec::run(exec, &options, task),
         // `None` says that the content is the text in the action, and not an artifact on the server.
-        ActionView::File(file) => file::run(file, None, options.owner.as_deref(), options.parents, task).map(|()| 0),
-        ActionView::Reboot => reboot::run(task),
-        ActionView::Step(step @ Step::Reboot(_), exec) => match exec::run_step(step, exec, &options, task)? {
+        Action::File(file) => file::run(file, None, options.owner.as_deref(), options.parents, task).map(|()| 0),
+        Action::Reboot(_) => reboot::run(task),
+        Action::Step(step @ Step::Reboot(_)) => match exec::run_step(step, &options, task)? {
             0 => reboot::run_for_patch(task),
             code => Ok(code),
         },
         // The runner performs these two steps itself, without a command, so it could not honour an option such as
         // `user`.
-        ActionView::Step(step @ (Step::Put(_) | Step::Get(_)), _) if !options.names().is_empty() => {
+        Action::Step(step @ (Step::Put(_) | Step::Get(_))) if !options.names().is_empty() => {
             Err(format!("`{step}` takes no options of `exec`: remove them").into())
         }
-        ActionView::Step(Step::Put(put), _) => file::put(&put, task).map(|()| 0),
-        ActionView::Step(Step::Get(get), _) => transfer::get(&get, task).map(|()| 0),
-        ActionView::Step(step, exec) => exec::run_step(step, exec, &options, task),
+        Action::Step(Step::Put(put)) => file::put(put, task).map(|()| 0),
+        Action::Step(Step::Get(get)) => transfer::get(get, task).map(|()| 0),
+        Action::Step(step) => exec::run_step(step, &options, task),
     }
 }
 
 /// Returns the values of the named secrets that this host keeps for the service that an order concerns, if any. The
 /// server could not name them, because a member may still run with an earlier value.
 fn service_secrets(work: &Work, folder: &OrderFolder<'_>) -> Vec<String> {
-    let service = match work.action.view() {
-        ActionView::Step(Step::Service(step), _) => Some(step.service),
+    let service = match &work.action {
+        Action::Step(Step::Service(step)) => Some(step.service.clone()),
         _ => work.options.env.get(MASKED_SERVICE_VARIABLE).cloned(),
     };
     let data = folder.path().ancestors().nth(2);
@@ -125,12 +125,10 @@ pub(super) fn recover(folder: &OrderFolder<'_>) -> Result<(), String> {
     let Ok(Work { action, options, .. }) = Work::from_json(&order.action) else {
         return Ok(());
     };
-    match action.view() {
-        ActionView::Step(Step::Put(put), _) => file::recover_put(&put, folder.path()),
-        ActionView::File(file) if !file.dry_run => file::recover(file, folder.path()),
-        ActionView::Command(_) | ActionView::Step(..) if options.script.is_some() => {
-            script::remove_abandoned(folder.path())
-        }
-        ActionView::Command(_) | ActionView::File(_) | ActionView::Reboot | ActionView::Step(..) => Ok(()),
+    match &action {
+        Action::Step(Step::Put(put)) => file::recover_put(put, folder.path()),
+        Action::File(file) if !file.dry_run => file::recover(file),
+        Action::Exec(_) | Action::Step(_) if options.script.is_some() => script::remove_abandoned(folder.path()),
+        Action::Exec(_) | Action::File(_) | Action::Reboot(_) | Action::Step(_) => Ok(()),
     }
 }

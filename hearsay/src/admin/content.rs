@@ -7,8 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use control::model::action::{Action, File};
-use control::model::options::StageOptions;
-use control::model::spec::JobSpec;
+use control::model::job::NewJob;
 use control::model::step::Step;
 use control::model::step::transfer::Put;
 
@@ -84,7 +83,7 @@ impl LocalFiles {
         };
 
         if text.as_deref() == Some("") && !opened.metadata.is_file() {
-            // Only `-` is an error. Other empty pipes get a warning, because release 0.1.1 accepted them.
+            // Only `-` is an error. Another empty pipe, such as `<(…)`, may be meant, and gets a warning.
             if path == Path::new("-") {
                 return Err(Error::Failed(format!(
                     "{} gave no content: check the command before the pipe. To empty {}, put an empty file",
@@ -124,24 +123,16 @@ impl LocalFiles {
 
     /// Uploads the queued files and folders, and replaces the action of each one's stage by a step that installs the
     /// artifact.
-    pub(super) async fn upload(&mut self, client: &Client, spec: &mut JobSpec) -> Result<(), Error> {
+    pub(super) async fn upload(&mut self, client: &Client, spec: &mut NewJob) -> Result<(), Error> {
         if !self.uploads.is_empty() {
             // The job is checked first, so that a mistake in it does not cost the time of an upload.
             submit::check_job(client, spec).await?;
         }
-        let has_folder_options = self
-            .uploads
-            .iter()
-            .any(|upload| upload.options != FolderOptions::default());
-        if has_folder_options {
-            // An older server does not know the options for folders.
-            submit::check_knows_folders(client).await?;
-        }
 
         for PendingUpload { stage, path, opened, preserve, options } in self.uploads.drain(..) {
-            let index = stage as usize - 1;
+            let stage = &mut spec.stage[stage as usize - 1];
             let is_folder = opened.metadata.is_dir();
-            let Action::File(file) = &spec.job.stage[index].action else {
+            let Action::File(file) = &stage.action else {
                 continue;
             };
 
@@ -156,16 +147,14 @@ impl LocalFiles {
             let artifact = artifact::send(client, &source.await?).await?;
 
             let mut put = Put::new(File { content: None, ..file.clone() }, artifact);
-            if let Some(StageOptions { host, .. }) = spec.options.stages.get_mut(index) {
-                put.owner = host.owner.take();
-                put.parents = std::mem::take(&mut host.parents);
-            }
+            put.owner = stage.options.owner.take();
+            put.parents = std::mem::take(&mut stage.options.parents);
             put.outside_links = options.outside_links;
             put.delete = options.delete;
             put.exclude = options.exclude;
             put.folder = is_folder;
             put.preserve = is_folder && preserve;
-            spec.job.stage[index].action = Step::Put(Box::new(put)).to_action();
+            stage.action = Action::Step(Step::Put(Box::new(put)));
         }
         Ok(())
     }

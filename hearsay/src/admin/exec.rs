@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use control::model::action::{Action, Exec};
+use control::model::job::NewJob;
 use control::model::options::HostOptions;
-use control::model::spec::JobSpec;
 
 use super::submit::{self, SubmitFlags};
 use super::target::TargetFlags;
@@ -79,7 +79,7 @@ pub(super) struct LaunchFlags {
 
 /// The job that the arguments describe, and how to submit it.
 struct PreparedJob {
-    spec: JobSpec,
+    spec: NewJob,
     submit: SubmitFlags,
     dry_run: bool,
     /// True if no warning about ignored standard input is needed any more, because the input is used or the warning has
@@ -134,7 +134,7 @@ impl ExecArguments {
         let reads_input = launch.reads_input();
         let (name, exec, options) = launch.into_exec(command)?;
         let mut spec = target.into_job(&name, Action::Exec(exec), options)?;
-        spec.job.exclusive = exclusive.then_some(true);
+        spec.exclusive = exclusive.then_some(true);
         Ok(PreparedJob {
             spec,
             submit,
@@ -169,12 +169,14 @@ impl LaunchFlags {
             hide_env_values();
         }
 
-        let mut options = HostOptions::default();
-        options.user = user;
-        options.cwd = cwd;
-        options.env = parse_variables("--env", &env)?;
-        options.secret_env = parse_variables("--secret-env", &secret_env)?;
-        options.secrets = secret::parse_references(&secret)?;
+        let mut options = HostOptions {
+            user,
+            cwd,
+            env: parse_variables("--env", &env)?,
+            secret_env: parse_variables("--secret-env", &secret_env)?,
+            secrets: secret::parse_references(&secret)?,
+            ..HostOptions::default()
+        };
 
         if let Some(path) = &script {
             if stdin && is_standard_input(path) {

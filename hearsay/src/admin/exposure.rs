@@ -57,7 +57,7 @@ impl PrivateFile {
     }
 
     /// Returns whether a host's copy is readable by more users than the local file, judging by the mode in the last
-    /// line of the task's output. Returns `None` if the host's agent is too old to report the mode.
+    /// line of the task's output. Returns `None` if that line has no mode.
     fn is_exposed(&self, outcome: &TaskOutcome) -> Option<bool> {
         let text = String::from_utf8_lossy(&outcome.output);
         let last_line = text.lines().last().unwrap_or_default();

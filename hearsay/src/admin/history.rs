@@ -2,8 +2,8 @@
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use control::fleet::Event;
 use control::model::duration;
+use control::model::event::Event;
 use control::model::time::Time;
 use tokio::time::{sleep, timeout};
 
@@ -47,6 +47,7 @@ impl HistoryArguments {
             .since
             .map(|Time(unix_ms)| format!("since={unix_ms}&"))
             .unwrap_or_default();
+        // Without `kinds=all`, a server of release 0.1.4 leaves out most kinds.
         let path = format!("/api/events?kinds=all&{host}{job}{who}{since}");
 
         let is_bounded = self.job.is_some() || self.since.is_some();

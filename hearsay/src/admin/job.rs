@@ -71,7 +71,7 @@ impl JobCommand {
         match self {
             Self::Submit { file, param, keep_going, dry_run, submit, .. } => {
                 let (mut spec, mut local_files) = job_file::read(&file, &param)?;
-                spec.options.keep_going |= keep_going;
+                spec.keep_going |= keep_going;
                 if dry_run {
                     return submit::print_plan(client, &spec, json).await;
                 }
@@ -98,10 +98,6 @@ impl JobCommand {
             }
 
             Self::Retry { id, follow, style } => {
-                if follow {
-                    submit::check_can_follow(client).await?;
-                }
-
                 // Signals are caught before the request, so that none can leave the new job running unnoticed.
                 let interrupts = follow.then(Interrupts::catch).transpose()?;
                 let job: Job = parse(&client.send("POST", &format!("/api/jobs/{id}/retry"), "").await?)?;
@@ -127,7 +123,7 @@ impl JobCommand {
         match self {
             Self::Submit { file, param, keep_going, submit, via, .. } => {
                 let (mut spec, local_files) = job_file::read(&file, &param)?;
-                spec.options.keep_going |= keep_going;
+                spec.keep_going |= keep_going;
 
                 if let Some(path) = local_files.first_upload() {
                     let path = path.display();
@@ -164,7 +160,7 @@ async fn remove_job(client: &Client, id: JobId, json: bool) -> Result<(), Error>
         output::print(format_args!("removed job {id}"))?;
     }
 
-    // The list is missing after a temporary failure, and with a server of release 0.1.3, which has no such route.
+    // The list is missing after a temporary failure.
     let Ok(artifacts) = listed else {
         output::warn(format_args!(
             "warning: if job {id} sent a folder or a binary or large file, that stays on the server: see \

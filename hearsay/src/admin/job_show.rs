@@ -3,7 +3,7 @@
 //! A *task* is the work of one stage on one host. A *step* is an action that the agent's own program carries out, such
 //! as putting an uploaded file in place.
 
-use control::model::action::ActionView;
+use control::model::action::Action;
 use control::model::step::Step;
 
 use super::view::{ActionOptions, Job, Stage, Task};
@@ -66,14 +66,15 @@ pub(super) fn print_stage(stage: &Stage) -> Result<(), Error> {
         script,
         parents,
     } = &stage.options;
-    let view = stage.action.view();
-    let (env_file, put) = match &view {
-        ActionView::Step(Step::Put(put), _) => (None, Some(put)),
-        ActionView::Command(exec) | ActionView::Step(_, exec) => (exec.env_file.clone(), None),
-        ActionView::File(_) | ActionView::Reboot => (None, None),
+
+    let (env_file, put) = match &stage.action {
+        Action::Step(Step::Put(put)) => (None, Some(put)),
+        Action::Exec(exec) => (exec.env_file.clone(), None),
+        Action::File(_) | Action::Reboot(_) | Action::Step(_) => (None, None),
     };
     // `check` is a shell command that runs once the file is in place. If it fails, the old file is restored.
-    let (mode, check) = view
+    let (mode, check) = stage
+        .action
         .file()
         .map(|file| (file.mode.clone(), file.check.clone()))
         .unwrap_or_default();

@@ -78,12 +78,10 @@ impl PutArguments {
             output::warn("warning: --check is empty, so nothing is checked");
         }
 
-        let mut options = HostOptions::default();
-        options.owner = owner;
-        options.parents = parents;
+        let options = HostOptions { owner, parents, ..HostOptions::default() };
         let mut spec = target.into_job(&format!("put {}", file.to), Action::File(file), options)?;
         if dry_run {
-            spec.job.name += " (dry run)";
+            spec.name += " (dry run)";
         }
 
         local_files.upload(client, &mut spec).await?;

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use control::model::action::{Action, Reboot};
 use control::model::duration;
+use control::model::job::NewJob;
 use control::model::options::HostOptions;
-use control::model::spec::JobSpec;
+use control::model::spec::Parallel;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -87,13 +88,10 @@ impl RebootArguments {
 }
 
 /// Returns the request for a patch that reboots the hosts of this job, and does nothing else.
-fn rolling_patch(spec: &JobSpec, ready: Option<Duration>, soak: Option<Duration>) -> Value {
-    let stage = &spec.job.stage[0];
-    let parallel = match spec.options.stage(0).parallel_percent {
-        Some(percent) => json!(format!("{percent}%")),
-        // The job's default is 0, for all hosts at once, so 0 stands for the patch's own default here.
-        None => json!((stage.parallel > 0).then_some(stage.parallel)),
-    };
+fn rolling_patch(spec: &NewJob, ready: Option<Duration>, soak: Option<Duration>) -> Value {
+    let stage = &spec.stage[0];
+    // The job's default is 0, for all hosts at once, so 0 stands for the patch's own default here.
+    let parallel = Some(stage.parallel).filter(|&parallel| parallel != Parallel::Hosts(0));
 
     json!({
         "on": stage.on,
@@ -108,7 +106,7 @@ fn rolling_patch(spec: &JobSpec, ready: Option<Duration>, soak: Option<Duration>
 }
 
 /// Returns a warning for each running service that has a member on one of the job's hosts.
-async fn member_warnings(client: &Client, spec: &JobSpec) -> Result<Vec<String>, Error> {
+async fn member_warnings(client: &Client, spec: &NewJob) -> Result<Vec<String>, Error> {
     #[derive(Deserialize)]
     struct ListedService {
         name: String,

@@ -3,13 +3,12 @@
 //! Commands that start other work, such as updates, also send their requests through this module. Each request carries
 //! an idempotency key, so that it can be retried without starting anything twice.
 //!
-//! `Error::Lost` means that the response did not arrive, so the request may have taken effect. `Error::Outdated` means
-//! that the server is too old to know the request.
+//! `Error::Lost` means that the response did not arrive, so the request may have taken effect.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use control::model::spec::JobSpec;
+use control::model::job::NewJob;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 use serde::Deserialize;
@@ -57,16 +56,12 @@ impl SubmitFlags {
     pub(super) async fn run(
         self,
         client: &Client,
-        spec: &JobSpec,
+        spec: &NewJob,
         private_files: &[PrivateFile],
         json: bool,
     ) -> Result<(), Error> {
         let Self { key, detach, cancel_on_close, mut style } = self;
         style.cancel_on_close = cancel_on_close;
-
-        if !detach {
-            check_can_follow(client).await?;
-        }
 
         let interrupts = (!detach).then(Interrupts::catch).transpose()?;
         let has_key = key.is_some();
@@ -100,7 +95,7 @@ impl SubmitFlags {
 
     /// Works like [`run`](Self::run), but submits the job through Kafka.
     #[cfg(feature = "kafka")]
-    pub(super) async fn run_via(self, via: &follow::via::ViaFlag, spec: &JobSpec, json: bool) -> Result<(), Error> {
+    pub(super) async fn run_via(self, via: &follow::via::ViaFlag, spec: &NewJob, json: bool) -> Result<(), Error> {
         if self.cancel_on_close {
             return Err(Error::Usage(
                 "--cancel-on-close needs a login: leave out --via".to_owned(),
@@ -127,7 +122,7 @@ pub(super) fn key(text: &str) -> Result<String, &'static str> {
     }
 }
 
-pub(super) async fn send_job(client: &Client, spec: &JobSpec, key: Option<String>) -> Result<String, Error> {
+pub(super) async fn send_job(client: &Client, spec: &NewJob, key: Option<String>) -> Result<String, Error> {
     let body = serde_json::to_string(spec).map_err(Error::failed)?;
     post_idempotent(client, "/api/jobs", &body, key).await
 }
@@ -173,73 +168,29 @@ pub(super) async fn send_idempotent(
     }
 }
 
-/// Fails if the server is too old to stream the progress of a job. Without this check, the job would run there although
-/// the command fails.
-pub(super) async fn check_can_follow(client: &Client) -> Result<(), Error> {
-    let started_at = Instant::now();
-    loop {
-        // No job has the number 0. A server that has the route therefore refuses too, but not with `Outdated`.
-        match client.get("/api/jobs/0/stream").await {
-            Err(Error::Outdated(_)) => {
-                return Err(Error::Outdated(format!(
-                    "{client} runs an older release, whose jobs this program cannot follow. Nothing was started: \
-                     upgrade the server, or use the command line of its release"
-                )));
-            }
-            Err(Error::Lost(_)) if started_at.elapsed() < RETRY_TIME_MAX => sleep(RETRY_DELAY).await,
-            Err(error @ (Error::Lost(_) | Error::NoServer(..))) => return Err(error),
-            _ => return Ok(()),
-        }
-    }
-}
-
-/// Fails if the server is too old to know the options of `put` and `get` for folders. Such a server would mistake a
-/// stage with these options for a command.
-pub(super) async fn check_knows_folders(client: &Client) -> Result<(), Error> {
-    let probe = r#"{"stage":[{"on":"all","get":{"path":"/etc","recursive":true}}]}"#;
-    match client.send("POST", "/api/jobs?dry_run=true", probe).await {
-        Err(Error::Outdated(_)) => Err(Error::Outdated(format!(
-            "{client} runs an older release, which lacks these options for folders and patterns. Nothing was started: \
-             upgrade it"
-        ))),
-        Err(error @ (Error::Lost(_) | Error::NoServer(..))) => Err(error),
-        // Other refusals do not matter here, because hosts and rights are checked when the real job is submitted.
-        _ => Ok(()),
-    }
-}
-
 /// Fails if the server would refuse a job.
-pub(super) async fn check_job(client: &Client, spec: &JobSpec) -> Result<(), Error> {
+pub(super) async fn check_job(client: &Client, spec: &NewJob) -> Result<(), Error> {
     fetch_plan(client, spec).await.map(drop)
 }
 
 /// Submits a job as a dry run, and returns the server's plan as JSON text.
-pub(super) async fn fetch_plan(client: &Client, spec: &JobSpec) -> Result<String, Error> {
+pub(super) async fn fetch_plan(client: &Client, spec: &NewJob) -> Result<String, Error> {
     let body = serde_json::to_string(spec).map_err(Error::failed)?;
     client.send("POST", "/api/jobs?dry_run=true", &body).await
 }
 
 /// Prints the hosts of each stage, and what the job would wait for.
-pub(super) async fn print_plan(client: &Client, spec: &JobSpec, json: bool) -> Result<(), Error> {
+pub(super) async fn print_plan(client: &Client, spec: &NewJob, json: bool) -> Result<(), Error> {
     let text = fetch_plan(client, spec).await?;
     if json {
         return output::print_json(&text);
     }
 
     let Plan { hosts, waits_for } = parse(&text)?;
-    for ((index, stage), hosts) in spec.job.stage.iter().enumerate().zip(hosts) {
-        let name = spec
-            .options
-            .stage(index)
-            .name
-            .as_ref()
-            .map(|name| format!(" ({})", output::escape(name)));
+    for ((index, stage), hosts) in spec.stage.iter().enumerate().zip(hosts) {
+        let name = stage.name.as_ref().map(|name| format!(" ({})", output::escape(name)));
         // A step is an action that the agent's own program performs. It has a description of its own.
-        let step = stage
-            .action
-            .view()
-            .into_step()
-            .map(|step| output::escape(&step.to_string()));
+        let step = stage.action.step().map(|step| output::escape(&step.to_string()));
         let number = index + 1;
         let action = step.as_deref().unwrap_or(stage.action.name());
         output::print(format_args!(
@@ -263,7 +214,7 @@ struct Plan {
 }
 
 /// Returns the hosts on which a job would run now.
-pub(super) async fn planned_hosts(client: &Client, spec: &JobSpec) -> Result<BTreeSet<String>, Error> {
+pub(super) async fn planned_hosts(client: &Client, spec: &NewJob) -> Result<BTreeSet<String>, Error> {
     let Plan { hosts, .. } = parse(&fetch_plan(client, spec).await?)?;
     Ok(hosts.into_iter().flatten().collect())
 }

@@ -10,9 +10,9 @@ use std::time::Duration;
 use control::model::action::Action;
 use control::model::duration;
 use control::model::job::{NewJob, NewStage};
-use control::model::options::{HostOptions, JobOptions, StageOptions};
+use control::model::options::HostOptions;
 use control::model::select::Select;
-use control::model::spec::{JobSpec, Parallel};
+use control::model::spec::Parallel;
 
 use super::import::inventory::is_yaml;
 use super::input;
@@ -48,34 +48,30 @@ pub(crate) struct TargetFlags {
 }
 
 impl TargetFlags {
-    /// Returns a job with one stage, which performs `action` on the chosen hosts. `host` has that action's options.
-    pub(super) fn into_job(self, name: &str, action: Action, host: HostOptions) -> Result<JobSpec, Error> {
+    /// Returns a job with one stage, which performs `action` on the chosen hosts. `options` has that action's options.
+    pub(super) fn into_job(self, name: &str, action: Action, options: HostOptions) -> Result<NewJob, Error> {
         let Self { on, parallel, tolerate, keep_going, timeout, wait } = self;
         let current_folder = Path::new("");
         let on = Select::try_from(expand_host_files(&on, current_folder)?).map_err(Error::Usage)?;
 
-        // `--parallel` is a number of hosts or a percentage, and a job stores these in separate fields.
-        let (parallel, percent) = parallel.split();
         let defaults = NewStage::new(on, action);
         let stage = NewStage {
             parallel,
             tolerate,
             wait,
             timeout: timeout.unwrap_or(defaults.timeout),
+            options,
             ..defaults
         };
 
-        let mut stage_options = StageOptions::default();
-        stage_options.parallel_percent = percent;
-        stage_options.host = host;
-        let mut options = JobOptions::default();
-        options.keep_going = keep_going;
-        options.stages = vec![stage_options];
-
         let name = name.chars().take(JOB_NAME_CHARS_MAX).collect();
         // With `exclusive: None`, the action decides whether the job waits for earlier exclusive jobs on its hosts.
-        let job = NewJob { name, exclusive: None, stage: vec![stage] };
-        Ok(JobSpec::new(job, options))
+        Ok(NewJob {
+            name,
+            exclusive: None,
+            keep_going,
+            stage: vec![stage],
+        })
     }
 }
 

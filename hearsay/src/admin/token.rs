@@ -47,12 +47,7 @@ impl TokenCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
             Self::Add { valid, account, name } => {
-                let mut body = json!({ "valid": valid, "account": account });
-                // An older server refuses this key, even if it is null.
-                if let Some(name) = name {
-                    body["name"] = name.into();
-                }
-
+                let body = json!({ "valid": valid, "account": account, "name": name });
                 let text = client.send("POST", "/api/tokens", &body.to_string()).await?;
                 if json {
                     output::print_json(&text)

@@ -3,7 +3,7 @@
 //! A job is a list of stages. A stage is one action on some hosts, and a task is that action on one host. A *step* is
 //! an action that the agent's own program performs, such as installing an update.
 
-use control::model::action::{Action, ActionView};
+use control::model::action::Action;
 use control::model::job::{JobId, State};
 use control::model::secret::SecretReferences;
 use control::model::step::Step;
@@ -145,9 +145,9 @@ impl Stage {
 
     /// Returns the kind of the stage's action as one word.
     pub(super) fn kind(&self) -> &str {
-        match (self.action.view(), &self.step) {
-            (ActionView::Step(Step::Put(_), _), _) => "file",
-            (ActionView::Step(Step::Restore(_), _), _) => "rollback",
+        match (&self.action, &self.step) {
+            (Action::Step(Step::Put(_)), _) => "file",
+            (Action::Step(Step::Restore(_)), _) => "rollback",
             (_, Some(step)) => step.split(' ').next().unwrap_or(step),
             (_, None) => self.action.name(),
         }
@@ -159,22 +159,22 @@ impl Stage {
             return step.clone();
         }
 
-        match self.action.view() {
-            ActionView::Step(step, _) => step.to_string(),
-            ActionView::Command(exec) => exec
+        match &self.action {
+            Action::Step(step) => step.to_string(),
+            Action::Exec(exec) => exec
                 .command
                 .iter()
                 .map(|word| shell_quote(word))
                 .collect::<Vec<_>>()
                 .join(" "),
-            ActionView::File(file) => {
+            Action::File(file) => {
                 format!(
                     "put {}{}",
                     shell_quote(&file.to),
                     if file.dry_run { " (dry run)" } else { "" }
                 )
             }
-            ActionView::Reboot => "reboot".to_owned(),
+            Action::Reboot(_) => "reboot".to_owned(),
         }
     }
 }

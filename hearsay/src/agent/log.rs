@@ -3,8 +3,6 @@
 //! Standard error may be a pipe that nobody reads, a file on a full disk, or closed. None of these blocks the process:
 //! lines that do not fit into the thread's queue are dropped and counted.
 
-mod compat;
-
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -101,11 +99,7 @@ pub(crate) fn parse_filter(filter: &str) -> Result<Targets, Error> {
     let level = filter.parse::<LevelFilter>();
     let filter = match level {
         Ok(level) => Ok(Targets::new().with_default(level)),
-        // A level for a target's former name also applies to its present name.
-        Err(_) if filter.contains('=') => filter
-            .parse()
-            .map(compat::add_renamed_targets)
-            .map_err(|error| error.to_string()),
+        Err(_) if filter.contains('=') => filter.parse::<Targets>().map_err(|error| error.to_string()),
         Err(_) => Err(format!("{filter:?} is no level")),
     };
     filter.map_err(|reason| {

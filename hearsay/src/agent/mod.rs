@@ -275,7 +275,7 @@ impl RunningAgent {
         access.log = settings.serf_rpc.map(|_| self.log.recent());
         let serf = match settings.serf_rpc {
             Some(address) => Some(
-                rpc::serve_with(&self.agent, address, access)
+                rpc::serve(&self.agent, address, access)
                     .await
                     .map_err(to_command_error)?,
             ),

@@ -21,11 +21,7 @@ pub(crate) struct EventArguments {
 
 impl EventArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        // A false `coalesce` becomes null and is left out, because older agents refuse fields that they do not know.
-        let fields = [
-            ("name", json!(self.name)),
-            ("coalesce", json!(self.coalesce.then_some(true))),
-        ];
+        let fields = [("name", json!(self.name)), ("coalesce", json!(self.coalesce))];
         let body = payload_body(&super::read_payload(self.payload)?, fields);
         let answer = client.send("POST", "/api/events", &body).await?;
         if json { output::print_json(&answer) } else { Ok(()) }

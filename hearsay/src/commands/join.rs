@@ -18,7 +18,7 @@ pub(crate) struct JoinArguments {
 }
 
 /// The agent's response to a successful join.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Deserialize)]
 struct JoinResponse {
     /// The reason for each seed through which the agent could not join.
     not_joined: Vec<String>,
@@ -29,12 +29,7 @@ impl JoinArguments {
         let response = client
             .send_for_details("/api/join", &json!({ "seeds": self.seeds }).to_string())
             .await?;
-        // An older agent sends an empty response.
-        let JoinResponse { not_joined } = if response.is_empty() {
-            JoinResponse::default()
-        } else {
-            parse(&response)?
-        };
+        let JoinResponse { not_joined } = parse(&response)?;
         for cause in not_joined {
             output::warn(format_args!(
                 "joined, but not through all seeds: {}",

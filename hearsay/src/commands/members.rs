@@ -88,8 +88,7 @@ impl MembersArguments {
         output::print(output::table(&without_versions))
     }
 
-    /// Returns the path of the request. It has only the parameters that are needed, since older agents refuse those
-    /// that they do not know.
+    /// Returns the path of the request.
     fn request_path(&self) -> String {
         let mut parameters = Vec::new();
         if !self.state.is_empty() {

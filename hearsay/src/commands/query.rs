@@ -55,7 +55,7 @@ impl QueryArguments {
             )));
         }
 
-        // Without tags the field is null, so `payload_body` leaves it out. An older agent would refuse it.
+        // Without tags the field is null, so `payload_body` leaves it out.
         let tags = json!((!tags.is_empty()).then_some(tags));
         let fields = [
             ("name", json!(self.name)),

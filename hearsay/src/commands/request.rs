@@ -22,7 +22,7 @@ pub(crate) struct RequestArguments {
     /// Longest time to wait for the response, at most 55s.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "5s", value_name = "TIME")]
     timeout: Duration,
-    /// Allow a payload of up to 1 MiB instead of about 1 kB. The member needs release 0.1.4 or later for that.
+    /// Allow a payload of up to 1 MiB instead of about 1 kB.
     #[arg(long)]
     long: bool,
     /// Wait for a turn while the agent has too many open requests, instead of failing.

@@ -10,7 +10,7 @@ use clap::builder::BoolishValueParser;
 use control::model::duration;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use sd_notify::NotifyState;
-use server::{Config, Model, Options, Server, Source};
+use server::{Config, Model, Server, Source};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info};
 
@@ -123,44 +123,14 @@ struct IntegrationFlags {
     llm_model: Option<String>,
 }
 
-impl IntegrationFlags {
-    /// Converts the flags and the variable `HEARSAY_LLM_KEY` into the server's options.
-    fn into_options(self) -> Options {
-        let source = |place: Option<String>, account| place.zip(account).map(|(place, name)| Source::new(place, name));
-        let mut options = Options::default();
-        let key = std::env::var("HEARSAY_LLM_KEY").ok();
-
-        options.drop = source(self.drop, self.drop_account);
-        options.kafka = source(self.kafka, self.kafka_account);
-        options.redis = source(self.redis, self.redis_account);
-        options.inbox_max_age = self.inbox_max_age;
-        options.llm = self
-            .llm
-            .zip(self.llm_model)
-            .map(|(url, name)| Model::new(url, name, key));
-        options
-    }
-}
-
 impl ServerArguments {
     pub(crate) async fn run(self, json: bool) -> Result<(), Error> {
-        let Self {
-            data,
-            database,
-            http,
-            listen,
-            certificate,
-            certificate_key,
-            join,
-            keyring,
-            ..
-        } = self;
         if let Some(command) = self.command {
-            return command.run(data, database, json).await;
+            return command.run(self.data, self.database, json).await;
         }
 
-        let data = data.expect("clap requires it without a subcommand");
-        let certificate = certificate.zip(certificate_key);
+        let data = self.data.expect("clap requires it without a subcommand");
+        let certificate = self.certificate.zip(self.certificate_key);
         if self.check_certificate {
             return check_certificate_files(certificate);
         }
@@ -176,20 +146,30 @@ impl ServerArguments {
         let _ = setrlimit(Resource::Nofile, Rlimit { current: open_files.maximum, ..open_files });
 
         let password_file = data.join("first-password");
+        let flags = self.integrations;
+        let source = |place: Option<String>, account| place.zip(account).map(|(place, name)| Source::new(place, name));
+        let llm_key = std::env::var("HEARSAY_LLM_KEY").ok();
         let config = Config {
             data,
-            database,
-            http,
-            listen,
+            database: self.database,
+            http: self.http,
+            listen: self.listen,
             certificate,
-            join,
-            keyring,
+            join: self.join,
+            keyring: self.keyring,
+            advertise: self.advertise,
+            plain_http: self.plain_http,
+            drop: source(flags.drop, flags.drop_account),
+            kafka: source(flags.kafka, flags.kafka_account),
+            redis: source(flags.redis, flags.redis_account),
+            inbox_max_age: flags.inbox_max_age,
+            llm: flags
+                .llm
+                .zip(flags.llm_model)
+                .map(|(url, name)| Model::new(url, name, llm_key)),
+            erase_unreadable: self.erase_unreadable,
         };
-        let mut options = self.integrations.into_options();
-        options.advertise = self.advertise;
-        options.plain_http = self.plain_http;
-        options.erase_unreadable = self.erase_unreadable;
-        let mut server = Server::start_with(config, options).await.map_err(Error::failed)?;
+        let mut server = Server::start(config).await.map_err(Error::failed)?;
 
         let http = server.http();
         // This is the address at which the server listens for agents.

@@ -1,4 +1,5 @@
-//! Tests the command line with the login files, job files and server of release 0.1.1 (commit 5318529).
+//! Tests the command line with the login files and job files of release 0.1.1 (commit 5318529), and with a server that
+//! is too old for a request.
 //!
 //! `Demo::up("6")` starts a server and the hosts h1 to h6 as local processes. A `Sandbox` is a temporary folder, and
 //! its number selects the loopback addresses 127.0.N.x.
@@ -79,9 +80,8 @@ fn the_job_files_of_5318529_are_accepted() {
     }
 }
 
-/// `.ci/mixed-versions` tries the same with the real server.
 #[test]
-fn nothing_is_submitted_to_a_server_whose_jobs_cannot_be_followed() {
+fn a_server_that_lacks_a_route_is_to_be_upgraded() {
     let sandbox = Sandbox::new(0);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let login = sandbox.write(
@@ -92,44 +92,20 @@ fn nothing_is_submitted_to_a_server_whose_jobs_cannot_be_followed() {
         ),
     );
 
-    // This mock reports the first line of each request, and responds as to an unknown route.
-    let (sender, requests) = std::sync::mpsc::channel();
+    // This mock responds to each request as to an unknown route.
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            let head: Vec<_> = BufReader::new(&stream)
-                .lines()
-                .map(Result::unwrap)
-                .take_while(|line| !line.is_empty())
-                .collect();
-            sender.send(head[0].clone()).unwrap();
+            let mut head = BufReader::new(&stream).lines().map(Result::unwrap);
+            head.find(String::is_empty);
             let body = r#"{"title":"no such route","detail":"GET /api/openapi.json lists them"}"#;
             write!(stream, "HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n{body}").unwrap();
         }
     });
 
-    sandbox.write("job.toml", "[[stage]]\non = 'h1'\nexec.command = ['true']");
-    for command in [
-        "exec --on h1 -- true",
-        "put job.toml /a --on h1",
-        "get /a . --on h1",
-        "job submit job.toml",
-        "job retry 1 --follow",
-    ] {
-        let mut process = hearsay(&command.split(' ').collect::<Vec<_>>());
-        let ended: CommandOutput = process
-            .env("HEARSAY_LOGIN", &login)
-            .current_dir(sandbox.path(""))
-            .output()
-            .unwrap()
-            .into();
-        assert_eq!(
-            requests.try_iter().find(|request| !request.starts_with("GET ")),
-            None,
-            "{command}"
-        );
-        assert!(
-            ended.code == Some(1) && ended.stderr.contains("Nothing was started"),
-            "{command}: {ended:?}"
-        );
-    }
+    let mut command = hearsay(&["schedule", "ls"]);
+    let ended: CommandOutput = command.env("HEARSAY_LOGIN", &login).output().unwrap().into();
+    assert!(
+        ended.code == Some(1) && ended.stderr.contains("runs an older release: upgrade it"),
+        "{ended:?}"
+    );
 }

@@ -6,6 +6,7 @@
 
 #[path = "../../../released/answers.rs"]
 mod answers;
+mod release_0_1_4;
 #[path = "../../../released/times.rs"]
 mod times;
 
@@ -88,7 +89,7 @@ fn the_hosts_of_0_1_3_run_its_job_schedule_and_service_and_roll_back_its_update_
 
 #[test]
 fn an_own_stack_of_0_1_3_keeps_its_name_although_a_built_in_stack_has_it_now() {
-    // Version 1 is reserved in the older built-in stacks, and version 3 is that of the built-in `postgres`.
+    // Version 3 is that of the built-in `postgres`.
     for version in ["1", "3"] {
         let demo = restore_demo(&["h1", "h2"], |folder| {
             unpack_edited_0_1_3(folder, |dump| rename_stack(&dump, version));

@@ -2,9 +2,6 @@
 //!
 //! The routes are the same at a module, which runs one household, and at a provider, which gives many homes access from
 //! outside. The trait `HomeAccess` hides the difference.
-//!
-//! Release 0.1.2 knows only level 1 of the settings format, which has *basic* rules: one comparison, one command and no
-//! options. Other rules need level 2, and so do the scenes, the channels and the place in `settings.extended`.
 
 use axum::Router;
 use axum::extract::FromRequestParts;
@@ -37,12 +34,8 @@ pub(crate) trait HomeAccess: Clone + Send + Sync + 'static {
     fn read_settings<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem>;
 
     /// Commits a change of the settings, if the caller is an owner.
-    ///
-    /// `is_extended` says that the change needs level 2 of the settings format. A provider refuses such a change while
-    /// the home's module only knows level 1.
     fn edit_settings<T: Send + 'static>(
         self,
-        is_extended: bool,
         change: impl Fn(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error> + Send + Sync + 'static,
     ) -> impl Future<Output = Result<T, Problem>> + Send;
 
@@ -73,9 +66,8 @@ struct SceneRunRequest {
 pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
     let remove = |remove: fn(&mut Settings, &str) -> Result<(), model::Error>| {
         move |caller: A, Segment(name): Segment| async move {
-            let is_extended = false;
             caller
-                .edit_settings(is_extended, move |settings, _| remove(settings, &name))
+                .edit_settings(move |settings, _| remove(settings, &name))
                 .await
                 .map(no_content_response)
         }
@@ -157,9 +149,7 @@ async fn put_rule<A: HomeAccess>(
     let rule = require_owner_body(&caller, body)?;
     let saved = Named { name: name.clone(), entry: rule.clone() };
     let is_new = caller
-        .edit_settings(rule.level() > 1, move |settings, points| {
-            settings.put_rule(&name, rule.clone(), points)
-        })
+        .edit_settings(move |settings, points| settings.put_rule(&name, rule.clone(), points))
         .await?;
     Ok(put_response((saved, is_new)))
 }
@@ -171,11 +161,8 @@ async fn put_scene<A: HomeAccess>(
 ) -> RestResult {
     let scene = require_owner_body(&caller, body)?;
     let saved = Named { name: name.clone(), entry: scene.clone() };
-    let is_extended = true;
     let is_new = caller
-        .edit_settings(is_extended, move |settings, points| {
-            settings.put_scene(&name, scene.clone(), points)
-        })
+        .edit_settings(move |settings, points| settings.put_scene(&name, scene.clone(), points))
         .await?;
     Ok(put_response((saved, is_new)))
 }
@@ -187,20 +174,16 @@ async fn put_channel<A: HomeAccess>(
 ) -> RestResult {
     let channel = require_owner_body(&caller, body)?;
     let saved = Named { name: name.clone(), entry: channel.clone() };
-    let is_extended = true;
     let is_new = caller
-        .edit_settings(is_extended, move |settings, _| {
-            settings.put_channel(&name, channel.clone())
-        })
+        .edit_settings(move |settings, _| settings.put_channel(&name, channel.clone()))
         .await?;
     Ok(put_response((saved, is_new)))
 }
 
 async fn put_place<A: HomeAccess>(caller: A, body: DeferredExtraction<Body<Place>>) -> RestResult {
     let place = require_owner_body(&caller, body)?;
-    let is_extended = true;
     let saved = caller
-        .edit_settings(is_extended, move |settings, _| settings.set_place(place.clone()))
+        .edit_settings(move |settings, _| settings.set_place(place.clone()))
         .await;
     json_response(saved)
 }

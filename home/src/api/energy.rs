@@ -67,10 +67,7 @@ pub(crate) fn history_routes<H: MeterHistory + FromRequestParts<S>, S: Clone + S
 
 async fn put_setup<A: HomeAccess>(caller: A, body: DeferredExtraction<Body<EnergySetup>>) -> RestResult {
     let setup = require_owner_body(&caller, body)?;
-    let is_extended = true;
-    let saved = caller.edit_settings(is_extended, move |settings, points| {
-        settings.set_energy_setup(setup.clone(), points)
-    });
+    let saved = caller.edit_settings(move |settings, points| settings.set_energy_setup(setup.clone(), points));
     json_response(saved.await)
 }
 
@@ -125,12 +122,9 @@ async fn carry_out(caller: &impl MeterHistory, mut plan: CorrectionPlan) -> Resu
 
     if plan.has_changes() {
         let change = plan.clone();
-        let is_extended = true;
         let home = caller.home().clone();
-        home.edit_settings(is_extended, move |settings, _| {
-            Ok(settings.level3.energy.apply(&change))
-        })
-        .await??;
+        home.edit_settings(move |settings, _| Ok(settings.level3.energy.apply(&change)))
+            .await??;
     }
     Ok(plan)
 }

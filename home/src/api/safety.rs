@@ -86,9 +86,8 @@ async fn delete_heartbeat<A: HomeAccess>(caller: A) -> RestResult {
 }
 
 async fn set_heartbeat(caller: impl HomeAccess, heartbeat: Option<Heartbeat>) -> Result<(), Problem> {
-    let is_extended = heartbeat.is_some();
     caller
-        .edit_settings(is_extended, move |settings, _| {
+        .edit_settings(move |settings, _| {
             heartbeat.iter().try_for_each(Heartbeat::check)?;
             settings.level3.heartbeat.clone_from(&heartbeat);
             Ok(())

@@ -33,21 +33,15 @@ async fn put_point<A: HomeAccess>(
         Formula::compile(source, input_count).map_err(|reason| invalid("template", reason))?;
     }
 
-    let is_extended = true;
     caller
-        .edit_settings(is_extended, move |settings, points| {
-            settings.put_virtual_point(&name, definition.clone(), points)
-        })
+        .edit_settings(move |settings, points| settings.put_virtual_point(&name, definition.clone(), points))
         .await
         .map(put_response)
 }
 
 async fn delete_point<A: HomeAccess>(caller: A, Segment(name): Segment) -> RestResult {
-    let is_extended = false;
     caller
-        .edit_settings(is_extended, move |settings, points| {
-            settings.remove_virtual_point(&name, points)
-        })
+        .edit_settings(move |settings, points| settings.remove_virtual_point(&name, points))
         .await
         .map(no_content_response)
 }

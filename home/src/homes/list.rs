@@ -1,8 +1,6 @@
 //! Prints the list of a provider's homes for `hearsay-home homes`.
 //!
 //! A home's *rate* is its readings stored per second, and its *backlog* the readings that still wait in the household.
-//!
-//! Any field may be missing, because a provider of release 0.1.2 sends only a few of them.
 
 use serde_json::Value;
 

@@ -469,17 +469,9 @@ impl Driver {
         &mut self,
         change: impl FnOnce(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error>,
     ) -> Result<T, Problem> {
-        if let Some(session) = &self.provider_session {
+        if self.provider_session.is_some() {
             let detail = "this home has a provider: change names, rooms, rules and keys there, with the same key";
-            let upgrade_hint = session
-                .outdated_side()
-                .map(|side| format!("; {}", model::Error::OlderRelease { side }))
-                .unwrap_or_default();
-            return Err(Problem::new(
-                409,
-                "managed by the provider",
-                format!("{detail}{upgrade_hint}"),
-            ));
+            return Err(Problem::new(409, "managed by the provider", detail));
         }
 
         let mut settings = Settings::clone(self.house.settings());

@@ -2,16 +2,14 @@
 //! over the connection called the *uplink*. The driver owns the state of the module, the process in the household.
 //!
 //! It reports the home's state and readings, carries out the provider's commands, answers its questions and reconciles
-//! the two copies of the settings. Each side announces a *level*, which says which kinds of settings its release
-//! understands. The field `seen` of a provider's message is its response to the module's status, with the provider's
-//! level, time and version of the settings.
+//! the two copies of the settings. The field `seen` of a provider's message is its response to the module's status,
+//! with the provider's time, and the level (the format) and version of its settings.
 
 use std::collections::VecDeque;
 
 use home_core::house::{House, ProviderMirror};
 use home_core::model::Now;
 use home_core::model::command::{Command, RemoteCommand};
-use home_core::model::extended::{EXTENDED_LEVEL, SETTINGS_LEVEL};
 use home_core::model::reconcile::reconcile;
 use home_core::model::settings::Settings;
 use tokio::sync::mpsc;
@@ -25,7 +23,7 @@ use crate::store::Store;
 use crate::uplink::dial::UplinkEvent;
 use crate::uplink::question::{Answer, Question};
 use crate::uplink::sender::{BatchBuilder, LiveItem, ModuleStatus, UpMessage, UplinkSender, UplinkSource};
-use crate::uplink::{DownMessage, first_level};
+use crate::uplink::{DownMessage, OlderRelease, check_level};
 
 /// The maximum number of commands whose states wait to be sent to the provider. The oldest is dropped beyond that,
 /// since the provider asks for the states that it still needs.
@@ -64,8 +62,8 @@ pub(super) struct ProviderSession {
     /// The latest state of each command that has not been reported to the provider yet.
     reports: VecDeque<Command>,
     answers: Vec<Answer>,
-    /// The level in the provider's last response.
-    provider_level: Option<u32>,
+    /// True if the provider's last response showed that it is too old. Its messages are then ignored.
+    is_refused: bool,
 }
 
 impl ProviderSession {
@@ -82,7 +80,7 @@ impl ProviderSession {
             mirror: ProviderMirror::default(),
             reports: VecDeque::new(),
             answers: Vec::new(),
-            provider_level: None,
+            is_refused: false,
         })
     }
 
@@ -95,25 +93,16 @@ impl ProviderSession {
         self.is_suspended
     }
 
-    /// Returns `Some("provider")` if the provider's level is too low for the extended settings.
-    pub(super) fn outdated_side(&self) -> Option<&'static str> {
-        self.provider_level
-            .is_some_and(|level| level < EXTENDED_LEVEL)
-            .then_some("provider")
-    }
-
-    /// Returns the highest level that both this module and the provider understand, as far as that is known.
-    pub(super) fn common_level(&self) -> u32 {
-        self.provider_level.unwrap_or(SETTINGS_LEVEL).min(SETTINGS_LEVEL)
-    }
-
-    /// Records the provider's level. If it has risen, the settings are compared again and everything is resent, because
-    /// an upgraded provider lacks the extended settings and parts of the descriptions although its versions match.
-    fn set_level(&mut self, level: u32) {
-        if self.provider_level.replace(level).is_some_and(|old| old < level) {
+    /// Checks the level in a response of the provider. After its upgrade, the settings are compared again and
+    /// everything is resent, because it has dropped what it did not understand.
+    fn on_level(&mut self, level: u32) -> Result<(), OlderRelease> {
+        let verdict = check_level("provider", level);
+        let was_refused = std::mem::replace(&mut self.is_refused, verdict.is_err());
+        if was_refused && !self.is_refused {
             self.agreement = SettingsAgreement::Unknown;
             self.sender.receive(&DownMessage::resend(), clock::now().ticks);
         }
+        verdict
     }
 
     /// Returns the sequence number of the last reading that the provider has stored.
@@ -142,7 +131,6 @@ impl Driver {
             mirror,
             reports,
             answers,
-            provider_level: level,
             is_suspended,
             ..
         }) = &mut self.provider_session
@@ -166,7 +154,6 @@ impl Driver {
             mirror,
             reports,
             answers,
-            level: level.unwrap_or_else(first_level),
             status,
             now,
             read_error: None,
@@ -239,11 +226,19 @@ impl Driver {
             }
 
             UplinkEvent::Message(down) => {
+                if let Some(Err(refusal)) = down.seen.as_ref().map(|seen| session.on_level(seen.level)) {
+                    self.limits
+                        .count_exceeded_limit("uplink", format_args!("{refusal}. The home works without it"));
+                }
+                if session.is_refused {
+                    session.has_responded = false;
+                    return;
+                }
+
                 session.sender.receive(&down, clock::now().ticks);
                 session.is_suspended |= down.suspended;
-                if let Some(seen) = &down.seen {
+                if down.seen.is_some() {
                     session.is_suspended = false;
-                    session.set_level(seen.level);
                 }
 
                 if let Some((url, _)) = session
@@ -310,12 +305,7 @@ impl Driver {
     /// provider may never have had, they are first saved in a file.
     fn adopt_settings(&mut self, theirs: &Settings) -> Result<(), Problem> {
         let ours = self.house.settings();
-        let level = self
-            .provider_session
-            .as_ref()
-            .and_then(|session| session.provider_level)
-            .unwrap_or(SETTINGS_LEVEL);
-        let reconciled = reconcile(ours, theirs, level);
+        let reconciled = reconcile(ours, theirs);
         if reconciled == **ours {
             return Ok(());
         }
@@ -370,7 +360,6 @@ struct UplinkHomeView<'a> {
     mirror: &'a mut ProviderMirror,
     reports: &'a mut VecDeque<Command>,
     answers: &'a mut Vec<Answer>,
-    level: u32,
     status: ModuleStatus,
     now: Now,
     /// The error of the last attempt to load readings, if it failed.
@@ -383,7 +372,7 @@ impl UplinkSource for UplinkHomeView<'_> {
     }
 
     fn settings(&self) -> Settings {
-        Settings::clone(self.house.settings()).for_level(self.level)
+        Settings::clone(self.house.settings())
     }
 
     fn is_urgent(&self) -> bool {

@@ -184,7 +184,6 @@ impl Caller {
         self.run_with_role(Role::Guest, |driver, key| {
             let connected = driver.house.is_connected();
             let writable = driver.require_writable().is_ok();
-            // `outdated` names the provider if its release has an older level of the settings than this module.
             Ok(Session {
                 name: key.name.clone(),
                 role: key.role,
@@ -193,14 +192,7 @@ impl Caller {
                 writable,
                 server: "module",
                 uplink: driver.provider_session.as_ref().map(ProviderSession::has_responded),
-                outdated: driver
-                    .provider_session
-                    .as_ref()
-                    .and_then(ProviderSession::outdated_side),
-                level: driver
-                    .provider_session
-                    .as_ref()
-                    .map_or(model::extended::SETTINGS_LEVEL, ProviderSession::common_level),
+                level: model::extended::SETTINGS_LEVEL,
                 suspended: driver
                     .provider_session
                     .as_ref()
@@ -379,7 +371,6 @@ impl HomeAccess for Caller {
 
     async fn edit_settings<T: Send + 'static>(
         self,
-        _is_extended: bool,
         change: impl Fn(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error> + Send + Sync + 'static,
     ) -> Result<T, Problem> {
         self.run_with_role(Role::Owner, |driver, _| driver.edit_settings(change))

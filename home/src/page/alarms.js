@@ -1,6 +1,6 @@
 // Acknowledges alarms, and advises the owner on sensors that should raise one or could fall silent.
 import { computed, ref, watch } from './vendor/vue.js'
-import { hasLevel3, request, session, useTask } from './api.js'
+import { request, session, useTask } from './api.js'
 import { DurationField, SaveForm } from './forms.js'
 import { link, pointsOf, things } from './house.js'
 import { resource } from './stored.js'
@@ -44,7 +44,7 @@ function suggestedAlarm(point) {
 }
 
 const alarmStatus = resource(() => 'status/alarms')
-const canAcknowledge = computed(() => hasLevel3.value && ['owner', 'member'].includes(session.role))
+const canAcknowledge = computed(() => ['owner', 'member'].includes(session.role))
 const raisedKeys = computed(() => things.value
   .filter(thing => thing.members.some(member => member.hasAlert))
   .flatMap(pointsOf)

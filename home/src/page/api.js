@@ -9,7 +9,7 @@ const TIMEOUT = 15_000
 access.refused = 'This key is not valid. It may have expired or been revoked.'
 
 const NO_SESSION = {
-  name: '', role: '', connected: true, writable: true, uplink: null, outdated: '', suspended: false, level: 3,
+  name: '', role: '', connected: true, writable: true, uplink: null, suspended: false,
 }
 
 // `role` is empty until the server has accepted the key. `problem` says why the user was signed out.
@@ -19,8 +19,6 @@ export const session = reactive({ ...NO_SESSION, key: '', problem: '', server: '
 export const isProvider = computed(() => session.server === 'provider')
 // A module that has a provider refuses changes of the settings.
 export const isManaged = computed(() => !isProvider.value && session.uplink !== null)
-// Titles, favourites, virtual points and the newer parts of rules need this of both the module and its provider.
-export const hasLevel3 = computed(() => session.level >= 3)
 
 watch(() => session.server, server => { access.silent = `The ${server} does not respond.` }, { immediate: true })
 
@@ -114,7 +112,7 @@ export async function refreshSession() {
   if (key !== session.key) return
   if (!session.role) withStorage(storage => storage.setItem(STORED_KEY, key))
   setServerTime(time)
-  Object.assign(session, { outdated: '', suspended: false }, state)
+  Object.assign(session, { suspended: false }, state)
 }
 
 // The state of a form: `act` runs one task at a time, and keeps its error in `failure`.

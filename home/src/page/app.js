@@ -1,7 +1,7 @@
 // The frame of the page. The address behind # is a key, or names a view, such as #/devices/lamp.
 import { computed, createApp, nextTick, shallowRef, watch } from './vendor/vue.js'
 import { Activity } from './activity.js'
-import { hasLevel3, isProvider, session, signIn, signOut, storedKey } from './api.js'
+import { isProvider, session, signIn, signOut, storedKey } from './api.js'
 import { PinnedAlarms } from './attention.js'
 import { Channels } from './channels.js'
 import { attempts, isFailure } from './commands.js'
@@ -25,7 +25,7 @@ const VIEWS = [
   { path: 'energy', title: 'Energy', component: Energy, roles: ['owner', 'member'] },
   { path: 'rules', title: 'Rules', component: Rules, roles: OWNER },
   { path: 'scenes', title: 'Scenes', tab: 'Rules', component: Scenes, roles: OWNER },
-  { path: 'virtual', title: 'Virtual points', tab: 'Rules', component: Virtuals, roles: OWNER, needs: hasLevel3 },
+  { path: 'virtual', title: 'Virtual points', tab: 'Rules', component: Virtuals, roles: OWNER },
   { path: 'activity', title: 'Activity', component: Activity },
   { path: 'notifications', title: 'Notifications', tab: 'Settings', component: Channels, roles: OWNER },
   { path: 'place', title: 'Place', tab: 'Settings', component: Place, roles: OWNER },
@@ -49,7 +49,7 @@ function readAddress() {
 }
 
 const views = computed(() =>
-  VIEWS.filter(view => (view.roles?.includes(session.role) ?? true) && (view.needs?.value ?? true)))
+  VIEWS.filter(view => view.roles?.includes(session.role) ?? true))
 const menu = computed(() => views.value.filter((view, index, all) => view.tab !== all[index - 1]?.tab))
 const place = computed(() => {
   const [path, ...rest] = words.value

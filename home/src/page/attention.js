@@ -26,7 +26,7 @@ const about = ({ id, name, room }, what) =>
 /** A switch that is an alarm has no words of its own for that. @param {import('./traits.js').Point} point */
 const textOf = point => point.writable ? ALARM_NAMES[point.alarm] : alertText(point)
 
-/** An older module sends only the class. @param {import('./traits.js').Point} point */
+/** @param {import('./traits.js').Point} point */
 const isDanger = point => [...DANGERS, 'heat', 'cold'].includes(point.alarm ?? point.class)
 
 /** @param {(point: import('./traits.js').Point) => boolean} test */
@@ -108,7 +108,7 @@ export const PinnedAlarms = {
 export const Attention = {
   components: { More, Notice },
   setup() {
-    if (session.role === 'owner' && session.outdated !== 'module') {
+    if (session.role === 'owner') {
       for (const status of [ruleStatus, channelStatus]) useCurrent(status, STATUS_INTERVAL)
       // The rules are needed only for the titles of those that fail.
       watch(() => Object.values(ruleStatus.data ?? {}).some(isTroubled), needsTitles => needsTitles && rules.load(),

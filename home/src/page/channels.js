@@ -1,6 +1,6 @@
 // The channels for notifications, with their delivery status.
 import { computed, reactive, ref, watch } from './vendor/vue.js'
-import { hasLevel3, isProvider, request, sentence, session, useTask } from './api.js'
+import { isProvider, request, sentence, session, useTask } from './api.js'
 import { Collection } from './collection.js'
 import { Field, SaveForm, TitleField, ensureFree, freeTitle } from './forms.js'
 import { Heartbeat, hostOf } from './heartbeat.js'
@@ -47,10 +47,8 @@ export async function saveChannel(name, { kind, url, token, alerts, repeat, allC
   const channel = { [kind]: url }
   if (token) channel.token = token
   if (alerts.length < Object.keys(ALERTS).length) channel.alerts = alerts
-  if (hasLevel3.value) {
-    channel.offline = offline
-    if (alerts.includes('alarm')) Object.assign(channel, { repeat: repeat || null, all_clear: allClear })
-  }
+  channel.offline = offline
+  if (alerts.includes('alarm')) Object.assign(channel, { repeat: repeat || null, all_clear: allClear })
 
   await request('PUT', `channels/${name}`, channel)
   await channels.load()
@@ -62,7 +60,7 @@ export const ChannelFields = {
   setup({ draft }) {
     // The API allows other times than those that the form offers.
     const repeats = [...new Set([...REPEATS, draft.repeat])].filter(Boolean).sort((a, b) => a - b)
-    return { repeats, durationText, hasLevel3, isProvider, ALERTS, HINTS }
+    return { repeats, durationText, isProvider, ALERTS, HINTS }
   },
   template: `
     <field path="kind" label="Send to" class="whole">
@@ -82,11 +80,11 @@ export const ChannelFields = {
       <label v-for="(text, alert) in ALERTS" class="check">
         <input v-model="draft.alerts" type="checkbox" name="alerts" :value="alert">{{ text }}
       </label>
-      <label v-if="hasLevel3 && isProvider" class="check">
+      <label v-if="isProvider" class="check">
         <input v-model="draft.offline" type="checkbox" name="offline">The home going offline and returning
       </label>
     </field>
-    <template v-if="hasLevel3 && draft.alerts.includes('alarm')">
+    <template v-if="draft.alerts.includes('alarm')">
       <field path="repeat" label="Repeat an alarm until somebody acknowledges it" class="whole">
         <select v-model="draft.repeat" name="repeat">
           <option v-for="time in repeats" :value="time">Every {{ durationText(time).replace(/^1 /, '') }}</option>
@@ -184,12 +182,12 @@ const TestButton = {
 export const Channels = {
   components: { ChannelForm, Collection, Delivery, Heartbeat, TestButton },
   setup() {
-    if (session.outdated !== 'module') useCurrent(channelStatus, STATUS_INTERVAL)
-    if (isProvider.value && hasLevel3.value) {
+    useCurrent(channelStatus, STATUS_INTERVAL)
+    if (isProvider.value) {
       useCurrent(offlineStatus, OFFLINE_STATUS_INTERVAL)
       watch(() => JSON.stringify(channels.data), offlineStatus.load)
     }
-    return { channels, hasLevel3 }
+    return { channels }
   },
   template: `
     <collection title="Notifications" noun="channel" :list="channels">
@@ -198,5 +196,5 @@ export const Channels = {
       <template #entry="{ entry }"><delivery :channel="entry" /></template>
       <template #buttons="{ entry }"><test-button :name="entry.name" /></template>
     </collection>
-    <heartbeat v-if="hasLevel3" />`,
+    <heartbeat />`,
 }

@@ -1,6 +1,5 @@
 // The fields of a rule's conditions and actions.
 import { computed } from './vendor/vue.js'
-import { hasLevel3, session } from './api.js'
 import { DAYS, conditionDraft, isSolar, setPoint, watchPoint } from './drafts.js'
 import { DurationField, Field } from './forms.js'
 import { findPoint, pointsOf, things } from './house.js'
@@ -107,8 +106,8 @@ export const ConditionFields = {
       ['point', isTrigger ? 'A device reports something' : 'A device has a value', true],
       ['moment', 'A time of day comes', isTrigger],
       ['window', 'It is between two times', true],
-      ['lost', 'A device is lost', hasLevel3.value],
-      ['any', 'Any of several', hasLevel3.value && props.place !== 'member'],
+      ['lost', 'A device is lost', true],
+      ['any', 'Any of several', props.place !== 'member'],
     ].filter(([kind, , isOffered]) => isOffered || kind === clause.kind))
 
     function addMember() {
@@ -127,14 +126,14 @@ export const ConditionFields = {
     const isState = computed(() => clause.kind === 'point'
       ? point.value && point.value.type !== 'event'
       : clause.kind === 'lost' || clause.kind === 'any')
-    const hasDuration = computed(() => isTrigger && isState.value && !session.outdated)
+    const hasDuration = computed(() => isTrigger && isState.value)
     return {
-      point, kinds, hasDuration, addMember, setKind, session, watchPoint, DURATION_MAX, MEMBERS_MAX,
+      point, kinds, hasDuration, addMember, setKind, watchPoint, DURATION_MAX, MEMBERS_MAX,
       accepts: it => canConfirm(it) && (it.type !== 'event' || (isTrigger && clause.kind === 'point')),
     }
   },
   template: `
-    <field v-if="!session.outdated" :path="path" class="whole">
+    <field :path="path" class="whole">
       <select :value="clause.kind" :name="path" aria-label="Kind of condition" @change="setKind($event.target.value)">
         <option v-for="[kind, text] in kinds" :key="kind" :value="kind">{{ text }}</option>
       </select>
@@ -195,13 +194,13 @@ export const ActionFields = {
     point: computed(() => findPoint(props.clause.device, props.clause.point)),
     accepts: point => point.writable,
     isAdjustable: point => point.writable && point.type === 'number' && canConfirm(point),
-    canConfirm, entryTitle, hasLevel3, scenes, session, setPoint,
+    canConfirm, entryTitle, scenes, setPoint,
   }),
   template: `
-    <field v-if="!session.outdated" :path="path" class="whole">
+    <field :path="path" class="whole">
       <select v-model="clause.kind" :name="path" aria-label="Kind of action">
         <option value="set">Set a device</option>
-        <option v-if="hasLevel3 || clause.kind === 'step'" value="step">Raise or lower a value</option>
+        <option value="step">Raise or lower a value</option>
         <option value="scene">Run a scene</option>
         <option value="notify">Send a message</option>
       </select>
@@ -210,7 +209,7 @@ export const ActionFields = {
       <point-picker :clause="clause" :path="path" :accepts="accepts" :prefers="clause.prefers"
         @pick="setPoint(clause, $event)" />
       <value-field v-if="point" :clause="clause" :path="path + '.value'" label="Set to" is-bounded
-        :can-toggle="canConfirm(point) && !session.outdated" />
+        :can-toggle="canConfirm(point)" />
     </template>
     <template v-else-if="clause.kind === 'step'">
       <point-picker :clause="clause" :path="path" :accepts="isAdjustable" @pick="setPoint(clause, $event)" />

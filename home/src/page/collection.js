@@ -1,14 +1,14 @@
 // The view of a list of named settings, of which one at a time is edited in place.
 import { computed, ref, watch } from './vendor/vue.js'
-import { isManaged, request, session } from './api.js'
+import { isManaged, request } from './api.js'
 import { useCurrent } from './stored.js'
 import { entryTitle } from './texts.js'
-import { Confirm, Managed, Outdated, Problem } from './widgets.js'
+import { Confirm, Managed, Problem } from './widgets.js'
 
 // The slots `form`, `entry` and `buttons` get an entry. The default slot explains an empty list.
 // `path` is the list's route, if that is not the plural of `noun`. `opened` names an entry to edit at once.
 export const Collection = {
-  components: { Confirm, Managed, Outdated, Problem },
+  components: { Confirm, Managed, Problem },
   props: { title: String, noun: String, path: String, list: Object, opened: String },
   setup({ noun, path = `${noun}s`, list, opened }) {
     useCurrent(list)
@@ -23,7 +23,7 @@ export const Collection = {
       heading.value?.focus()
     }
     const remove = name => request('DELETE', `${path}/${name}`).then(list.load)
-    const canEdit = computed(() => list.data && !isManaged.value && !session.outdated)
+    const canEdit = computed(() => list.data && !isManaged.value)
     return { editing, heading, close, remove, canEdit, isManaged, entryTitle }
   },
   template: `
@@ -33,7 +33,6 @@ export const Collection = {
         <button v-if="canEdit && editing === null" @click="editing = ''">Add {{ noun }}</button>
       </div>
       <managed v-if="isManaged" :subject="title.toLowerCase()" />
-      <outdated :subject="title.toLowerCase()" />
       <problem :text="list.failure" />
       <slot v-if="editing === ''" name="form" :close="close" />
       <p v-else-if="list.data?.length === 0" class="quiet">No {{ noun }}s yet. <slot v-if="canEdit" /></p>

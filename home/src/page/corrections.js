@@ -17,7 +17,7 @@ const NEIGHBOURS = 3
  * @typedef {{ device: string, id: string, unit?: string }} Meter
  */
 
-export const canCorrect = computed(() => session.role === 'owner' && !isManaged.value && session.level >= 3)
+export const canCorrect = computed(() => session.role === 'owner' && !isManaged.value)
 
 // Counts the corrections that this page has made or undone.
 const changeCount = ref(0)

@@ -1,7 +1,7 @@
 // One physical device: its functions, settings and diagnostics, each with its history.
 import { computed, ref } from './vendor/vue.js'
 import { AlarmAdvice } from './alarms.js'
-import { hasLevel3, isManaged, session } from './api.js'
+import { isManaged, session } from './api.js'
 import { Consumption } from './consumption.js'
 import { FavouriteButton } from './favourite.js'
 import { History } from './history.js'
@@ -16,7 +16,7 @@ import { More, usePaging } from './widgets.js'
 const POINTS_PER_PAGE = 30
 
 /** @param {import('./traits.js').Point} point */
-const canEdit = point => session.role === 'owner' && !isManaged.value && !session.outdated && hasAddress(point.device)
+const canEdit = point => session.role === 'owner' && !isManaged.value && hasAddress(point.device)
 
 const Row = {
   components: { Consumption, Point, PointForm, PointHistory: History },
@@ -71,7 +71,7 @@ export const Device = {
   setup(props) {
     const [thing, search] = [computed(() => thingOf(props.id)), ref('')]
     const points = computed(() => thing.value ? pointsOf(thing.value).filter(point => !point.same_as) : [])
-    const advised = computed(() => hasLevel3.value ? points.value.filter(canEdit) : [])
+    const advised = computed(() => points.value.filter(canEdit))
     const lists = computed(() => {
       const [matches, { main, settings, diagnostics }] = [matcher(search.value), sections(points.value)]
       return Object.entries({ '': main, 'Settings': settings, 'Diagnostics': diagnostics }).map(([title, list]) => ({

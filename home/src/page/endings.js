@@ -1,7 +1,6 @@
 // The part of a rule's form that says what happens when its condition ends: nothing, the earlier values return
 // (`restore`), or a second rule does the opposite (`back`).
 import { computed } from './vendor/vue.js'
-import { hasLevel3 } from './api.js'
 import { DURATION_MAX, TimeFields } from './clauses.js'
 import { conditionDraft } from './drafts.js'
 import { DurationField, Field } from './forms.js'
@@ -51,10 +50,10 @@ const BackFields = {
 
     return {
       toggle,
-      label: computed(() => hasLevel3.value && hasLimit(draft) ? 'Do the opposite at a second limit' : 'Switch back'),
+      label: computed(() => hasLimit(draft) ? 'Do the opposite at a second limit' : 'Switch back'),
       point: computed(() => findPoint(draft.when.device, draft.when.point)),
       when: computed(() => endsOf(draft)[0]),
-      offersSafety: computed(() => canFailSafely(draft) && (hasLevel3.value || draft.failsSafely)),
+      offersSafety: computed(() => canFailSafely(draft)),
       delaysLoss: computed(() => draft.failsSafely && draft.back?.duration && switchesAllTo(draft, true)),
       valueText,
       DURATION_MAX,

@@ -390,10 +390,7 @@ const House = {
       <template v-if="view">
         <corrections :zone="zone" />
         <other-counters :meters="view.house.meters" />
-        <template v-if="session.role === 'owner' && !canCorrect">
-          <managed v-if="isManaged" subject="meters, prices and corrections" />
-          <p v-else class="quiet">Upgrade the module to choose meters and prices, and to correct amounts.</p>
-        </template>
+        <managed v-if="session.role === 'owner' && isManaged" subject="meters, prices and corrections" />
       </template>
     </div>`,
 }

@@ -1,6 +1,6 @@
 // The owner's button that puts a device at the top of the overview, for the whole household.
 import { computed } from './vendor/vue.js'
-import { hasLevel3, isManaged, request, session, useTask } from './api.js'
+import { isManaged, request, session, useTask } from './api.js'
 import { takeSettings } from './house.js'
 import { Icon } from './icons.js'
 import { hasAddress } from './tuning.js'
@@ -12,7 +12,7 @@ export const FavouriteButton = {
   /** @param {{ thing: import('./house.js').Thing }} props */
   setup(props) {
     const task = useTask()
-    const isOffered = computed(() => session.role === 'owner' && hasLevel3.value && !isManaged.value &&
+    const isOffered = computed(() => session.role === 'owner' && !isManaged.value &&
       props.thing.members.every(member => hasAddress(member.id)))
 
     const toggle = () => task.act(async () => {

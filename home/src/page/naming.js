@@ -1,8 +1,8 @@
 // Titles of rules, scenes and virtual points. People type a title in any language, and never see the name that the
-// API uses as an id. Below settings level 3 there are no titles, so the typed text has to become the name.
+// API uses as an id.
 import { ref } from './vendor/vue.js'
-import { hasLevel3, request } from './api.js'
-import { ensureFree, fieldError } from './forms.js'
+import { request } from './api.js'
+import { fieldError } from './forms.js'
 import { entryTitle, nameOf } from './texts.js'
 
 /** @typedef {{ name: string, title?: string }} Entry */
@@ -44,12 +44,6 @@ export function useNaming({ noun, path = `${noun}s`, entry, suggestion = '' }) {
     const wanted = title.value.trim()
     if (entry && title.value === entryTitle(entry)) return { name: entry.name, title: entry.title }
     if (!wanted) throw fieldError('title', 'write a name')
-
-    if (!hasLevel3.value) {
-      if (claimed !== nameOf(wanted)) await ensureFree(noun, nameOf(wanted))
-      claimed = nameOf(wanted)
-      return { name: claimed }
-    }
 
     /** @type {Entry[]} */
     const entries = await request('GET', path)

@@ -1,9 +1,9 @@
 // The home's time zone and coordinates.
 import { ref, watchEffect } from './vendor/vue.js'
-import { isManaged, request, session, useTask } from './api.js'
+import { isManaged, request, useTask } from './api.js'
 import { Field, SaveForm } from './forms.js'
 import { place, useCurrent } from './stored.js'
-import { Managed, NumberInput, Outdated, Problem } from './widgets.js'
+import { Managed, NumberInput, Problem } from './widgets.js'
 
 export const browserZone = Intl.DateTimeFormat().resolvedOptions().timeZone
 
@@ -59,20 +59,19 @@ export const PlaceFields = {
 }
 
 export const Place = {
-  components: { Managed, Outdated, PlaceFields, Problem, SaveForm },
+  components: { Managed, PlaceFields, Problem, SaveForm },
   setup() {
     const draft = ref(null)
     useCurrent(place)
     watchEffect(() => { if (place.data && !place.isLoading) draft.value ??= placeDraft() })
-    return { draft, place, isManaged, session, save: () => savePlace(draft.value) }
+    return { draft, place, isManaged, save: () => savePlace(draft.value) }
   },
   template: `
     <div class="narrow stack">
       <div class="heading"><h1>Place</h1></div>
       <managed v-if="isManaged" subject="the place" />
-      <outdated subject="a time zone" />
       <problem :text="place.failure" />
-      <p v-if="isManaged || session.outdated" class="card">Time zone: {{ place.data?.zone ?? 'not set' }}</p>
+      <p v-if="isManaged" class="card">Time zone: {{ place.data?.zone ?? 'not set' }}</p>
       <save-form v-else-if="draft" class="card" :save="save">
         <p>Schedules and the days of consumption follow the home's clock, wherever you are.</p>
         <p v-if="!place.data?.zone" class="warning">No place is saved yet.</p>

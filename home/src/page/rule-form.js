@@ -1,6 +1,5 @@
 // The form that writes a rule. It also asks for the place or a channel, if the rule needs one and the home has none.
-import { computed, reactive, toRef, watch } from './vendor/vue.js'
-import { hasLevel3, session } from './api.js'
+import { computed, reactive, watch } from './vendor/vue.js'
 import { ChannelFields, channelDraft, saveChannel } from './channels.js'
 import { ActionFields, ConditionFields, DURATION_MAX } from './clauses.js'
 import {
@@ -31,16 +30,16 @@ export const firstChannelName = channel => channel.kind === 'ntfy' ? 'phone' : '
 function keepOf(draft) {
   const { isAllowed, isHarmless, isDefault } = keeping(lasting(draft), scenes.data, findPoint)
   // Keeping would merge several triggers into one, so it is not their default.
-  const isWanted = draft.restore || (draft.keep ?? (isDefault && !session.outdated && !draft.orWhen.length))
+  const isWanted = draft.restore || (draft.keep ?? (isDefault && !draft.orWhen.length))
   const isOn = isAllowed && isWanted
-  return { isOn, isHarmless, isOffered: !draft.restore && (isOn || (isAllowed && !session.outdated)) }
+  return { isOn, isHarmless, isOffered: !draft.restore && isAllowed }
 }
 
 /** @param {Draft} draft */
 function canRestore(draft) {
   const setsSomething = draft.actions.some(action => action.kind !== 'notify')
   const { isAllowed } = keeping(lasting({ ...draft, restore: true }), scenes.data, findPoint)
-  return isAllowed && (draft.restore || (hasLevel3.value && setsSomething))
+  return isAllowed && (draft.restore || setsSomething)
 }
 
 /** Returns the conditions of a draft, with each `any` replaced by its members. @param {Draft} draft */
@@ -142,13 +141,12 @@ function partSteps(parts, previous, isMerged) {
  * @param {Draft} draft @param {any[]} parts The saved rules, if any.
  */
 function useOptions(draft, parts) {
-  // From level 3 on, `restore` is the way back. A second rule remains for a second limit, and for pairs that exist.
-  const isBackUsual = () => hasLevel3.value ? hasLimit(draft) : !session.outdated
-  const offersBack = computed(() => (parts.length > 1 || isBackUsual()) && canSwitchBack(draft, findPoint))
+  // `restore` is the usual way back. A second rule remains for a second limit, and for pairs that exist.
+  const offersBack = computed(() => (parts.length > 1 || hasLimit(draft)) && canSwitchBack(draft, findPoint))
   const offersRestore = computed(() => canRestore(draft))
 
   const isPress = trigger => trigger.kind === 'point' && findPoint(trigger.device, trigger.point)?.type === 'event'
-  const isNewButton = computed(() => !parts.length && hasLevel3.value && [draft.when, ...draft.orWhen].some(isPress))
+  const isNewButton = computed(() => !parts.length && [draft.when, ...draft.orWhen].some(isPress))
 
   /** @type {{ value: Draft }} */
   const whole = computed(() => ({
@@ -180,10 +178,9 @@ const Clauses = {
       Object.assign(draft, { when, orWhen })
     }
 
-    const offersTrigger = computed(() => hasLevel3.value && triggers.value.length < TRIGGERS_MAX)
+    const offersTrigger = computed(() => triggers.value.length < TRIGGERS_MAX)
     return {
       triggers, removeTrigger, offersTrigger, actionDraft, conditionDraft, ACTIONS_MAX, CONDITIONS_MAX,
-      outdated: toRef(session, 'outdated'),
     }
   },
   template: `
@@ -201,7 +198,7 @@ const Clauses = {
         @click="draft.conditions.splice(index, 1)">Remove</button>
       <condition-fields :clause="clause" :path="'if[' + index + ']'" place="if" />
     </fieldset>
-    <button v-if="!outdated && draft.conditions.length < CONDITIONS_MAX" type="button" class="plain add"
+    <button v-if="draft.conditions.length < CONDITIONS_MAX" type="button" class="plain add"
       @click="draft.conditions.push(conditionDraft())">Add condition</button>
     <fieldset v-for="(clause, index) in draft.actions" :key="clause.key">
       <legend>{{ index ? 'And' : 'Then' }}</legend>
@@ -209,7 +206,7 @@ const Clauses = {
         :aria-label="'Remove action ' + (index + 1)" @click="draft.actions.splice(index, 1)">Remove</button>
       <action-fields :clause="clause" :path="draft.actions.length > 1 ? 'then[' + index + ']' : 'then'" />
     </fieldset>
-    <button v-if="!outdated && draft.actions.length < ACTIONS_MAX" type="button" class="plain add"
+    <button v-if="draft.actions.length < ACTIONS_MAX" type="button" class="plain add"
       @click="draft.actions.push(actionDraft())">Add action</button>`,
 }
 
@@ -255,7 +252,7 @@ export const RuleForm = {
     }
 
     return {
-      ...options, rule, draft, newPlace, newChannel, needs, silences, save, close, hasLevel3, DURATION_MAX,
+      ...options, rule, draft, newPlace, newChannel, needs, silences, save, close, DURATION_MAX,
       INTERVAL_DEFAULT,
       title: naming.title,
       rivals: computed(() => keep.value.isOn ? rivalsOf(whole.value, name => claimed.has(name)) : []),
@@ -263,7 +260,7 @@ export const RuleForm = {
       previews: computed(() => drafts.value.filter(isComplete).map(part => ruleJson(part, keep.value.isOn))),
       // A rule that runs at one time of day has no quick repeats.
       offersInterval: computed(() => !keep.value.isOn && (draft.interval !== undefined ||
-        (hasLevel3.value && (draft.orWhen.length > 0 || !['moment', 'window'].includes(draft.when.kind))))),
+        draft.orWhen.length > 0 || !['moment', 'window'].includes(draft.when.kind))),
     }
   },
   template: `
@@ -278,7 +275,7 @@ export const RuleForm = {
       <fieldset v-if="needs.channel">
         <legend>Where should messages go?</legend><channel-fields :draft="newChannel" />
       </fieldset>
-      <div v-if="!rule || hasLevel3 || keep.isOffered || previews.length" class="card fields">
+      <div class="card fields">
         <rule-sentence v-for="preview in previews" :rule="preview" />
         <p v-if="rivals.length" class="warning">
           Other rules set this too: <bdi>{{ rivals.join(', ') }}</bdi>. If they must not act at the same time, give one
@@ -295,7 +292,7 @@ export const RuleForm = {
         <duration-field v-if="offersInterval" :key="isNewButton" path="min_interval" label="Shortest time between runs"
           hint="Triggers that come sooner are ignored. If this is empty, every one counts." :max="DURATION_MAX"
           :model-value="whole.interval ?? INTERVAL_DEFAULT" @update:model-value="draft.interval = $event" />
-        <title-field v-if="!rule || hasLevel3" v-model="title" :is-free="hasLevel3" />
+        <title-field v-model="title" is-free />
       </div>
       <left-on v-for="point in abandoned" :key="point.key" :point="point" />
     </save-form>`,

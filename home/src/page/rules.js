@@ -1,7 +1,7 @@
 // The rules with their status. #/rules/new offers starting points; #/rules/new/WISH and #/rules/edit/NAME are forms.
 // A starting point that needs a virtual point first asks for it, and continues at #/rules/new/WISH/POINT.
 import { computed, ref, shallowRef, watch, watchEffect } from './vendor/vue.js'
-import { hasLevel3, isManaged, request, sentence, session, useTask } from './api.js'
+import { isManaged, request, sentence, useTask } from './api.js'
 import { actionsOf, conditionsOf } from './drafts.js'
 import { findPoint, pointTitle } from './house.js'
 import { grouped } from './pairs.js'
@@ -16,8 +16,8 @@ import {
 import { SubjectChoice } from './subjects.js'
 import { ago, entryTitle, exactMoment, matcher, moment, titleOf } from './texts.js'
 import { compare, virtualId } from './traits.js'
-import { Confirm, Managed, More, Outdated, Problem, usePaging } from './widgets.js'
-import { WISHES, isOffered } from './wishes.js'
+import { Confirm, Managed, More, Problem, usePaging } from './widgets.js'
+import { WISHES } from './wishes.js'
 
 const RULES_PER_PAGE = 50
 const STATUS_INTERVAL = 3000
@@ -103,7 +103,7 @@ const Rule = {
   setup(props) {
     const [rule, task] = [computed(() => props.parts[0]), useTask()]
     const stateOf = part => part.paused ? 'paused' : statusOf(ruleStatus, part.name)?.state
-    const reload = () => Promise.all([rules.load(), session.outdated === 'module' || ruleStatus.load()])
+    const reload = () => Promise.all([rules.load(), ruleStatus.load()])
     // Someone else may have changed or deleted them since the list was loaded.
     const current = async () => (await request('GET', 'rules')).filter(it => props.parts.some(p => p.name === it.name))
     async function forEach(parts, change) {
@@ -120,7 +120,7 @@ const Rule = {
       await reload()
     }
     return {
-      rule, pause, remove, ...task, isManaged, session, titleOf,
+      rule, pause, remove, ...task, isManaged, titleOf,
       title: computed(() => entryTitle(rule.value)),
       question: computed(() => `Delete this rule? ${deletionEffect(rule.value, props.recipe)}`),
       state: computed(() => STATES.find(state => props.parts.some(part => stateOf(part) === state))),
@@ -142,7 +142,7 @@ const Rule = {
         <button v-if="state === 'stopped'" :disabled="isBusy" @click="restart">Resume</button>
         <template v-if="!isManaged">
           <a class="button second" :href="'#/rules/edit/' + rule.name" :aria-label="'Edit ' + title">Edit</a>
-          <button v-if="!session.outdated" class="second" :disabled="isBusy" @click="pause(!rule.paused)">
+          <button class="second" :disabled="isBusy" @click="pause(!rule.paused)">
             {{ rule.paused ? 'Resume' : 'Pause' }}
           </button>
           <confirm label="Delete" :subject="title" :question="question" :action="remove" />
@@ -153,11 +153,11 @@ const Rule = {
 }
 
 const List = {
-  components: { Managed, More, Outdated, Problem, Rule },
+  components: { Managed, More, Problem, Rule },
   setup() {
     useCurrent(rules)
     useCurrent(scenes)
-    if (session.outdated !== 'module') useCurrent(ruleStatus, STATUS_INTERVAL)
+    useCurrent(ruleStatus, STATUS_INTERVAL)
     const search = ref('')
     // Taken once, so that no rule moves under a finger.
     const troubled = Object.keys(ruleStatus.data ?? {}).filter(name => isTroubled(statusOf(ruleStatus, name)))
@@ -169,15 +169,14 @@ const List = {
     const found = computed(() => groups.value
       .filter(group => matcher(search.value)(titleOfGroup(group).toLowerCase()))
       .sort((a, b) => rank(a) - rank(b) || compare(titleOfGroup(a), titleOfGroup(b))))
-    return { rules, ruleStatus, search, isManaged, session, ...usePaging(found, RULES_PER_PAGE, search) }
+    return { rules, ruleStatus, search, isManaged, ...usePaging(found, RULES_PER_PAGE, search) }
   },
   template: `
     <div class="heading">
       <h1>Rules</h1>
-      <a v-if="!isManaged" class="button" :href="session.outdated ? '#/rules/new/own' : '#/rules/new'">Add rule</a>
+      <a v-if="!isManaged" class="button" href="#/rules/new">Add rule</a>
     </div>
     <managed v-if="isManaged" subject="rules" />
-    <outdated subject="times, delays, messages and rules that keep trying" />
     <problem :text="rules.failure" />
     <p v-if="ruleStatus.failure && !rules.failure" class="quiet">The last runs are unknown. {{ ruleStatus.failure }}</p>
     <p v-if="rules.data?.length === 0" class="quiet">
@@ -190,7 +189,7 @@ const List = {
 }
 
 const Wishes = {
-  setup: () => ({ wishes: computed(() => WISHES.filter(isOffered)) }),
+  setup: () => ({ wishes: WISHES }),
   template: `
     <h1>What should happen?</h1>
     <div class="cards wishes">
@@ -205,7 +204,7 @@ const Editor = {
   components: { Problem, RuleForm, SubjectChoice },
   props: { name: String, wish: Object, subjectName: String },
   setup(props) {
-    const needed = [rules, scenes, channels, place, ...hasLevel3.value ? [virtuals] : []]
+    const needed = [rules, scenes, channels, place, virtuals]
     for (const it of needed) useCurrent(it)
 
     const opened = shallowRef(null)
@@ -236,7 +235,7 @@ export const Rules = {
   components: { Editor, List, Wishes },
   props: { words: Array },
   setup: ({ words: [verb, name, subjectName] }) =>
-    ({ verb, name, subjectName, wish: WISHES.filter(isOffered).find(it => it.id === name), isManaged }),
+    ({ verb, name, subjectName, wish: WISHES.find(it => it.id === name), isManaged }),
   template: `
     <div class="narrow stack">
       <list v-if="!verb || isManaged" />

@@ -1,6 +1,6 @@
 // Scenes: the buttons that run them, and their form.
 import { computed, reactive, shallowRef, watch } from './vendor/vue.js'
-import { hasLevel3, request, sentence, serverTime, useTask } from './api.js'
+import { request, sentence, serverTime, useTask } from './api.js'
 import { Collection } from './collection.js'
 import { CONFIRMATION_SHOWN, LIFETIME, adopt, isFailure, isFollowed, isPending, randomId } from './commands.js'
 import { actionDraft, actionJson, firstValue } from './drafts.js'
@@ -83,15 +83,14 @@ const SceneForm = {
       close()
     }
     return {
-      targets, pick, save, actionDraft, entryTitle, hasLevel3, TARGETS_MAX,
+      targets, pick, save, actionDraft, entryTitle, TARGETS_MAX,
       title: naming.title,
       accepts: point => point.writable,
     }
   },
   template: `
     <save-form class="editor" :save="save" :cancel="close" label="Save scene">
-      <h2 v-if="scene && !hasLevel3">{{ entryTitle(scene) }}</h2>
-      <div v-else class="card"><title-field v-model="title" :is-free="hasLevel3" /></div>
+      <div class="card"><title-field v-model="title" is-free /></div>
       <fieldset v-for="(target, index) in targets" :key="target.key">
         <legend>{{ index ? 'And' : 'Set' }}</legend>
         <button v-if="targets.length > 1" type="button" class="plain remove"

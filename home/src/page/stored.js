@@ -53,7 +53,7 @@ export function useCurrent(it, interval = 30_000) {
   const refresh = () => link.state === 'live' && !it.isLoading && it.load()
   const timer = setInterval(refresh, interval)
   onUnmounted(() => clearInterval(timer))
-  watch([() => link.state, () => session.uplink, () => session.outdated], refresh)
+  watch([() => link.state, () => session.uplink], refresh)
   return it.load()
 }
 

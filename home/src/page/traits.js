@@ -57,7 +57,7 @@ const CLASS_OF_UNIT = new Map([
 ])
 
 /**
- * Infers the traits that an older module does not send.
+ * Infers the traits of a point whose stored description has none.
  * @param {Point} point
  * @returns {Partial<Point>}
  */

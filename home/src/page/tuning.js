@@ -1,7 +1,7 @@
 // The owner's settings for a device and its points.
 import { computed, reactive, watch } from './vendor/vue.js'
 import { ALARM_NAMES, SILENCE_MAX, pathOf } from './alarms.js'
-import { hasLevel3, isManaged, isProvider, request, session } from './api.js'
+import { isManaged, isProvider, request } from './api.js'
 import { DurationField, Field, SaveForm } from './forms.js'
 import { pointsOf, removeDevice, takeSettings, things } from './house.js'
 import { canConfirm, compare, isVirtual } from './traits.js'
@@ -11,7 +11,7 @@ import { Confirm, Managed, NumberInput } from './widgets.js'
 export const hasAddress = id => id !== '.' && id !== '..'
 
 /** @param {import('./traits.js').Point} point */
-const canBeAlarm = point => hasLevel3.value && point.type === 'bool' && canConfirm(point)
+const canBeAlarm = point => point.type === 'bool' && canConfirm(point)
 
 /** A virtual point has its name and type from its own form. @param {import('./traits.js').Point} point */
 export const hasPointForm = point => !isVirtual(point.device) || canBeAlarm(point)
@@ -25,7 +25,7 @@ export const PointForm = {
     const isReal = !isVirtual(device)
     const hasType = isReal && !writable && (type === 'number' || type === 'text')
     const hasAlarm = canBeAlarm(props.point)
-    const hasSilence = isReal && hasLevel3.value && canConfirm(props.point)
+    const hasSilence = isReal && canConfirm(props.point)
 
     async function save() {
       const change = {
@@ -112,7 +112,7 @@ export const DeviceForm = {
       rooms: computed(() => [...new Set(things.value.map(it => it.room))].filter(Boolean).sort(compare)),
       ids: computed(() => props.thing.members.map(it => it.id)),
       isReal,
-      takesTime: computed(() => isReal && !session.outdated && pointsOf(props.thing).some(point => point.writable)),
+      takesTime: computed(() => isReal && pointsOf(props.thing).some(point => point.writable)),
       hasAddress,
     }
   },

@@ -82,15 +82,6 @@ export const Managed = {
   template: `<p class="quiet">This home has a provider. Change {{ subject }} there, with the same key.</p>`,
 }
 
-export const Outdated = {
-  props: { subject: String },
-  setup: () => ({ session }),
-  template: `
-    <p v-if="session.outdated" class="warning">
-      The {{ session.outdated }} runs an older release. Upgrade it to use {{ subject }}.
-    </p>`,
-}
-
 // A button that asks before it runs `action`.
 export const Confirm = {
   components: { Problem },

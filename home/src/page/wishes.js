@@ -1,5 +1,4 @@
 // Starting points for rules. `prefers` tells which points a form suggests.
-import { hasLevel3 } from './api.js'
 import { DAYS, conditionDraft, ruleDraft } from './drafts.js'
 import { APPLIANCE, DIMMER } from './recipes.js'
 import { MINUTE } from './texts.js'
@@ -11,13 +10,12 @@ import { PRESENCE, isColour, isSetPoint, meaningOf } from './traits.js'
  * @property {string} id
  * @property {string} title
  * @property {string} text
- * @property {boolean} [needsLevel3]
  * @property {import('./recipes.js').Recipe} [recipe] Has a form of its own, and needs none of the following.
  * @property {import('./virtual-form.js').Preset & { text: string }} [subject] The virtual point that `when` tests.
  * @property {Record<string, any>} [when]
  * @property {Record<string, any>} [condition]
  * @property {Record<string, any>} [action]
- * @property {boolean} [restore] Replaces `back` from settings level 3 on.
+ * @property {boolean} [restore] Replaces `back`, whose time becomes `linger`.
  * @property {boolean} [priority]
  * @property {Record<string, any>} [back]
  */
@@ -48,7 +46,7 @@ export const WISHES = [
   },
   {
     id: 'dimmer', title: 'Dimmer', text: 'Two buttons of a remote make a lamp brighter and darker.',
-    needsLevel3: true, recipe: DIMMER,
+    recipe: DIMMER,
   },
   {
     id: 'motion', title: 'Motion light', text: 'On when someone comes in the dark, and off a while later.',
@@ -63,13 +61,12 @@ export const WISHES = [
   },
   {
     id: 'window', title: 'Open window', text: 'The heating is off while any window of a room is open.',
-    needsLevel3: true, restore: true, priority: true,
+    restore: true, priority: true,
     when: { any: [{ is: true, prefers: isWindow }], prefers: isWindow },
     action: { value: false, prefers: point => isSetPoint(point) || onOff('switch')(point), suggest: heatingOff },
   },
   {
     id: 'fan', title: 'Humidity fan', text: 'A fan runs while one room is more humid than another.',
-    needsLevel3: true,
     subject: {
       text: 'First choose the two sensors. Their difference becomes a value of its own, with a chart.',
       title: 'Humidity difference', kinds: ['difference'], prefers: sensor('number', 'humidity'),
@@ -80,7 +77,7 @@ export const WISHES = [
   },
   {
     id: 'mode', title: 'Follow a mode', text: 'Devices change while you are away, and return afterwards.',
-    needsLevel3: true, restore: true,
+    restore: true,
     subject: {
       text: 'First choose the switch or mode to follow. It stands among your devices, where everyone can set it.',
       title: 'Away', kinds: ['switch', 'mode'],
@@ -89,7 +86,7 @@ export const WISHES = [
   },
   {
     id: 'appliance', title: 'Appliance finished', text: 'One message when the washer has run and gone idle.',
-    needsLevel3: true, recipe: APPLIANCE,
+    recipe: APPLIANCE,
   },
   {
     id: 'schedule', title: 'Schedule', text: 'At a time of day, on the days that you choose.',
@@ -115,9 +112,6 @@ export const WISHES = [
   { id: 'own', title: 'My own rule', text: 'Start with an empty form.', when: {}, action: {} },
 ]
 
-/** @param {Wish} wish */
-export const isOffered = wish => hasLevel3.value || !wish.needsLevel3
-
 /** Returns the trigger of a wish, on its virtual point if it has one. @param {Wish} wish @param {Point} [subject] */
 function triggerOf({ when }, subject) {
   if (!subject) return when
@@ -129,7 +123,7 @@ function triggerOf({ when }, subject) {
 /** @param {Wish} wish @param {Point} [subject] @returns {import('./drafts.js').Draft} */
 export function wishDraft(wish, subject) {
   const { condition, action, back } = wish
-  const restore = Boolean(wish.restore) && hasLevel3.value
+  const restore = Boolean(wish.restore)
 
   return {
     // biome-ignore lint/suspicious/noThenProperty: the API's name, and never a function
@@ -139,6 +133,6 @@ export function wishDraft(wish, subject) {
     priority: Boolean(wish.priority),
     linger: restore ? back?.for ?? 0 : 0,
     back: back && !restore ? conditionDraft(back) : null,
-    failsSafely: hasLevel3.value,
+    failsSafely: true,
   }
 }

@@ -292,46 +292,6 @@ impl Bus {
         home: &str,
         message: &(impl Serialize + Sync),
     ) -> Result<Option<String>, Problem> {
-        self.request_with_origin(subject, home, message)
-            .await
-            .map(|(refusal, _)| refusal)
-    }
-
-    /// Returns whether a collector of release 0.1.2 responds to a probe. It is recognised by its response having no
-    /// mark.
-    pub(super) async fn has_old_collector(&self, home: &str) -> Result<bool, Problem> {
-        let Self::Nats(client, ..) = self else { return Ok(false) };
-        self.check_connected()?;
-
-        let inbox = client.new_inbox();
-        let subject = Subject::Probe.for_home(home);
-        let responses = client
-            .subscribe(inbox.clone())
-            .await
-            .map_err(|error| self.report_failure(error))?;
-        let sent = client
-            .publish_with_reply_and_headers(
-                subject,
-                inbox,
-                mark_headers(self.provider_id()),
-                encode(&ProbeRequest {}),
-            )
-            .await;
-        sent.map_err(|error| self.report_failure(error))?;
-
-        let is_old = |response: async_nats::Message| {
-            std::future::ready(response.status.is_none() && sending_provider(&response).is_none())
-        };
-        Ok(responses.take_until(sleep(FAILURE_DELAY)).any(is_old).await)
-    }
-
-    /// Like [`Self::request`], and also returns whether the response is known to come from this provider.
-    pub(super) async fn request_with_origin(
-        &self,
-        subject: Subject,
-        home: &str,
-        message: &(impl Serialize + Sync),
-    ) -> Result<(Option<String>, bool), Problem> {
         self.check_connected()?;
         let (role, response_timeout) = subject.responder();
         let role_problem =
@@ -379,10 +339,19 @@ impl Bus {
         let (is_ours, payload) = timeout(response_timeout, exchange)
             .await
             .map_err(|_| role_problem("does not respond"))??;
+        if !is_ours {
+            let detail = format!("{role} that responds belongs to another provider, or is older than release 0.1.4");
+            return Err(Problem::new(
+                503,
+                "part unavailable",
+                format!("{detail}: stop or upgrade it"),
+            ));
+        }
+
         let BusResponse { failure, refusal } = decode(&payload).map_err(|error| self.report_failure(error))?;
         match failure {
             Some(detail) => Err(Problem::new(503, "part unavailable", detail)),
-            None => Ok((refusal, is_ours)),
+            None => Ok(refusal),
         }
     }
 }

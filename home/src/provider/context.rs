@@ -11,7 +11,6 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use home_core::model;
 use home_core::model::command::{Command, Order};
-use home_core::model::extended::{EXTENDED_LEVEL, SETTINGS_LEVEL};
 use home_core::model::rule::PointDescriptions;
 use home_core::model::settings::{Key, Role, Settings};
 use home_core::model::status::Inquiry;
@@ -162,25 +161,6 @@ impl ProviderContext {
 }
 
 impl Caller {
-    /// Fails if the home's module has the feature level 1 of release 0.1.2. Such a module understands neither the
-    /// extended (newer) settings nor inquiries, which are requests such as for the status of a rule.
-    pub(super) fn require_current_module(&self) -> Result<(), Problem> {
-        if self.home.level >= EXTENDED_LEVEL {
-            Ok(())
-        } else {
-            Err(model::Error::OlderRelease { side: "module" }.into())
-        }
-    }
-
-    /// Fails if the home's module is older than release 0.1.4, and so does not understand the settings of level 3.
-    pub(super) fn require_level3_module(&self) -> Result<(), Problem> {
-        if self.home.level >= SETTINGS_LEVEL {
-            Ok(())
-        } else {
-            Err(model::Error::BelowLevel3 { side: "module" }.into())
-        }
-    }
-
     /// Reloads the home, its settings and the key. Fails if the key has been revoked or has expired.
     pub(super) async fn reload(&mut self) -> Result<(), Problem> {
         let renewed = self
@@ -222,13 +202,9 @@ impl HomeAccess for Caller {
 
     async fn edit_settings<T: Send + 'static>(
         mut self,
-        is_extended: bool,
         change: impl Fn(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error> + Send + Sync + 'static,
     ) -> Result<T, Problem> {
         self.key.require(Role::Owner)?;
-        if is_extended {
-            self.require_current_module()?;
-        }
 
         // The catalog has the descriptions of the home's points, which are the values of its devices.
         let (_, catalog) = self.context.database.catalog(&self.home.name).await?;
@@ -237,10 +213,6 @@ impl HomeAccess for Caller {
 
     async fn inquire(self, inquiry: Inquiry) -> Result<serde_json::Value, Problem> {
         self.key.require(inquiry.required_role())?;
-        self.require_current_module()?;
-        if inquiry.needs_level3() {
-            self.require_level3_module()?;
-        }
         self.context.hub.forward_inquiry(&self, inquiry).await
     }
 

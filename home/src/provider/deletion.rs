@@ -81,13 +81,8 @@ pub(super) async fn delete_home(context: &ProviderContext, home: &Home, rewrite:
     let mut erased = Ok(());
     for region in regions_with_history(context, current).await? {
         let request = EraseRequest { id: home.id.clone(), region };
-        let result = match bus.request_with_origin(Subject::Erase, &home.name, &request).await {
-            // A response without this provider's id may come from another provider, so the history is also erased from
-            // here.
-            Ok((_, false)) => erase_history(context, &request).await,
-            other => other.map(drop),
-        };
-        erased = erased.and(result);
+        let result = bus.request(Subject::Erase, &home.name, &request).await;
+        erased = erased.and(result.map(drop));
     }
     erased?;
 

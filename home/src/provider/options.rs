@@ -47,6 +47,7 @@ const LIMIT_NAMES: &[&str] = &[
     "mqtt_login",
     "mqtt_rights",
     "offline_notice",
+    "older_release",
     "open_commands",
     "other_bus",
     "other_provider",

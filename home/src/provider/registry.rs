@@ -65,16 +65,7 @@ pub(super) async fn edit_settings<T>(
     let deadline = clock::now().ticks + CONFLICT_TIMEOUT_MS;
     loop {
         caller.key.require(Role::Owner)?;
-        // The settings of a level may change only if the module understands that level.
-        let extended_before = caller.settings.extended.clone();
-        let level3_before = caller.settings.level3.clone();
         let result = caller.settings.edit(clock::now().wall, &change)?;
-        if caller.settings.extended != extended_before {
-            caller.require_current_module()?;
-        }
-        if caller.settings.level3 != level3_before {
-            caller.require_level3_module()?;
-        }
 
         let home = &caller.home;
         let settings = &caller.settings;
@@ -86,7 +77,7 @@ pub(super) async fn edit_settings<T>(
         {
             Ok(()) => {
                 let down = DownMessage {
-                    settings: Some(settings.clone().for_level(home.level)),
+                    settings: Some(settings.clone()),
                     ..DownMessage::default()
                 };
                 context.bus.publish(Subject::Down, &home.name, &down).await;
@@ -243,7 +234,7 @@ async fn reconcile_settings(
         return Ok(None);
     }
 
-    let settings = reconcile(&offered, &stored, home.level);
+    let settings = reconcile(&offered, &stored);
     // Settings that cannot be read back would lock the home out.
     let json = settings
         .to_json()

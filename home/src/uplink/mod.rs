@@ -17,6 +17,7 @@ pub(crate) mod token;
 
 use bytes::Bytes;
 use home_core::model::command::{Command, CommandState, RemoteCommand};
+use home_core::model::extended::SETTINGS_LEVEL;
 use home_core::model::point::{Description, PointSample, TEXT_BYTES_MAX, Value};
 use home_core::model::settings::Settings;
 use serde::de::DeserializeOwned;
@@ -91,8 +92,8 @@ pub(crate) struct LiveMessage {
     pub(crate) n: i64,
     /// The milliseconds since the module's machine booted.
     pub(crate) ticks: i64,
-    /// The module's feature level, which says which kinds of settings it understands.
-    #[serde(default = "first_level")]
+    /// The level of the module's settings format, or 0 if it states none.
+    #[serde(default)]
     pub(crate) level: u32,
     /// Version of the module's program.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -174,8 +175,8 @@ pub(crate) struct LiveAck {
     pub(crate) version: i64,
     /// The provider's clock, in Unix milliseconds.
     pub(crate) now: Option<i64>,
-    /// The provider's feature level, which says which kinds of settings it understands.
-    #[serde(default = "first_level")]
+    /// The level of the provider's settings format, or 0 if it states none.
+    #[serde(default)]
     pub(crate) level: u32,
 }
 
@@ -287,9 +288,20 @@ impl LiveMessage {
     }
 }
 
-/// Returns the feature level of a side that announces none, as release 0.1.2 does.
-pub(crate) fn first_level() -> u32 {
-    1
+/// The refusal of a module or provider that is too old for this one.
+#[derive(Debug, thiserror::Error)]
+#[error("the {side} runs an older release: upgrade it to 0.1.4 or later")]
+pub(crate) struct OlderRelease {
+    side: &'static str,
+}
+
+/// Checks the level that the other `side` of the uplink, `module` or `provider`, has announced.
+pub(crate) const fn check_level(side: &'static str, level: u32) -> Result<(), OlderRelease> {
+    if level < SETTINGS_LEVEL {
+        Err(OlderRelease { side })
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns whether each text has between 1 and `TEXT_BYTES_MAX` bytes.

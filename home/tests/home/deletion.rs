@@ -1,7 +1,7 @@
 //! Tests that nothing of a home remains at the provider once its deletion has responded with 204, and that a deletion
 //! which cannot finish responds with 503.
 //!
-//! These tests use SQLite. `home/check.sh deletion` covers the external databases and caches. A `Relay` with
+//! These tests use SQLite. `.ci/long provider/deletion` covers the external databases and caches. A `Relay` with
 //! `Route::Close` plays a server that is unreachable.
 
 use rusqlite::Connection;

@@ -2,7 +2,7 @@
 //! runs a real *module*, the server process in the household. Its connection to the provider (the uplink) passes
 //! through a relay that a test can cut or hold. The field `.0` of `FakeDevices` is their MQTT client.
 //!
-//! The provider is a single process with SQLite. `home/check.sh roles` covers separate processes with external
+//! The provider is a single process with SQLite. `.ci/long provider/roles` covers separate processes with external
 //! databases.
 //!
 //! `add_household("a")` starts a module with the devices `a-lamp` and `a-meter`. `provider.api(module)` is a client of

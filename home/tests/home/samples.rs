@@ -9,6 +9,7 @@
 #[path = "../../../released/answers.rs"]
 mod answers;
 mod release_0_1_3;
+mod release_0_1_4;
 #[path = "../../../released/support.rs"]
 mod released;
 #[path = "../../../released/times.rs"]
@@ -263,7 +264,7 @@ fn the_provider_of_a4a1164_opens_whole() {
 #[test]
 fn commands_flags_and_variables_are_still_offered() {
     // The list of exceptions is empty, because no released command has been removed.
-    released::assert_surface(env!("CARGO_BIN_EXE_hearsay-home"), &[]);
+    released::assert_documented_is_offered(env!("CARGO_BIN_EXE_hearsay-home"), &[]);
 }
 
 #[test]

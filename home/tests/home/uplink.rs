@@ -1,5 +1,5 @@
-//! Tests that a provider does not trust its *modules*, the processes in the households. A fake module sends it seeded
-//! mutations of valid messages. `HOME_TEST_SEEDS` sets the number of seeds.
+//! Tests that a provider does not trust its *modules*, the processes in the households. A fake module sends it outdated
+//! messages, and seeded mutations of valid ones. `HOME_TEST_SEEDS` sets the number of seeds.
 
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus as Random;
@@ -31,8 +31,8 @@ fn live_message(key: &str, n: i64) -> Value {
     // `boot` identifies the module's start, and `ticks` is its clock. With `full`, the message replaces all points and
     // values. `catalog` is the number of the last earlier message that changed the descriptions of points. A value
     // lists its device, point, value, time and availability.
-    json!({ "boot": "b", "n": n, "ticks": 7, "version": n + 1, "connected": true, "writable": true, "full": true,
-        "catalog": 0, "removed": [["d", "q"]], "points": [point], "values": [["d", "p", 1, 5, true]],
+    json!({ "boot": "b", "n": n, "ticks": 7, "level": 3, "version": n + 1, "connected": true, "writable": true,
+        "full": true, "catalog": 0, "removed": [["d", "q"]], "points": [point], "values": [["d", "p", 1, 5, true]],
         "commands": [command], "settings": settings })
 }
 
@@ -92,8 +92,21 @@ fn encode_damaged(mut message: Value, random: &mut Random) -> Vec<u8> {
     bytes
 }
 
-/// Sends a message, and waits for the response. Returns whether the provider accepted the message.
-fn exchange(mqtt: &mut MqttClient, topic: &str, payload: Vec<u8>) -> bool {
+/// Creates a home, and connects to the provider as its module.
+fn connect_as_module(provider: &Provider, name: &str) -> MqttClient {
+    let created = provider
+        .operator
+        .expect(201, "POST", "/api/homes", &json!({ "name": name }));
+    let mut connect = Connect::new(name);
+    connect.set_login(name, created["password"].as_str().unwrap());
+
+    let mut mqtt = MqttClient::connect(loopback_address(provider.url("mqtt")), connect).unwrap();
+    mqtt.subscribe(&format!("hearsay/{name}/down"), QoS::AtMostOnce);
+    mqtt
+}
+
+/// Sends a message, and returns the response as lossy text.
+fn request(mqtt: &mut MqttClient, topic: &str, payload: Vec<u8>) -> String {
     mqtt.publish_bytes(topic, payload);
     let is_response = |text: &String| ["seen", "stored", "error"].iter().any(|field| text.contains(field));
     let next = || {
@@ -102,11 +115,40 @@ fn exchange(mqtt: &mut MqttClient, topic: &str, payload: Vec<u8>) -> bool {
             .map(|message| message.payload)
             .find(is_response)
     };
-    let response = until_seen("a response", next, Option::is_some).unwrap();
+    until_seen("a response", next, Option::is_some).unwrap()
+}
+
+/// Sends a message, and waits for the response. Returns whether the provider accepted the message.
+fn exchange(mqtt: &mut MqttClient, topic: &str, payload: Vec<u8>) -> bool {
+    let response = request(mqtt, topic, payload);
 
     // The provider may refuse the message, but none of its own parts, such as the database, may fail.
     assert!(!response.contains("not available"), "{topic}: {response}");
     !response.contains("error")
+}
+
+#[test]
+fn a_module_of_an_older_release_is_refused_until_it_is_upgraded() {
+    let provider = Provider::start();
+    let mut mqtt = connect_as_module(&provider, "old");
+    let key = "k".repeat(40);
+    let api = provider.operator.with_key(Some(&key));
+    let mut send = |message: &Value| request(&mut mqtt, "hearsay/old/live", rmp_serde::to_vec(message).unwrap());
+
+    let mut of_level_2 = live_message(&key, 0);
+    of_level_2["level"] = json!(2);
+    let mut without_level = live_message(&key, 0);
+    without_level.as_object_mut().unwrap().remove("level");
+
+    for message in [of_level_2, without_level] {
+        let response = send(&message);
+        let refusal = "the module runs an older release: upgrade it to 0.1.4 or later";
+        assert!(response.contains(refusal) && !response.contains("seen"), "{response}");
+        assert_eq!(api.status("GET", "/api/session"), 401);
+    }
+
+    assert!(send(&live_message(&key, 0)).contains("seen"));
+    assert_eq!(api.get("/api/session")["level"], 3);
 }
 
 #[test]
@@ -131,13 +173,7 @@ fn damaged_messages_get_a_response_and_break_no_route() {
         let mut random = Random::seed_from_u64(seed);
         let name = format!("h{seed}");
         let key = format!("key-of-{seed:032}");
-        let created = provider
-            .operator
-            .expect(201, "POST", "/api/homes", &json!({ "name": name }));
-        let mut connect = Connect::new(&name);
-        connect.set_login(&name, created["password"].as_str().unwrap());
-        let mut mqtt = MqttClient::connect(loopback_address(provider.url("mqtt")), connect).unwrap();
-        mqtt.subscribe(&format!("hearsay/{name}/down"), QoS::AtMostOnce);
+        let mut mqtt = connect_as_module(&provider, &name);
         let api = provider.operator.with_key(Some(&key));
         let topic = |kind| format!("hearsay/{name}/{kind}");
 

@@ -19,7 +19,6 @@ const UTF_8_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// The reason why some bytes are not valid text. It never quotes the bytes, because they may be secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DecodeError {
     /// The number of the line with the problem, counted from 1.
     pub line: usize,

@@ -7,7 +7,6 @@ use percent_encoding::percent_decode_str;
 
 /// A parsed URL of the form `SCHEME[s]://[USER:PASSWORD@]HOST[:PORT][,HOST[:PORT]…][/PATH][?NAME=VALUE&…]`, or a list
 /// of such URLs that are separated by commas.
-#[non_exhaustive]
 pub struct ServiceAddress {
     /// True if the scheme ends in the `s` that asks for TLS.
     pub is_tls: bool,

@@ -19,7 +19,6 @@ use crate::Error;
 
 /// A certificate with its private key, ready to accept TLS connections.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct Certificate {
     pub(crate) acceptor: TlsAcceptor,
     /// The first certificate of the chain.

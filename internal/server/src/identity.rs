@@ -16,7 +16,6 @@ use crate::folder::write_secret;
 pub const SERVER_NAME: &str = "hearsay";
 
 /// A server's private key and its self-signed certificate.
-#[non_exhaustive]
 pub struct Identity {
     /// The key and the certificate as PEM.
     pub pem: String,

@@ -52,7 +52,6 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// The address from which a request came. Every request has it as an extension.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct PeerAddress(pub SocketAddr);
 
 /// Listens at an address. Also returns the actual address, which has the port that the system chose if the given port
@@ -72,21 +71,12 @@ pub async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Erro
 /// Serves `router` for ever. With `tls`, each connection is encrypted with the certificate that is current when it
 /// begins. Dropping the future closes all connections.
 pub async fn serve(listener: TcpListener, tls: Option<watch::Receiver<Certificate>>, router: Router) {
-    serve_with_fallback(listener, tls, router, None).await;
+    serve_until(listener, tls, router, None, CONNECTIONS_MAX, pending()).await;
 }
 
-/// Like [`serve`], but the router `plain` responds to clients that use plain HTTP on an encrypted listener.
-pub async fn serve_with_fallback(
-    listener: TcpListener,
-    tls: Option<watch::Receiver<Certificate>>,
-    router: Router,
-    plain: Option<Router>,
-) {
-    serve_until(listener, tls, router, plain, CONNECTIONS_MAX, pending()).await;
-}
-
-/// Like [`serve_with_fallback`], but with at most `capacity` connections. When `stop` completes, it accepts no more
-/// connections, finishes the open requests, and returns.
+/// Like [`serve`], but with at most `capacity` connections. When `stop` completes, it accepts no more
+/// connections, finishes the open requests, and returns. The router `plain` responds to clients that use plain HTTP on
+/// an encrypted listener.
 pub async fn serve_until(
     listener: TcpListener,
     tls: Option<watch::Receiver<Certificate>>,

@@ -16,7 +16,7 @@ const RAISED_LIMITS: [u64; 3] = [100_000, 400_000, 1_000_000];
 
 /// The result of [`make_room`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Neighbours {
+pub(crate) enum Neighbours {
     /// The limits are high enough.
     Enough,
     /// The limits were too low and have been raised.
@@ -35,7 +35,7 @@ pub enum Neighbours {
 
 /// Raises the limits of this machine's neighbour table, if a full mesh of `nodes` needs it.
 #[must_use]
-pub fn make_room(nodes: u32) -> Neighbours {
+pub(crate) fn make_room(nodes: u32) -> Neighbours {
     make_room_in(Path::new(LIMITS_FOLDER), nodes)
 }
 
@@ -62,7 +62,7 @@ fn make_room_in(folder: &Path, nodes: u32) -> Neighbours {
 impl Neighbours {
     /// Returns a message for the user, unless the limits were already high enough.
     #[must_use]
-    pub fn note(&self) -> Option<String> {
+    pub(crate) fn note(&self) -> Option<String> {
         let [thresh1, thresh2, thresh3] = RAISED_LIMITS;
         match self {
             Self::Enough => None,

@@ -47,13 +47,13 @@ async fn run_ip(arguments: &[&str]) -> io::Result<Output> {
 }
 
 /// Returns true if the program `ip` is installed.
-pub async fn is_installed() -> bool {
+pub(crate) async fn is_installed() -> bool {
     run_ip(&["-V"]).await.is_ok_and(|output| output.status.success())
 }
 
 /// Returns true if a network interface of this name exists.
 #[must_use]
-pub fn link_exists(name: &str) -> bool {
+pub(crate) fn link_exists(name: &str) -> bool {
     std::path::Path::new("/sys/class/net").join(name).exists()
 }
 
@@ -74,7 +74,7 @@ fn is_ours(name: &str) -> bool {
 ///
 /// # Errors
 /// [`BackendError`] if an interface with one of the names exists already, or if `ip` fails.
-pub async fn make_pair(one: &str, other: &str) -> Result<(), BackendError> {
+pub(crate) async fn make_pair(one: &str, other: &str) -> Result<(), BackendError> {
     for name in [one, other] {
         if link_exists(name) {
             let why =
@@ -113,7 +113,7 @@ async fn add_veth_pair(one: &str, other: &str) -> Result<String, BackendError> {
 ///
 /// # Errors
 /// [`BackendError`] if `ip` fails.
-pub async fn remove_link(name: &str) -> Result<bool, BackendError> {
+pub(crate) async fn remove_link(name: &str) -> Result<bool, BackendError> {
     if !is_ours(name) {
         return Ok(false);
     }

@@ -22,10 +22,10 @@ use event_log::token::Token;
 use thiserror::Error;
 
 /// The UDP port for gossip, which is the same at every node.
-pub const GOSSIP_PORT: u16 = 7400;
+pub(crate) const GOSSIP_PORT: u16 = 7400;
 
 /// The TCP port of the master, on backends where it has an IP address of its own.
-pub const CONTROL_PORT: u16 = 7401;
+pub(crate) const CONTROL_PORT: u16 = 7401;
 
 /// A node to be started.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -179,7 +179,7 @@ impl Subnet {
 
     /// Returns the gateway's address, the second last of the network. No machine has it.
     #[must_use]
-    pub fn gateway(self) -> IpAddr {
+    pub(crate) fn gateway(self) -> IpAddr {
         IpAddr::V4(Ipv4Addr::from_bits(self.base + self.size() - 2))
     }
 

@@ -48,7 +48,7 @@ impl Netns {
     ///
     /// # Errors
     /// [`BackendError`] without root or `ip`, or if the machine already has a route into `subnet`.
-    pub async fn set_up(
+    pub(crate) async fn set_up(
         instance: &Instance,
         state: StateFolder,
         subnet: Subnet,

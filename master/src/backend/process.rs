@@ -50,7 +50,7 @@ impl StateFolder {
     ///
     /// # Errors
     /// See [`Self::open`].
-    pub fn open_in(base: &Path, instance: &Instance) -> Result<Self, BackendError> {
+    pub(crate) fn open_in(base: &Path, instance: &Instance) -> Result<Self, BackendError> {
         let path = base.join(instance.as_str());
         let tokens = path.join(TOKENS_FOLDER);
         let fail = |why: io::Error| BackendError::new(format!("use {}", tokens.display()), why);
@@ -90,7 +90,7 @@ impl StateFolder {
     ///
     /// # Errors
     /// If the folder cannot be removed or created.
-    pub fn scratch(&self) -> Result<PathBuf, BackendError> {
+    pub(crate) fn scratch(&self) -> Result<PathBuf, BackendError> {
         let path = self.path.join("scratch");
         let fail = |why: io::Error| BackendError::new(format!("use {}", path.display()), why);
         match fs::remove_dir_all(&path) {
@@ -211,7 +211,7 @@ fn kill_if(pid: u32, is_target: impl FnOnce() -> bool) -> io::Result<bool> {
 ///
 /// # Errors
 /// If a process cannot be killed.
-pub fn kill_all(pids: impl Iterator<Item = u32>) -> Result<(), BackendError> {
+pub(crate) fn kill_all(pids: impl Iterator<Item = u32>) -> Result<(), BackendError> {
     for pid in pids {
         kill_if(pid, || true).map_err(|why| BackendError::new(format!("kill process {pid}"), why))?;
     }
@@ -220,7 +220,7 @@ pub fn kill_all(pids: impl Iterator<Item = u32>) -> Result<(), BackendError> {
 
 /// The node processes that this master started.
 #[derive(Debug)]
-pub struct Processes {
+pub(crate) struct Processes {
     state: StateFolder,
     /// The folder for the output of the processes.
     logs: PathBuf,
@@ -233,7 +233,7 @@ pub struct Processes {
 impl Processes {
     /// Creates an empty set of processes. The processes will write their output to `logs/<name>.log`.
     #[must_use]
-    pub fn new(state: StateFolder, logs: PathBuf) -> Self {
+    pub(crate) fn new(state: StateFolder, logs: PathBuf) -> Self {
         Self {
             state,
             logs,
@@ -249,7 +249,7 @@ impl Processes {
     ///
     /// # Errors
     /// [`BackendError`] if the log cannot be opened, the token cannot be recorded, or the process cannot be started.
-    pub async fn start(&mut self, name: &str, token: &Token, mut command: Command) -> Result<(), BackendError> {
+    pub(crate) async fn start(&mut self, name: &str, token: &Token, mut command: Command) -> Result<(), BackendError> {
         if let Some(mut previous) = self.running.remove(name) {
             wait_or_kill(&mut previous).await;
         }
@@ -283,7 +283,7 @@ impl Processes {
     ///
     /// # Errors
     /// [`BackendError`] if there is no such process, or if it cannot be killed.
-    pub async fn kill(&mut self, name: &str) -> Result<(), BackendError> {
+    pub(crate) async fn kill(&mut self, name: &str) -> Result<(), BackendError> {
         let Some(child) = self.running.get_mut(name) else {
             return Err(BackendError::new(format!("kill {name}"), "it was not started"));
         };
@@ -296,7 +296,7 @@ impl Processes {
     }
 
     /// Returns the name of each node whose process has exited, together with a description of the cause.
-    pub fn ended(&mut self) -> Vec<(String, String)> {
+    pub(crate) fn ended(&mut self) -> Vec<(String, String)> {
         let mut ended = Vec::new();
         for (name, child) in &mut self.running {
             if let Ok(Some(status)) = child.try_wait() {
@@ -313,7 +313,7 @@ impl Processes {
     }
 
     /// Waits up to one second for all processes to exit by themselves, and then kills the remaining ones.
-    pub async fn stop_all(&mut self) {
+    pub(crate) async fn stop_all(&mut self) {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(1);
         for child in self.running.values_mut() {
             let _ = tokio::time::timeout_at(deadline, child.wait()).await;

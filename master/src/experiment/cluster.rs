@@ -12,9 +12,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::control::LINE_MAX;
-use event_log::control::complete::NodeOrder;
-use event_log::plan::{Place, RunKey, Start, node_index, node_name, schedule};
+use event_log::control::{LINE_MAX, Order};
+use event_log::plan::{Action, Fault, Place, RunKey, Start, node_index, node_name, schedule};
 use event_log::record::RecordBody;
 use tokio::time::Instant;
 
@@ -105,7 +104,7 @@ impl<B: Backend> Conductor<B> {
     pub(super) fn node_spec(&self, name: &str) -> NodeSpec {
         let addr = self.fleet.get(name).expect("only nodes of the fleet are started").addr;
         let protocol =
-            serde_json::to_string(self.extended_plan().protocol(&self.setting)).expect("a configuration is plain data");
+            serde_json::to_string(self.plan().protocol_of(&self.setting)).expect("a configuration is plain data");
         let seed = schedule::node_seed(self.seed, name);
         let orphan_timeout = humantime::format_duration(self.options.orphan_timeout).to_string();
 
@@ -183,7 +182,7 @@ impl<B: Backend> Conductor<B> {
             }
 
             let seeds = self.choose_seeds(&name, &members);
-            if self.send_order(&name, NodeOrder::Join { seeds }) {
+            if self.send_order(&name, Order::Join { seeds }) {
                 self.fleet.get_mut(&name).expect("it is in the fleet").state = State::Joining;
                 members.push(name);
             }
@@ -196,10 +195,10 @@ impl<B: Backend> Conductor<B> {
             size: self.fleet.len() as u32,
             setting: self.setting.clone(),
         };
-        let network = node_index(name).and_then(|node| self.extended_plan().node_network(self.seed, &key, node));
+        let network = node_index(name).and_then(|node| self.plan().node_network(self.seed, &key, node));
         let Some(network) = network else { return Ok(()) };
 
-        let order = NodeOrder::EmulateNetwork { nodes: self.fleet.addresses(), network };
+        let order = Order::EmulateNetwork { nodes: self.fleet.addresses(), network };
         if serde_json::to_vec(&order).expect("an order is plain data").len() >= LINE_MAX {
             return Err(BackendError::new(
                 format!("send {name} its network"),
@@ -212,21 +211,16 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Returns the order that describes the cluster to the nodes of a program.
-    fn init_order(&self) -> NodeOrder {
-        let plan = self.extended_plan();
-        let fault_count = plan
-            .as_released()
-            .setting(&self.setting)
-            .map_or(0, |setting| setting.faults.len());
+    fn init_order(&self) -> Order {
+        let plan = self.plan();
         // The reflector sees only the real length of a datagram.
-        let is_bandwidth_in_network = |fault| {
-            plan.bandwidth(&self.setting, fault).is_some() && plan.place(&self.setting, fault) == Place::Network
-        };
+        let is_bandwidth_in_network =
+            |fault: &Fault| matches!(fault.action, Action::Bandwidth(_)) && plan.place_of(fault) == Place::Network;
 
-        NodeOrder::Init {
+        Order::Init {
             nodes: self.fleet.addresses(),
-            topology: plan.topology(&self.setting).without_edge_properties(),
-            refuses_declared_sizes: (0..fault_count as u32).any(is_bandwidth_in_network),
+            topology: plan.topology_of(&self.setting).without_edge_properties(),
+            refuses_declared_sizes: plan.faults_of(&self.setting).iter().any(is_bandwidth_in_network),
         }
     }
 
@@ -255,7 +249,7 @@ impl<B: Backend> Conductor<B> {
 
         let init = self.init_order();
         for node in self.fleet.iter_mut().filter(|node| node.state == State::Starting) {
-            if node.link.as_ref().is_some_and(|link| link.send_order(init.clone())) {
+            if node.link.as_ref().is_some_and(|link| link.send(init.clone())) {
                 node.state = State::Joining;
             }
         }
@@ -282,7 +276,7 @@ impl<B: Backend> Conductor<B> {
         self.burst_ns = Some(clock::now_ns());
         for name in starting {
             let seeds = if name == seed_name { Vec::new() } else { vec![seed_addr] };
-            if self.send_order(&name, NodeOrder::Join { seeds }) {
+            if self.send_order(&name, Order::Join { seeds }) {
                 self.fleet.get_mut(&name).expect("it is in the fleet").state = State::Joining;
             }
         }
@@ -386,7 +380,7 @@ impl<B: Backend> Conductor<B> {
     async fn explain_missing_members(&mut self, behind: &[String]) -> Result<String, ExperimentError> {
         self.member_lists.clear();
         for name in behind {
-            self.send_order(name, NodeOrder::View { list: true });
+            self.send_order(name, Order::View { list: true });
         }
 
         let deadline = Instant::now() + Duration::from_secs(3);

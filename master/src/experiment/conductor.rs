@@ -16,10 +16,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use event_log::control::complete::{NodeOrder, NodeReport};
-use event_log::control::extended::Outage;
+use event_log::control::{Order, Outage, Report};
 use event_log::plan::schedule::{ScheduleError, Strike};
-use event_log::plan::{ExtendedPlan, Plan, Run};
+use event_log::plan::{Plan, Run};
 use event_log::record::RecordBody;
 use thiserror::Error;
 use tokio::time::Instant;
@@ -30,7 +29,7 @@ use super::restart::Restarts;
 use super::sweep::Sweep;
 use crate::backend::{Backend, BackendError};
 use crate::clock_sync::{self, EXCHANGES, Exchange, Offset};
-use crate::collector::{Collector, Link, NodeEvent, Roster};
+use crate::collector::{Collector, Link, Notice, Roster};
 use crate::display::Display;
 use crate::fleet::{Fleet, State};
 use crate::store::{Store, StoreError};
@@ -57,10 +56,7 @@ pub enum ExperimentError {
         source: std::io::Error,
     },
     /// Nodes were started but did not connect.
-    #[error(
-        "after {limit:?} these nodes have not connected to the master: {names} (their logs are in nodes/; for a \
-         --node-binary of the first release, 0.1.0, see docs/compatibility.md)"
-    )]
+    #[error("after {limit:?} these nodes have not connected to the master: {names} (their logs are in nodes/)")]
     Silent {
         /// The time limit for connecting.
         limit: Duration,
@@ -148,7 +144,7 @@ pub struct Conductor<B> {
     pub(super) store: Store,
     /// The terminal output. The owner of the conductor prints the last lines.
     pub display: Display,
-    /// The number of live members that each node reported in its last response to [`NodeOrder::View`].
+    /// The number of live members that each node reported in its last response to [`Order::View`].
     pub(super) member_counts: BTreeMap<String, u32>,
     /// The member lists of the nodes that were asked for them.
     pub(super) member_lists: BTreeMap<String, Vec<SocketAddr>>,
@@ -183,22 +179,11 @@ pub struct Conductor<B> {
 }
 
 impl<B: Backend> Conductor<B> {
-    /// Creates a conductor for all runs of `plan`, and starts listening for nodes.
+    /// Creates a conductor for the runs in `sweep`, and starts listening for nodes.
     ///
     /// # Errors
     /// [`ExperimentError::Listen`]. In that case the backend has removed everything that it created.
     pub async fn new(
-        backend: B,
-        plan: Plan,
-        options: Options,
-        store: Store,
-        display: Display,
-    ) -> Result<Self, ExperimentError> {
-        Self::with_sweep(backend, Sweep::from_plan(plan), options, store, display).await
-    }
-
-    /// Does the same as [`Self::new`], for the runs in `sweep`. These may be only some of a plan's runs.
-    pub(crate) async fn with_sweep(
         mut backend: B,
         mut sweep: Sweep,
         options: Options,
@@ -207,7 +192,7 @@ impl<B: Backend> Conductor<B> {
     ) -> Result<Self, ExperimentError> {
         let roster = Roster::default();
         let addr = backend.control_addr();
-        let collector = match Collector::listen_with(addr, roster.clone(), sweep.token.clone()).await {
+        let collector = match Collector::listen(addr, roster.clone(), sweep.token.clone()).await {
             Ok(collector) => collector,
             Err(source) => {
                 backend.stop_all().await?;
@@ -217,7 +202,7 @@ impl<B: Backend> Conductor<B> {
 
         Ok(Self {
             backend,
-            seed: sweep.plan.root_seed(),
+            seed: sweep.plan.seed,
             setting: String::new(),
             reflector: sweep.reflector.take(),
             sweep,
@@ -254,17 +239,12 @@ impl<B: Backend> Conductor<B> {
     }
 
     pub(super) fn plan(&self) -> &Plan {
-        &self.extended_plan().plan
-    }
-
-    /// Returns the complete plan, including the keys that were added later and that `Plan` has no fields for.
-    pub(super) fn extended_plan(&self) -> &ExtendedPlan {
         &self.sweep.plan
     }
 
     /// Returns the command line of the program that the current cluster runs instead of Hearsay, if there is one.
     pub(super) fn program(&self) -> Option<&[String]> {
-        self.extended_plan().program(&self.setting)
+        self.plan().program_of(&self.setting)
     }
 
     /// Replaces the reason in a `Vanished` error with the cause of the node's exit, if the backend knows that cause.
@@ -327,16 +307,16 @@ impl<B: Backend> Conductor<B> {
     pub(super) async fn stop_nodes(&mut self) {
         for node in self.fleet.iter() {
             if let Some(link) = &node.link {
-                link.send_order(NodeOrder::Stop);
+                link.send(Order::Stop);
             }
         }
 
         let deadline = Instant::now() + Duration::from_secs(2);
         while self.fleet.iter().any(|node| node.link.is_some()) && Instant::now() < deadline {
-            let Ok(event) = tokio::time::timeout_at(deadline, self.collector.next_event()).await else {
+            let Ok(event) = tokio::time::timeout_at(deadline, self.collector.next()).await else {
                 break;
             };
-            if let NodeEvent::Closed { name, link, .. } = event {
+            if let Notice::Closed { name, link, .. } = event {
                 self.on_closed(&name, link);
             }
         }
@@ -345,30 +325,30 @@ impl<B: Backend> Conductor<B> {
     // ---- orders ----
 
     /// Sends an order. Returns false if the node is not connected, or if its queue of orders is full.
-    pub(super) fn send_order(&self, name: &str, order: NodeOrder) -> bool {
+    pub(super) fn send_order(&self, name: &str, order: Order) -> bool {
         let link = self.fleet.get(name).and_then(|node| node.link.as_ref());
-        link.is_some_and(|link| link.send_order(order))
+        link.is_some_and(|link| link.send(order))
     }
 
     /// Does the same as [`Self::send_order`], but returns an error if the node's executable is too old to understand
     /// the order.
-    pub(super) fn send_order_checked(&self, name: &str, order: NodeOrder) -> Result<bool, BackendError> {
+    pub(super) fn send_order_checked(&self, name: &str, order: Order) -> Result<bool, BackendError> {
         let Some(link) = self.fleet.get(name).and_then(|node| node.link.as_ref()) else {
             return Ok(false);
         };
         if link.understands(&order) {
-            return Ok(link.send_order(order));
+            return Ok(link.send(order));
         }
 
         const CURRENT_NODE: &str = "use the hearsay-node of this version";
         let (what, remedy) = match order {
-            NodeOrder::LoseInBursts { .. } => (
+            Order::LoseInBursts { .. } => (
                 "a loss in bursts",
                 "let the network lose the datagrams, with place = \"network\"",
             ),
-            NodeOrder::StartFault { model, .. } if model.effect == netem::Effect::Pause => ("a pause", CURRENT_NODE),
-            NodeOrder::EmulateNetwork { .. } => ("the emulation of a network", CURRENT_NODE),
-            NodeOrder::StartFault { .. } => ("this fault", "let the network carry it out, with place = \"network\""),
+            Order::StartFault { model, .. } if model.effect == netem::Effect::Pause => ("a pause", CURRENT_NODE),
+            Order::EmulateNetwork { .. } => ("the emulation of a network", CURRENT_NODE),
+            Order::StartFault { .. } => ("this fault", "let the network carry it out, with place = \"network\""),
             _ => ("application traffic", CURRENT_NODE),
         };
         Err(BackendError::new(
@@ -410,7 +390,7 @@ impl<B: Backend> Conductor<B> {
     fn request_records(&self, name: &str) {
         // A node that is not connected now gets the order when it returns (see `on_hello`).
         let stored_count = self.store.next(name);
-        self.send_order(name, NodeOrder::Collect { acknowledged: stored_count });
+        self.send_order(name, Order::Collect { acknowledged: stored_count });
     }
 
     /// Waits, for at most two seconds, until the nodes in `names` have carried out all earlier orders. A node handles
@@ -419,7 +399,7 @@ impl<B: Backend> Conductor<B> {
     pub(super) async fn await_orders_done(&mut self, names: &[String]) -> Result<(), ExperimentError> {
         for name in names {
             self.member_counts.remove(name);
-            self.send_order(name, NodeOrder::View { list: false });
+            self.send_order(name, Order::View { list: false });
         }
 
         let deadline = Instant::now() + Duration::from_secs(2);
@@ -442,7 +422,7 @@ impl<B: Backend> Conductor<B> {
             self.check_reconnect_limit()?;
         }
 
-        match tokio::time::timeout_at(wake_at, self.collector.next_event()).await {
+        match tokio::time::timeout_at(wake_at, self.collector.next()).await {
             Ok(event) => self.on_message(event)?,
             Err(_) if earliest_loss.is_some() => self.check_reconnect_limit()?,
             Err(_) => {}
@@ -454,7 +434,7 @@ impl<B: Backend> Conductor<B> {
 
     /// Handles the messages from the collector that have arrived already.
     pub(super) fn handle_queued_messages(&mut self) -> Result<(), ExperimentError> {
-        while let Some(event) = self.collector.try_next_event() {
+        while let Some(event) = self.collector.try_next() {
             self.on_message(event)?;
         }
         self.display.table(&self.fleet);
@@ -479,12 +459,12 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Handles one message from the collector.
-    fn on_message(&mut self, event: NodeEvent) -> Result<(), ExperimentError> {
+    fn on_message(&mut self, event: Notice) -> Result<(), ExperimentError> {
         match event {
-            NodeEvent::Hello { name, boot_id, life, link } => self.on_hello(&name, boot_id, life, link),
-            NodeEvent::Report { name, link, at_ns, report } => {
+            Notice::Hello { name, boot_id, life, link } => self.on_hello(&name, boot_id, life, link),
+            Notice::Report { name, link, at_ns, report } => {
                 let current_link = self.fleet.get(&name).and_then(|node| node.link.as_ref()).map(Link::id);
-                let is_sent_once = matches!(report, NodeReport::Backlog { .. } | NodeReport::Request { .. });
+                let is_sent_once = matches!(report, Report::Backlog { .. } | Report::Request { .. });
 
                 // The other reports of an old connection are ignored, because the node sends them again over the new
                 // one.
@@ -494,12 +474,12 @@ impl<B: Backend> Conductor<B> {
                     Ok(())
                 }
             }
-            NodeEvent::Closed { name, link, at_ns } => {
+            Notice::Closed { name, link, at_ns } => {
                 self.closed_at_ns.insert(name.clone(), at_ns);
                 self.on_closed(&name, link);
                 Ok(())
             }
-            NodeEvent::Refused { peer, name, reason } => {
+            Notice::Refused { peer, name, reason } => {
                 let who = name.map_or_else(|| peer.to_string(), |name| format!("{name} ({peer})"));
                 self.warn_capped(format!("control connection of {who} refused: {reason}"))
             }
@@ -560,9 +540,9 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Handles a report of the node `name`, which the master read at the time `at_ns`.
-    fn on_report(&mut self, name: String, at_ns: u64, report: NodeReport) -> Result<(), ExperimentError> {
+    fn on_report(&mut self, name: String, at_ns: u64, report: Report) -> Result<(), ExperimentError> {
         match report {
-            NodeReport::Record { record } => {
+            Report::Record { record } => {
                 // `Store::next` is the number of the node's first missing record, so a lower one was seen before and is
                 // ignored. Repeating the receipt of an event would be harmless, but old member states would replace
                 // newer ones.
@@ -574,7 +554,7 @@ impl<B: Backend> Conductor<B> {
             }
 
             // The node has sent all its records, and `next` is the number that its next record will have.
-            NodeReport::Collected { next } => {
+            Report::Collected { next } => {
                 let stored = self.store.next(&name);
                 if next > stored {
                     self.warn(format!("{name} reports {next} records, but {stored} arrived"))?;
@@ -587,14 +567,14 @@ impl<B: Backend> Conductor<B> {
                 }
             }
 
-            NodeReport::View { alive, members } => {
+            Report::View { alive, members } => {
                 if !members.is_empty() {
                     self.member_lists.insert(name.clone(), members);
                 }
                 self.member_counts.insert(name, alive);
             }
 
-            NodeReport::Clock { sent_ns, clock_ns } => {
+            Report::Clock { sent_ns, clock_ns } => {
                 let exchange = Exchange { sent_ns, remote_ns: clock_ns, received_ns: at_ns };
                 let exchanges = self.clock_exchanges.entry(name).or_default();
                 if exchanges.len() < EXCHANGES {
@@ -603,21 +583,21 @@ impl<B: Backend> Conductor<B> {
             }
 
             // A program's adapter refuses an order only if the program has failed. The first such failure ends the run.
-            NodeReport::Refused { reason } if self.program().is_some() => {
+            Report::Refused { reason } if self.program().is_some() => {
                 tracing::error!(name, reason, "the program failed");
                 if !self.has_failed_program {
                     self.has_failed_program = true;
                     return Err(BackendError::new(&name, format!("{reason} (see nodes/{name}.log)")).into());
                 }
             }
-            NodeReport::Refused { reason } => self.warn(format!("{name} refused an order: {reason}"))?,
-            NodeReport::Backlog { updates } => {
+            Report::Refused { reason } => self.warn(format!("{name} refused an order: {reason}"))?,
+            Report::Backlog { updates } => {
                 self.backlogs.insert(name, updates);
             }
-            NodeReport::Request { outage } => self.queue_outage_request(name, outage)?,
+            Report::Request { outage } => self.queue_outage_request(name, outage)?,
 
             // The collector accepts these only during the handshake, and never forwards them.
-            NodeReport::Hello { .. } | NodeReport::Proof { .. } => {}
+            Report::Hello { .. } | Report::Proof { .. } => {}
         }
         Ok(())
     }
@@ -646,7 +626,7 @@ impl<B: Backend> Conductor<B> {
             self.clock_exchanges.remove(&name);
             let deadline = Instant::now() + Duration::from_secs(5);
             for exchange_count in 1..=EXCHANGES {
-                self.send_order(&name, NodeOrder::ReadClock { sent_ns: clock::now_ns() });
+                self.send_order(&name, Order::ReadClock { sent_ns: clock::now_ns() });
                 while self.clock_exchanges.get(&name).map_or(0, Vec::len) < exchange_count && Instant::now() < deadline
                 {
                     self.handle_next_message(deadline).await?;
@@ -686,7 +666,7 @@ impl<B: Backend> Conductor<B> {
             return Ok(());
         };
 
-        let swept_bytes = self.extended_plan().payload_bytes(&self.setting);
+        let swept_bytes = self.plan().payload_bytes_of(&self.setting);
         let is_swept = swept_bytes != self.plan().events.payload_bytes;
         if self.program().is_some() && is_swept && *payload_bytes != swept_bytes {
             self.warn("the swept payload_bytes has no effect, because only a clocked program gets it".to_owned())?;

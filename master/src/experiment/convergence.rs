@@ -10,7 +10,11 @@ const LISTED_MAX: usize = 10;
 /// Returns the nodes that do not see exactly `size` live members. `alive` has the number that each node reported. A
 /// node that has not reported a number is included.
 #[must_use]
-pub fn behind<'a>(size: u32, nodes: impl IntoIterator<Item = &'a str>, alive: &BTreeMap<String, u32>) -> Vec<&'a str> {
+pub(crate) fn behind<'a>(
+    size: u32,
+    nodes: impl IntoIterator<Item = &'a str>,
+    alive: &BTreeMap<String, u32>,
+) -> Vec<&'a str> {
     nodes
         .into_iter()
         .filter(|name| alive.get(*name) != Some(&size))
@@ -22,7 +26,7 @@ pub fn behind<'a>(size: u32, nodes: impl IntoIterator<Item = &'a str>, alive: &B
 ///
 /// The text names at most ten nodes, and at most ten missing members of each.
 #[must_use]
-pub fn explain(
+pub(crate) fn explain(
     nodes: &BTreeMap<String, SocketAddr>,
     behind: &[String],
     views: &BTreeMap<String, Vec<SocketAddr>>,

@@ -11,8 +11,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use event_log::clock;
-use event_log::control::complete::NodeOrder;
-use event_log::control::extended::Outage;
+use event_log::control::{Order, Outage};
 use event_log::plan::schedule::Strike;
 use event_log::plan::{Action, Crash, OutageKind, Place};
 use event_log::record::{APPLICATION_FAULTS, RecordBody};
@@ -109,7 +108,6 @@ impl<B: Backend> Conductor<B> {
             ),
             Outage::Leave => (Action::Leave, OutageKind::Leave.to_string()),
             Outage::Crash => (Action::Crash(Crash::default()), OutageKind::Crash.to_string()),
-            _ => return None,
         };
 
         // Requested faults are numbered from `APPLICATION_FAULTS`, above the indices of the plan's faults.
@@ -131,7 +129,8 @@ impl<B: Backend> Conductor<B> {
     /// Returns where a fault of the current run is carried out: at the node or in the network.
     fn fault_place(&self, strike: &Strike) -> Place {
         if strike.fault < APPLICATION_FAULTS {
-            self.extended_plan().place(&self.setting, strike.fault)
+            let plan = self.plan();
+            plan.place_of(&plan.faults_of(&self.setting)[strike.fault as usize])
         } else {
             Place::Node
         }
@@ -143,7 +142,7 @@ impl<B: Backend> Conductor<B> {
         let model = self
             .run
             .as_ref()
-            .and_then(|run| self.extended_plan().model(run, &strike, run.key.size));
+            .and_then(|run| self.plan().model(run, &strike, run.key.size));
         // The plan names the fault's peers by their index, but the nodes need their addresses.
         let model = model.map(|model| model.map(|&peer| nodes[peer as usize]));
 
@@ -153,10 +152,15 @@ impl<B: Backend> Conductor<B> {
 
         let until = |duration: Span| Instant::now() + duration.get();
         let state = match strike.action {
-            Action::Sleep(sleep) => Some(State::Asleep(until(sleep.duration))),
+            Action::Sleep(sleep) | Action::Pause(sleep) => Some(State::Asleep(until(sleep.duration))),
             // It is enough to give the fault to one side of the partition, because it blocks both directions there.
             Action::Partition(partition) => Some(State::CutOff(until(partition.duration))),
-            Action::Loss(_) | Action::Delay(_) | Action::DropNext(_) => None,
+            Action::Loss(..)
+            | Action::Delay(_)
+            | Action::ExponentialDelay(..)
+            | Action::Bandwidth(_)
+            | Action::DropNext(_)
+            | Action::CutLinks(_) => None,
             Action::Leave => return self.order_leave(&strike).await,
             Action::Crash(crash) => return self.crash_victims(&strike, crash.restart).await,
             Action::Churn(_) => unreachable!("a plan with churn is refused before it starts"),
@@ -235,7 +239,7 @@ impl<B: Backend> Conductor<B> {
 
     /// Orders a node to start a fault. Returns false if the node is not connected.
     pub(super) fn order_fault(&self, name: &str, fault: u32, model: &Fault<SocketAddr>) -> Result<bool, BackendError> {
-        self.send_order_checked(name, NodeOrder::for_fault(fault, model))
+        self.send_order_checked(name, Order::for_fault(fault, model))
     }
 
     /// Collects the records of the victims before they exit, because the records would otherwise be lost.
@@ -253,7 +257,7 @@ impl<B: Backend> Conductor<B> {
             self.record_fault_ordered(strike, name)?;
             if self.fault_place(strike) == Place::Network {
                 self.order_by_datagram(name, strike.fault, Outage::Leave).await?;
-            } else if !self.send_order(name, NodeOrder::Leave) {
+            } else if !self.send_order(name, Order::Leave) {
                 self.warn(format!("{name} does not leave: it is not connected just now"))?;
                 continue;
             }

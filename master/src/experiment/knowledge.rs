@@ -10,7 +10,7 @@ use event_log::record::{EventKey, MemberState, Record, RecordBody};
 
 /// The facts that the nodes have reported about events and members.
 #[derive(Debug, Clone, Default)]
-pub struct Knowledge {
+pub(crate) struct Knowledge {
     /// The key of each event and the name of the node that started it, by the event's index within the run.
     started: BTreeMap<u32, (EventKey, String)>,
     /// For each event, the names of the nodes that have started or received it.
@@ -24,7 +24,7 @@ pub struct Knowledge {
 
 impl Knowledge {
     /// Updates the knowledge with a record from `node`.
-    pub fn learn(&mut self, node: &str, record: &Record) {
+    pub(crate) fn learn(&mut self, node: &str, record: &Record) {
         match &record.what {
             RecordBody::EventStarted { event, index, .. } => {
                 self.started.insert(*index, (event.clone(), node.to_owned()));
@@ -47,7 +47,7 @@ impl Knowledge {
     }
 
     /// Forgets what `node` has received and observed. It is called when the node has restarted.
-    pub fn forget_node(&mut self, node: &str) {
+    pub(crate) fn forget_node(&mut self, node: &str) {
         self.member_states.remove(node);
         for informed in self.informed.values_mut() {
             informed.remove(node);
@@ -55,26 +55,26 @@ impl Knowledge {
     }
 
     /// Forgets the states that were reported for `member`. It is called when that member has restarted.
-    pub fn forget_member(&mut self, member: SocketAddr) {
+    pub(crate) fn forget_member(&mut self, member: SocketAddr) {
         for states in self.member_states.values_mut() {
             states.remove(&member);
         }
     }
 
     /// Forgets all events, because a new run begins. The member states are kept.
-    pub fn next_run(&mut self) {
+    pub(crate) fn next_run(&mut self) {
         self.started.clear();
         self.informed.clear();
     }
 
     /// Returns the event with this index, if the node that started it has reported the start.
     #[must_use]
-    pub fn event(&self, index: u32) -> Option<&EventKey> {
+    pub(crate) fn event(&self, index: u32) -> Option<&EventKey> {
         self.started.get(&index).map(|(event, _)| event)
     }
 
     /// Returns all events of the run with their indices, in the order of the indices.
-    pub fn events(&self) -> impl Iterator<Item = (u32, &EventKey)> {
+    pub(crate) fn events(&self) -> impl Iterator<Item = (u32, &EventKey)> {
         self.started.iter().map(|(index, (event, _))| (*index, event))
     }
 
@@ -106,7 +106,7 @@ impl Knowledge {
 
     /// Returns the nodes in `awaited` that have not received `event`.
     #[must_use]
-    pub fn missing<'a>(&self, event: &EventKey, awaited: &[&'a str]) -> Vec<&'a str> {
+    pub(crate) fn missing<'a>(&self, event: &EventKey, awaited: &[&'a str]) -> Vec<&'a str> {
         let informed = self.informed.get(event);
         awaited
             .iter()
@@ -117,7 +117,7 @@ impl Knowledge {
 
     /// Returns the nodes in `observers` that have not declared `member` dead, or have seen it alive since.
     #[must_use]
-    pub fn not_declared_dead<'a>(&self, member: SocketAddr, observers: &[&'a str]) -> Vec<&'a str> {
+    pub(crate) fn not_declared_dead<'a>(&self, member: SocketAddr, observers: &[&'a str]) -> Vec<&'a str> {
         let has_declared_dead = |observer: &str| {
             let state = self.member_states.get(observer).and_then(|states| states.get(&member));
             matches!(state, Some(MemberState::Dead | MemberState::Forgotten))

@@ -20,4 +20,4 @@ mod network;
 mod restart;
 pub mod run;
 mod settle;
-pub(crate) mod sweep;
+pub mod sweep;

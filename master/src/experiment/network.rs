@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use event_log::clock;
+use event_log::control::Outage;
 use event_log::control::datagram::DatagramOrder;
-use event_log::control::extended::Outage;
 use event_log::plan::Run;
 use event_log::plan::schedule::Strike;
 use event_log::record::{FaultCounts, NETWORK, Record, RecordBody};
@@ -46,7 +46,7 @@ impl<B: Backend> Conductor<B> {
     /// Resets the reflector's counters and random seed for a run, and records counts of zero for each node. Does
     /// nothing if there is no reflector.
     pub(super) async fn reset_reflector(&mut self, run: &Run) -> Result<(), ExperimentError> {
-        let judge = self.extended_plan().extensions.judge;
+        let judge = self.plan().judge;
         let nodes = Some(self.reflector_record_names().into_keys().collect());
         let Some(reflector) = &mut self.reflector else {
             return Ok(());

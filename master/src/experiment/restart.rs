@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::control::complete::NodeOrder;
+use event_log::control::Order;
 use netem::Fault;
 use netem::spec::Span;
 use tokio::time::Instant;
@@ -100,7 +100,7 @@ impl<B: Backend> Conductor<B> {
                 }
                 State::Joining if is_poll_due => {
                     // The node answers with the number of members that it sees, which goes into `member_counts`.
-                    self.send_order(&name, NodeOrder::View { list: false });
+                    self.send_order(&name, Order::View { list: false });
                 }
                 _ => {}
             }

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::control::complete::NodeOrder;
+use event_log::control::Order;
 use event_log::plan::{Action, Run, RunKey, origins};
 use event_log::record::{EventKey, RecordBody};
 use tokio::time::Instant;
@@ -47,11 +47,11 @@ impl<B: Backend> Conductor<B> {
     pub(super) async fn conduct_run(&mut self, run: &Run) -> Result<(), ExperimentError> {
         let key = &run.key;
         let names = owned_names(&self.fleet.names(|_| true));
-        self.pending_strikes = self.extended_plan().strikes(run, &names)?;
+        self.pending_strikes = self.plan().strikes(run, &names)?;
         self.all_strikes = self.pending_strikes.clone();
         self.knowledge.next_run();
         self.run = Some(run.clone());
-        let faults = self.extended_plan().describe_conditions(&key.setting);
+        let faults = self.plan().describe_conditions(&key.setting);
         self.store.tell(RecordBody::RunStarted { key: key.clone(), faults })?;
 
         // This collection is the baseline of the run's counters, because earlier traffic belongs to no event.
@@ -82,7 +82,7 @@ impl<B: Backend> Conductor<B> {
 
     /// Waits for a random fraction of a gossip round, so that the events meet all phases of the nodes' timers.
     async fn wait_random_phase(&mut self, key: &RunKey, index: u32) -> Result<(), ExperimentError> {
-        let round = self.extended_plan().phase_span(&key.setting);
+        let round = self.plan().phase_span(&key.setting);
         self.wait_until(Instant::now() + origins::phase(self.seed, key, index, round))
             .await
     }
@@ -104,7 +104,7 @@ impl<B: Backend> Conductor<B> {
     /// Ends all faults, collects the last records, and records that the run is complete.
     async fn end_run(&mut self) -> Result<(), ExperimentError> {
         for name in self.fleet.living() {
-            self.send_order(name, NodeOrder::Heal);
+            self.send_order(name, Order::Heal);
         }
 
         // `life` is the id of the node's process, which is known only if the node has connected.
@@ -160,12 +160,12 @@ impl<B: Backend> Conductor<B> {
     /// Orders a node to start the event `index`. If no node can start it, writes a warning and returns `None`.
     async fn start_event(&mut self, key: &RunKey, index: u32) -> Result<Option<StartedEvent>, ExperimentError> {
         let Some(origin) = self.choose_origin(key, index).await? else {
-            self.warn(origins::not_started(index, self.extended_plan().origin(&key.setting)))?;
+            self.warn(origins::not_started(index, self.plan().origin_of(&key.setting)))?;
             return Ok(None);
         };
 
-        let payload_bytes = self.extended_plan().payload_bytes(&key.setting);
-        if !self.send_order(&origin, NodeOrder::StartEvent { index, payload_bytes }) {
+        let payload_bytes = self.plan().payload_bytes_of(&key.setting);
+        if !self.send_order(&origin, Order::StartEvent { index, payload_bytes }) {
             let text = format!("event {index} was not started: {origin} lost its connection just now");
             self.warn(text)?;
             return Ok(None);
@@ -233,7 +233,7 @@ impl<B: Backend> Conductor<B> {
     ///
     /// Returns `None` if the named origin is not a member, or if no node is awake within the plan's time limit.
     async fn choose_origin(&mut self, key: &RunKey, index: u32) -> Result<Option<String>, ExperimentError> {
-        if let Some(chosen) = self.extended_plan().origin(&key.setting) {
+        if let Some(chosen) = self.plan().origin_of(&key.setting) {
             return Ok(self.fleet.members().contains(&chosen).then(|| chosen.to_owned()));
         }
 
@@ -360,7 +360,12 @@ impl<B: Backend> Conductor<B> {
         let sleepers: BTreeSet<String> = self
             .all_strikes
             .iter()
-            .filter(|strike| matches!(strike.action, Action::Sleep(_) | Action::Partition(_)))
+            .filter(|strike| {
+                matches!(
+                    strike.action,
+                    Action::Sleep(_) | Action::Pause(_) | Action::Partition(_)
+                )
+            })
             .flat_map(|strike| strike.victims.clone())
             .collect();
         if sleepers.is_empty() {

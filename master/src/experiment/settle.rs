@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use event_log::control::complete::NodeOrder;
+use event_log::control::Order;
 use tokio::time::Instant;
 
 use super::conductor::{Conductor, ExperimentError, owned_names};
@@ -23,16 +23,15 @@ impl<B: Backend> Conductor<B> {
         self.start_traffic(&owned_names(&self.fleet.living()))?;
 
         // This is the plan's key `[events] idle`, the time for which the idle traffic is measured.
-        let idle = self.extended_plan().extensions.idle;
+        let idle = self.plan().events.idle;
         if idle.get().is_zero() {
             return Ok(());
         }
 
-        // A link is extended if its node understands the newer orders, such as the request for its backlog.
         let has_old_nodes = self
             .fleet
             .iter()
-            .any(|node| node.link.as_ref().is_some_and(|link| !link.is_extended()));
+            .any(|node| node.link.as_ref().is_some_and(|link| !link.takes_all_orders()));
         let total_steps = 1;
         if has_old_nodes {
             self.display.phase(
@@ -52,11 +51,11 @@ impl<B: Backend> Conductor<B> {
     /// Orders these nodes to start the requests and responses of a simulated application, if the plan's current setting
     /// has such traffic.
     pub(super) fn start_traffic(&mut self, names: &[String]) -> Result<(), ExperimentError> {
-        let Some(traffic) = self.extended_plan().traffic(&self.setting) else {
+        let Some(traffic) = self.plan().traffic_of(&self.setting) else {
             return Ok(());
         };
         let seed = netem::seed::child(self.seed, &format!("run/{}/{}", self.fleet.len(), self.setting));
-        let order = NodeOrder::StartTraffic { traffic, seed, nodes: self.fleet.addresses() };
+        let order = Order::StartTraffic { traffic, seed, nodes: self.fleet.addresses() };
 
         for name in names {
             if !self.send_order_checked(name, order.clone())? {
@@ -67,7 +66,7 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Waits until no node has membership updates left to spread, and warns if that takes longer than the convergence
-    /// limit. Nodes of an older version, which cannot report their updates, are not asked.
+    /// limit. Nodes that cannot report their updates are not asked.
     async fn await_empty_backlogs(&mut self) -> Result<(), ExperimentError> {
         let limit = self.plan().cluster.convergence_limit;
         let deadline = Instant::now() + limit.get();
@@ -76,7 +75,7 @@ impl<B: Backend> Conductor<B> {
         loop {
             self.backlogs.clear();
             let links = self.fleet.iter().filter_map(|node| node.link.as_ref());
-            let asked = links.filter(|link| link.send_order(NodeOrder::Backlog)).count();
+            let asked = links.filter(|link| link.send(Order::Backlog)).count();
 
             let next_poll = Instant::now() + BACKLOG_POLL_INTERVAL;
             while self.backlogs.len() < asked && Instant::now() < deadline {

@@ -6,10 +6,9 @@
 
 use std::time::Duration;
 
-use event_log::plan::{Action, ExtendedPlan, Place, Plan, Run};
+use event_log::plan::{Action, Place, Plan, Run};
 use event_log::record::RecordBody;
 use event_log::token::Token;
-use netem::spec::Span;
 
 use super::conductor::{Conductor, ExperimentError, owned_names};
 use super::knowledge::Knowledge;
@@ -21,8 +20,8 @@ use crate::fleet::Fleet;
 
 /// The runs that one master has to conduct, and what it needs for them.
 #[derive(Debug)]
-pub(crate) struct Sweep {
-    pub(crate) plan: ExtendedPlan,
+pub struct Sweep {
+    pub(crate) plan: Plan,
     /// The runs to conduct, in order.
     pub(crate) runs: Vec<Run>,
     /// True if a failed run is tried a second time.
@@ -35,7 +34,9 @@ pub(crate) struct Sweep {
 }
 
 impl Sweep {
-    pub(crate) fn new(plan: ExtendedPlan, runs: Vec<Run>) -> Self {
+    /// Creates a sweep over these runs of `plan`, with a random token.
+    #[must_use]
+    pub fn new(plan: Plan, runs: Vec<Run>) -> Self {
         Self {
             plan,
             runs,
@@ -46,22 +47,12 @@ impl Sweep {
         }
     }
 
-    /// Returns a sweep over all runs of a plan that has no extensions, the newer keys that only `ExtendedPlan` holds.
-    /// Such a sweep does not measure idle traffic.
-    pub(super) fn from_plan(plan: Plan) -> Self {
-        let mut plan = ExtendedPlan::from(plan);
-        plan.extensions.idle = Span::default();
-        let runs = plan.runs();
-        Self::new(plan, runs)
-    }
-
     /// Returns true if the reflector will send a node a datagram with the order to sleep, leave or crash.
     pub(super) fn has_datagram_orders(&self) -> bool {
-        self.plan.settings().iter().any(|setting| {
-            (0..).zip(&setting.faults).any(|(index, fault)| {
-                self.plan.place(&setting.name, index) == Place::Network
-                    && matches!(fault.action(), Ok(Action::Sleep(_) | Action::Leave | Action::Crash(_)))
-            })
+        let mut faults = self.plan.settings.iter().flat_map(|setting| &setting.faults);
+        faults.any(|fault| {
+            self.plan.place_of(fault) == Place::Network
+                && matches!(fault.action, Action::Sleep(_) | Action::Leave | Action::Crash(_))
         })
     }
 }
@@ -71,13 +62,15 @@ impl Sweep {
 /// A setting with a Maelstrom program never shares a cluster, because a program is sent the list of nodes only once.
 /// Neither does a setting with application traffic, because that traffic lasts until the node exits, nor one
 /// with an emulated network, under which the nodes must already have joined.
-fn shares_cluster(plan: &ExtendedPlan, previous: &Run, run: &Run) -> bool {
+fn shares_cluster(plan: &Plan, previous: &Run, run: &Run) -> bool {
     let settings = [&previous.key.setting, &run.key.setting];
     previous.index + 1 == run.index
         && previous.repetition == run.repetition
-        && plan.protocol(settings[0]) == plan.protocol(settings[1])
+        && plan.protocol_of(settings[0]) == plan.protocol_of(settings[1])
         && settings.iter().all(|setting| {
-            plan.program(setting).is_none() && plan.traffic(setting).is_none() && !plan.has_network(setting)
+            plan.program_of(setting).is_none()
+                && plan.traffic_of(setting).is_none()
+                && plan.stated_network(setting).is_none()
         })
 }
 
@@ -103,7 +96,7 @@ impl SweepPace {
 
     /// Estimates the time for all of `runs` except the first, which must be the run that has just finished. Returns
     /// `None` if there are no measurements yet.
-    fn estimate_remaining(&self, plan: &ExtendedPlan, runs: &[Run]) -> Option<Duration> {
+    fn estimate_remaining(&self, plan: &Plan, runs: &[Run]) -> Option<Duration> {
         let per_node = self.start_time.checked_div(u32::try_from(self.nodes_started).ok()?)?;
         let per_run = self
             .total_time
@@ -131,18 +124,15 @@ impl<B: Backend> Conductor<B> {
     /// case.
     pub async fn run_plan(&mut self) -> Result<(), ExperimentError> {
         let runs = self.sweep.runs.clone();
-        let count = self.extended_plan().runs().len();
+        let count = self.plan().runs().len();
         for (position, run) in runs.iter().enumerate() {
             let previous = position.checked_sub(1);
-            let remaining = previous.and_then(|previous| {
-                self.sweep
-                    .pace
-                    .estimate_remaining(self.extended_plan(), &runs[previous..])
-            });
+            let remaining =
+                previous.and_then(|previous| self.sweep.pace.estimate_remaining(self.plan(), &runs[previous..]));
             let remaining = remaining
                 .map(|remaining| format!(" ({} in all)", format_time_left(remaining)))
                 .unwrap_or_default();
-            let cluster = if self.extended_plan().extensions.repeat > 1 {
+            let cluster = if self.plan().repeat > 1 {
                 format!(", cluster {}", run.repetition + 1)
             } else {
                 String::new()
@@ -156,7 +146,7 @@ impl<B: Backend> Conductor<B> {
 
             let began = tokio::time::Instant::now();
             self.store.begin_run(run.index);
-            if previous.is_some_and(|previous| !shares_cluster(self.extended_plan(), &runs[previous], run)) {
+            if previous.is_some_and(|previous| !shares_cluster(self.plan(), &runs[previous], run)) {
                 self.discard_cluster().await?;
             }
 
@@ -220,7 +210,7 @@ impl<B: Backend> Conductor<B> {
 
         // Queued messages are dropped, so that nodes that were still connecting are not mistaken for nodes of the next
         // cluster.
-        while self.collector.try_next_event().is_some() {}
+        while self.collector.try_next().is_some() {}
 
         // The fleet is the list of nodes, and the knowledge is what they have reported about events and members.
         self.fleet = Fleet::default();
@@ -239,7 +229,7 @@ mod tests {
 
     #[test]
     fn the_time_left_counts_the_nodes_that_each_run_must_start() {
-        let plan = ExtendedPlan::parse("p", "name = \"p\"\nrepeat = 2\n[cluster]\nsizes = [4, 10]").unwrap();
+        let plan = Plan::parse("p", "name = \"p\"\nrepeat = 2\n[cluster]\nsizes = [4, 10]").unwrap();
         let runs = plan.runs();
         assert_eq!(SweepPace::default().estimate_remaining(&plan, &runs), None);
 

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use event_log::circumstances::{COMMIT_VARIABLE, DIRTY_VARIABLE};
-use event_log::plan::{Backend as BackendKind, ExtendedPlan};
+use event_log::plan::{Backend as BackendKind, Plan};
 
 use super::folder::ResultFolder;
 use super::{
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::backend::BackendError;
 use crate::backend::docker::Containers;
-use crate::backend::docker::host::{self, Ending, LaunchAdditions, REFLECTOR_SOCKET};
+use crate::backend::docker::host::{self, Ending, REFLECTOR_SOCKET};
 use crate::backend::process::StateFolder;
 use crate::experiment::sweep::ReflectorLink;
 use crate::reflector::ReflectorClient;
@@ -26,12 +26,11 @@ pub(super) async fn run_host(
     signals: &mut Signals,
 ) -> Result<(), LaunchError> {
     let request = job.request;
-    // `as_released` gives the plan without its `extensions`, which are the keys that were added later.
-    let plan = job.plan.as_released();
+    let plan = &job.plan;
     let system_error = |what| move |error| LaunchError::System(what, error);
 
     let resume = job
-        .extra_options
+        .request
         .resume
         .as_deref()
         .map(Path::canonicalize)
@@ -41,7 +40,7 @@ pub(super) async fn run_host(
     std::fs::create_dir_all(out).map_err(system_error("create the folder of results"))?;
     let out = out.canonicalize().map_err(system_error("find the folder of results"))?;
     let plan_path = request.plan.canonicalize().map_err(system_error("find the plan"))?;
-    let files = ExtendedPlan::inputs(&plan_path).map_err(|why| BackendError::new("find the plan's files", why))?;
+    let files = Plan::inputs(&plan_path).map_err(|why| BackendError::new("find the plan's files", why))?;
 
     let build = find_build(request);
     let path_text = |path: &Path| path.to_string_lossy().into_owned();
@@ -55,7 +54,7 @@ pub(super) async fn run_host(
         ("--subnet", request.subnet.to_string()),
         ("--owner", format!("{user}:{group}")),
         // This says whether faults are injected in the nodes or in the network, unless a fault states its own place.
-        ("--place", job.plan.extensions.place.to_string()),
+        ("--place", job.plan.place.to_string()),
     ];
     if let Some(folder) = &resume {
         flags.push(("--resume", path_text(folder)));
@@ -81,6 +80,9 @@ pub(super) async fn run_host(
         plan: plan_path,
         scratch: state.scratch()?,
         size_max: job.size_max(),
+        uses_reflector: plan.uses_reflector(),
+        image: plan.image.clone(),
+        files,
         arguments,
         environment: vec![
             format!("{COMMIT_VARIABLE}={}", build.commit),
@@ -94,12 +96,7 @@ pub(super) async fn run_host(
         ],
     };
 
-    let additions = LaunchAdditions {
-        reflector: job.plan.uses_reflector(),
-        image: job.plan.extensions.image.clone(),
-        files,
-    };
-    match host::run_with(&launch, &additions, signals, &print_note).await? {
+    match host::run(&launch, signals, &print_note).await? {
         Ending::Exit(0) => Ok(()),
         Ending::Exit(INTERRUPTED) => Err(LaunchError::Interrupted("a signal")),
         Ending::Exit(code) => Err(LaunchError::Container(code)),

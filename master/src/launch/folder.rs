@@ -1,8 +1,5 @@
 //! Opens the result folder of an experiment, in which the master stores its records and logs. The folder is either new,
 //! or belongs to an unfinished experiment that `--resume` continues.
-//!
-//! The records begin with a header. It has the *manifest*, which describes the experiment, and the plan's *extensions*,
-//! the keys that were added after the type `Plan` was released. `--part` selects a share of the runs.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -12,8 +9,8 @@ use std::time::SystemTime;
 
 use event_log::circumstances;
 use event_log::folder::{INPUTS, PLAN, RECORDS};
-use event_log::manifest::ExtendedManifest;
-use event_log::plan::Backend as BackendKind;
+use event_log::manifest::Manifest;
+use event_log::plan::{Backend as BackendKind, Plan};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -47,7 +44,7 @@ impl ResultFolder {
         let fail = |source| StoreError { path: request.plan.clone(), source };
         let plan_folder = std::path::absolute(&request.plan).map_err(fail)?.with_file_name("");
 
-        let (path, lock, store, finished_runs) = if let Some(path) = &job.extra_options.resume {
+        let (path, lock, store, finished_runs) = if let Some(path) = &job.request.resume {
             let lock = lock_result(path)?;
             let (store, finished_runs) = Store::resume(path)?;
             print_note(&format!(
@@ -63,32 +60,34 @@ impl ResultFolder {
                 .part
                 .map(|part| format!("-part-{}-of-{}", part.number(), part.count()))
                 .unwrap_or_default();
-            let name = format!("{}-{kind}-{}{part}", job.plan.name(), circumstances::stamp(started));
+            let name = format!("{}-{kind}-{}{part}", job.plan.name, circumstances::stamp(started));
             let path = store::create_folder(&request.out, &name, &plan_text)?;
 
-            let manifest = circumstances::describe(name, job.plan.as_released(), kind, find_build(request), started);
-            let mut header = ExtendedManifest::new(manifest, job.plan.extensions.clone(), job.part);
-            header.awaited = awaited;
-            header.node_program = job.node_program.clone();
+            let manifest = Manifest {
+                part: job.part,
+                awaited,
+                node_program: job.node_program.clone(),
+                ..circumstances::describe(name, &job.plan, kind, find_build(request), started)
+            };
 
             let lock = lock_result(&path)?;
-            let store = Store::create_extended(&path, &header)?;
+            let store = Store::create(&path, &manifest)?;
             (path, lock, store, BTreeSet::new())
         };
 
         init_logging(&path.join(MASTER_LOG))?;
-        tracing::info!(plan = %request.plan.display(), seed = job.plan.root_seed(), backend = %kind, "begin");
+        tracing::info!(plan = %request.plan.display(), seed = job.plan.seed, backend = %kind, "begin");
         let inputs = job
             .plan
-            .records_inputs()
+            .record
+            .inputs
             .then(|| create_inputs_folder(&path))
             .transpose()?;
 
         let mut runs = job.plan.runs();
         runs.retain(|run| job.part.is_none_or(|part| part.takes(run.index)) && !finished_runs.contains(&run.index));
         let mut sweep = Sweep::new(job.plan.clone(), runs);
-        sweep.retries_failed_runs =
-            job.plan.extensions.repeat > 1 || job.part.is_some() || job.extra_options.resume.is_some();
+        sweep.retries_failed_runs = job.plan.repeat > 1 || job.part.is_some() || job.request.resume.is_some();
 
         Ok(Self {
             path,
@@ -107,26 +106,23 @@ impl ResultFolder {
 /// and the result is an error.
 pub(super) fn prepare_resume(job: &mut LaunchJob<'_>, result: &Path) -> Result<Choice, BackendError> {
     let fail = |why: String| BackendError::new(format!("resume {}", result.display()), why);
-    let header = event_log::read::extended_manifest_of(&result.join(RECORDS)).map_err(|why| fail(why.to_string()))?;
+    let stored = event_log::read::manifest_of(&result.join(RECORDS)).map_err(|why| fail(why.to_string()))?;
     let request = job.request;
-    let stored = &header.manifest;
 
-    job.plan.set_root_seed(request.seed.unwrap_or(stored.seed));
-    if stored.plan.record.inputs {
-        job.plan.enable_recording_of_inputs();
-    }
-    job.plan.extensions.place = job.extra_options.place.unwrap_or(header.extensions.place);
-    job.part = job.part.or(header.part);
+    job.plan.seed = request.seed.unwrap_or(stored.seed);
+    job.plan.record.inputs |= stored.plan.record.inputs;
+    job.plan.place = job.request.place.unwrap_or(stored.plan.place);
+    job.part = job.part.or(stored.part);
 
     let build = find_build(request);
-    let part = header
+    let part = stored
         .part
         .map_or("all runs".to_owned(), |part| format!("--part {part}"));
-    let backend = header
+    let backend = stored
         .awaited
         .as_ref()
         .map_or_else(|| format!("--backend {}", stored.backend), |_| "--await-nodes".into());
-    let is_same_backend = job.extra_options.await_nodes.is_some() == header.awaited.is_some()
+    let is_same_backend = job.request.await_nodes.is_some() == stored.awaited.is_some()
         && stored.backend != BackendKind::Sim
         && [Choice::Auto, Choice::Fixed(stored.backend)].contains(&request.backend);
 
@@ -140,33 +136,32 @@ pub(super) fn prepare_resume(job: &mut LaunchJob<'_>, result: &Path) -> Result<C
     }
 
     // These are the hashes of the files that are named in the command lines of the plan's Maelstrom programs.
-    let files = &header.extensions.program_files;
+    let files = &stored.plan.program_files;
     let changed_file = files
         .iter()
-        .find(|(name, hash)| job.plan.extensions.program_files.get(*name) != Some(hash));
+        .find(|(name, hash)| job.plan.program_files.get(*name) != Some(hash));
     let differences = [
         (!is_same_backend, backend),
         (
             build.commit != stored.commit,
             format!("commit {}, and this is {}", stored.commit, build.commit),
         ),
-        (job.plan.root_seed() != stored.seed, format!("--seed {}", stored.seed)),
-        (job.part != header.part, part),
-        // Results with a schema before 1.5 did not record the nodes' executable.
+        (job.plan.seed != stored.seed, format!("--seed {}", stored.seed)),
+        (job.part != stored.part, part),
         (
-            job.node_program != header.node_program && stored.schema.minor >= 5,
+            job.node_program != stored.node_program,
             "another --node-binary".to_owned(),
         ),
         (
-            job.plan.extensions.place != header.extensions.place,
-            format!("--place {}", header.extensions.place),
+            job.plan.place != stored.plan.place,
+            format!("--place {}", stored.plan.place),
         ),
         (
             changed_file.is_some(),
             format!("another version of {}", changed_file.map_or("", |(name, _)| name)),
         ),
         (
-            job.plan != header.plan(),
+            Plan { folder: None, ..job.plan.clone() } != stored.plan,
             format!("another plan, of which {} is a copy", result.join(PLAN).display()),
         ),
     ];

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use event_log::circumstances::Build;
 use event_log::manifest::NodeProgram;
-use event_log::plan::{Backend as BackendKind, ExtendedPlan, Part, Place, PlanError};
+use event_log::plan::{Backend as BackendKind, Part, Place, Plan, PlanError};
 use netem::spec::Span;
 use thiserror::Error;
 
@@ -67,37 +67,22 @@ pub struct Request {
     pub parent: Option<String>,
     /// The executable that the nodes run.
     pub node_program: PathBuf,
+    /// The place of the faults that name none, instead of the plan's.
+    pub place: Option<Place>,
+    /// The unfinished result to continue.
+    pub resume: Option<PathBuf>,
+    /// The share of the plan's runs to conduct, or `None` for all runs.
+    pub part: Option<Part>,
+    /// The address at which to wait for standbys, instead of starting the nodes.
+    pub await_nodes: Option<SocketAddr>,
+    /// Time limit for all standbys to connect, instead of the default.
+    pub await_timeout: Option<Span>,
+    /// The file with the token that the standbys have too.
+    pub token_file: Option<PathBuf>,
     /// True if this master runs in its own Docker container. The master on the host has then prepared everything else.
     pub inside: bool,
     /// The user and group that should own the result. It is set only in the master's container.
     pub owner: Option<(u32, u32)>,
-}
-
-/// The options that [`Request`] has no field for.
-#[derive(Debug, Clone, Default, clap::Args)]
-#[non_exhaustive]
-pub struct Extras {
-    /// Place of the faults that name none: node, or network (docker and netns).
-    #[arg(long, value_name = "node|network")]
-    pub place: Option<Place>,
-    /// Continue this unfinished result: skip its finished runs. Plan, seed and commit must be the same.
-    #[arg(long, value_name = "FOLDER")]
-    pub resume: Option<PathBuf>,
-    /// Make only a part of the runs, such as 3/20: the third, the 23rd, and so on. `gossip-analysis merge` joins parts.
-    #[arg(long, value_name = "I/N")]
-    pub part: Option<Part>,
-    /// Start no nodes, but wait for one `gossip-master standby` for each, which Docker Swarm or Slurm can start on
-    /// other machines. The nodes connect to the next port [default: 0.0.0.0:7402]
-    #[arg(long, value_name = "IP:PORT", num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "0.0.0.0:7402")]
-    #[arg(conflicts_with_all = ["backend", "parent", "subnet", "record_inputs"])]
-    pub await_nodes: Option<SocketAddr>,
-    /// Time limit for all standbys to connect [default: 10m]
-    #[arg(long, value_name = "TIME", requires = "await_nodes")]
-    pub await_timeout: Option<Span>,
-    /// File with the token that the standbys have too [default: the variable HEARSAY_TOKEN]
-    #[arg(long, value_name = "FILE", requires = "await_nodes")]
-    pub token_file: Option<PathBuf>,
 }
 
 /// Time limit for all standbys to connect, unless the user gives one.
@@ -106,8 +91,7 @@ const DEFAULT_AWAIT_TIMEOUT: Span = Span::from_millis(600_000);
 /// A request together with its loaded plan.
 struct LaunchJob<'a> {
     request: &'a Request,
-    extra_options: &'a Extras,
-    plan: ExtendedPlan,
+    plan: Plan,
     /// The share of the plan's runs to conduct, or `None` for all runs.
     part: Option<Part>,
     /// The description of the nodes' executable, if that is not Hearsay's own node.
@@ -149,34 +133,18 @@ pub enum LaunchError {
 /// [`LaunchError`] if the experiment does not complete. Records that were collected before the error are in the result
 /// folder.
 pub async fn run(request: &Request) -> Result<(), LaunchError> {
-    run_with(request, &Extras::default()).await
-}
-
-/// Does the same as [`run`], with further options.
-///
-/// # Errors
-/// See [`run`].
-pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchError> {
-    let plan = ExtendedPlan::load(&request.plan)?;
-    let node_program = if extras.await_nodes.is_some() {
+    let plan = Plan::load(&request.plan)?;
+    let node_program = if request.await_nodes.is_some() {
         None
     } else {
         node_program::identify(request).await?
     };
-    let mut job = LaunchJob {
-        request,
-        extra_options: extras,
-        plan,
-        part: extras.part,
-        node_program,
-    };
+    let mut job = LaunchJob { request, plan, part: request.part, node_program };
 
-    job.plan.set_root_seed(request.seed.unwrap_or(job.plan.root_seed()));
-    if request.record_inputs {
-        job.plan.enable_recording_of_inputs();
-    }
-    job.plan.extensions.place = extras.place.unwrap_or(job.plan.extensions.place);
-    let backend = match &extras.resume {
+    job.plan.seed = request.seed.unwrap_or(job.plan.seed);
+    job.plan.record.inputs |= request.record_inputs;
+    job.plan.place = request.place.unwrap_or(job.plan.place);
+    let backend = match &request.resume {
         Some(result) => folder::prepare_resume(&mut job, result)?,
         None => request.backend,
     };
@@ -187,15 +155,12 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
     }
 
     // The master in the container has returned above, so these warnings are printed only once.
-    // They are about retired keys, and about settings whose names look like spreadsheet formulas. A summary of each
-    // file with the edges of a topology follows.
-    event_log::compat::plan::warn(&request.plan);
     job.plan.warn_of_formula_names(&request.plan);
     for line in job.plan.describe_edge_files() {
         let _ = std::io::stderr().write_all(format!("{line}\n").as_bytes());
     }
 
-    if let Some(listen) = extras.await_nodes {
+    if let Some(listen) = request.await_nodes {
         return run_on_standbys(&job, listen, &mut signals).await;
     }
 
@@ -236,17 +201,17 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
 impl LaunchJob<'_> {
     /// Returns true if local processes cannot stand in for containers.
     fn needs_docker(&self) -> bool {
-        self.plan.uses_reflector() || self.plan.extensions.image.is_some()
+        self.plan.uses_reflector() || self.plan.image.is_some()
     }
 
     /// Returns true if the nodes start a user's application or a Maelstrom program. Both run in the folder of the plan.
     fn runs_in_plan_folder(&self) -> bool {
-        !self.plan.application().is_empty() || self.plan.has_programs()
+        !self.plan.application.is_empty() || self.plan.has_programs()
     }
 
     /// Returns the number of nodes in the plan's largest cluster.
     fn size_max(&self) -> u32 {
-        self.plan.cluster().sizes.iter().copied().max().unwrap_or(0)
+        self.plan.cluster.sizes.iter().copied().max().unwrap_or(0)
     }
 }
 
@@ -278,7 +243,7 @@ async fn run_netns(job: &LaunchJob<'_>, state: StateFolder, signals: &mut Signal
     }
 
     let start_reflector = async {
-        let reflector = backend.start_reflector(job.plan.root_seed()).await?;
+        let reflector = backend.start_reflector(job.plan.seed).await?;
         if let Some(warning) = &reflector.warning {
             print_note(&format!("warning: {warning}"));
         }
@@ -302,8 +267,7 @@ async fn run_netns(job: &LaunchJob<'_>, state: StateFolder, signals: &mut Signal
 
 /// Waits at `listen` for one standby for each node, and then runs the experiment on their nodes.
 async fn run_on_standbys(job: &LaunchJob<'_>, listen: SocketAddr, signals: &mut Signals) -> Result<(), LaunchError> {
-    // The released form of a plan is its `Plan`, without the keys that were added later.
-    let plan = job.plan.as_released();
+    let plan = &job.plan;
     let unsupported = [
         (
             job.plan.uses_reflector(),
@@ -327,8 +291,8 @@ async fn run_on_standbys(job: &LaunchJob<'_>, listen: SocketAddr, signals: &mut 
     }
     job.plan.check_backend(&job.request.plan, BackendKind::Local)?;
 
-    let token = standby::read_shared_token(job.extra_options.token_file.as_deref())?;
-    let limit = job.extra_options.await_timeout.unwrap_or(DEFAULT_AWAIT_TIMEOUT).get();
+    let token = standby::read_shared_token(job.request.token_file.as_deref())?;
+    let limit = job.request.await_timeout.unwrap_or(DEFAULT_AWAIT_TIMEOUT).get();
     let mut display = Display::new();
     let gathered = tokio::select! {
         backend = StandbyBackend::await_standbys(listen, token.clone(), job.size_max(), limit, &mut display) => {
@@ -375,7 +339,7 @@ async fn choose_backend(job: &LaunchJob<'_>, choice: Choice) -> Result<BackendKi
         return Ok(kind);
     }
 
-    if job.runs_in_plan_folder() && job.plan.extensions.image.is_none() {
+    if job.runs_in_plan_folder() && job.plan.image.is_none() {
         let kind = if job.plan.uses_reflector() {
             BackendKind::Netns
         } else {
@@ -397,7 +361,7 @@ async fn choose_backend(job: &LaunchJob<'_>, choice: Choice) -> Result<BackendKi
             print_note("backend: docker (an engine answers)");
             Ok(BackendKind::Docker)
         }
-        Err(reason) if job.plan.extensions.image.is_some() => Err(LaunchError::Unprepared(reason)),
+        Err(reason) if job.plan.image.is_some() => Err(LaunchError::Unprepared(reason)),
         Err(reason) if job.plan.uses_reflector() => {
             print_note(&format!(
                 "backend: network namespaces, because docker is not possible: {reason}"
@@ -421,7 +385,7 @@ async fn conduct_experiment<B: Backend>(
 ) -> Result<(), LaunchError> {
     let ResultFolder { path, store, plan_folder, inputs, sweep, _lock } = folder;
     let options = Options { folder: plan_folder, inputs, ..Options::default() };
-    let mut conductor = Conductor::with_sweep(backend, sweep, options, store, Display::new()).await?;
+    let mut conductor = Conductor::new(backend, sweep, options, store, Display::new()).await?;
 
     let outcome = tokio::select! {
         result = conductor.run_plan() => result.map_err(LaunchError::from),

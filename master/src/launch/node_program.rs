@@ -9,7 +9,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use event_log::manifest::NodeProgram;
-use event_log::plan::{ExtendedPlan, Place};
+use event_log::plan::{Action, Place, Plan};
 use tokio::process::Command;
 
 use super::{Request, find_agent};
@@ -20,7 +20,7 @@ use crate::backend::BackendError;
 pub(super) const DESCRIPTION_VARIABLE: &str = "HEARSAY_NODE_PROGRAM";
 
 /// Names under which Hearsay's node is built.
-const HEARSAY_NODE_NAMES: [&str; 3] = ["hearsay-node", "hearsay-node-application", "gossip-node"];
+const HEARSAY_NODE_NAMES: [&str; 2] = ["hearsay-node", "hearsay-node-application"];
 
 /// Time limit for a program to print its version.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -64,19 +64,23 @@ async fn prints_hearsay_version(path: &Path) -> bool {
 }
 
 /// Returns an error if the plan needs a feature that only Hearsay's own node has.
-pub(super) fn check_plan_supported(plan: &ExtendedPlan, program: &NodeProgram) -> Result<(), BackendError> {
+pub(super) fn check_plan_supported(plan: &Plan, program: &NodeProgram) -> Result<(), BackendError> {
     let refuse = |why: &str| Err(BackendError::new(format!("run this plan with {}", program.name), why));
-    for setting in plan.settings() {
+    for setting in &plan.settings {
         let name = &setting.name;
         // `program` is the command line of a program that the setting runs in place of Hearsay.
-        if plan.program(name).is_some() || plan.traffic(name).is_some() {
+        if plan.program_of(name).is_some() || plan.traffic_of(name).is_some() {
             return refuse("program and traffic need hearsay-node: remove --node-binary");
         }
 
-        for (index, text) in (0..).zip(plan.describe_faults(name)) {
-            let options = plan.fault_options(name, index);
-            let is_detailed = options.bandwidth.is_some() || options.duration.is_some() || options.direction.is_some();
-            if (is_detailed || options.peers.is_some()) && plan.place(name, index) == Place::Node {
+        for (fault, text) in setting.faults.iter().zip(plan.describe_faults(name)) {
+            let has_detailed_action = match fault.action {
+                Action::Bandwidth(_) => true,
+                Action::Partition(partition) => partition.direction.is_some(),
+                _ => false,
+            };
+            let is_detailed = has_detailed_action || fault.duration.is_some() || fault.peers.is_some();
+            if is_detailed && plan.place_of(fault) == Place::Node {
                 return refuse(&format!(
                     "it has no order for \"{text}\": give this fault place = \"network\""
                 ));

@@ -43,7 +43,7 @@ pub(crate) enum Instruction {
         to: SocketAddr,
         payload: Vec<u8>,
     },
-    /// Asks for the [`ReflectorTally`].
+    /// Asks for the `ReflectorTally`.
     Collect,
 }
 

@@ -20,7 +20,6 @@ const PARENT_PEER: &str = "hsr1";
 
 /// Faults of every UDP datagram between two hosts of the network.
 #[derive(Debug, Clone, clap::Args)]
-#[non_exhaustive]
 pub struct Options {
     /// Probability that a datagram is lost, such as 0.1 or 10%.
     #[arg(long, value_name = "P", value_parser = parse_probability)]

@@ -64,7 +64,7 @@ pub(super) struct Switch {
     /// The kinds of packet that faults apply to.
     judged_kinds: Judge,
     /// The hosts between which packets other than UDP are judged or counted, or `None` for all hosts. See
-    /// [`Instruction::Reset`](super::protocol::Instruction::Reset).
+    /// `Instruction::Reset`.
     nodes: Option<BTreeSet<IpAddr>>,
     /// The number of IP packets between nodes that passed without being judged, because they were not UDP.
     pub(super) unjudged: u64,

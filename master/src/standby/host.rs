@@ -41,7 +41,6 @@ const ALLOWED_FLAGS: [&str; 7] = [
 
 /// Parameters of a standby.
 #[derive(Debug, Clone, clap::Args)]
-#[non_exhaustive]
 pub struct Options {
     /// Name or address of the master, which runs with --await-nodes. The default port is 7402.
     #[arg(long, value_name = "HOST[:PORT]")]

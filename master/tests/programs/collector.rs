@@ -29,7 +29,7 @@ fn node_addr() -> SocketAddr {
 async fn start_collector() -> Collector {
     let roster = Roster::default();
     roster.expect("n001", node_addr());
-    Collector::listen(SocketAddr::from(([127, 0, 0, 1], 0)), roster)
+    Collector::listen(SocketAddr::from(([127, 0, 0, 1], 0)), roster, Token::random())
         .await
         .expect("a port is free")
 }
@@ -56,6 +56,7 @@ fn hello_line(name: &str, addr: SocketAddr, schema: Version) -> Vec<u8> {
         pid: 1,
         boot_id: "b".to_owned(),
         life: 9,
+        takes_all_orders: false,
     })
 }
 
@@ -175,7 +176,7 @@ async fn each_offence_gets_its_reason_and_disturbs_nobody_else() {
     }
 
     // The first node still receives orders and can still report.
-    link.send(Order::Heal).expect("it is connected");
+    assert!(link.send(Order::Heal), "it is connected");
     let mut order = String::new();
     BufReader::new(&mut node).read_line(&mut order).await.expect("an order");
     assert_eq!(serde_json::from_str::<Order>(&order).expect("an order"), Order::Heal);
@@ -274,7 +275,7 @@ async fn a_node_that_sends_an_oversized_line_is_disconnected_and_may_come_back()
         panic!("the connection is closed")
     };
     assert_eq!((name.as_str(), link), ("n001", first.id()));
-    assert!(first.send(Order::Heal).is_err(), "there is nobody to take orders");
+    assert!(!first.send(Order::Heal), "there is nobody to take orders");
 
     let (_node, second) = complete_handshake(&mut collector).await;
     assert_ne!(second.id(), first.id());
@@ -314,7 +315,7 @@ async fn a_node_that_does_not_read_its_orders_is_given_up() {
     let peers = vec![node_addr(); 4_000];
     let order = Order::Join { seeds: peers };
     let mut accepted = 0;
-    while link.send(order.clone()).is_ok() {
+    while link.send(order.clone()) {
         accepted += 1;
         assert!(accepted < 10_000, "the queue has no bound");
         tokio::task::yield_now().await;

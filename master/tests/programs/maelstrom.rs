@@ -325,7 +325,7 @@ fn a_foreign_node_is_named_in_the_manifest_and_refused_what_it_cannot_do() {
                 .output()
                 .unwrap(),
         );
-        let header = event_log::read::extended_manifest_of(&fixture.folder.path().join("out/latest/records.jsonl"));
+        let header = event_log::read::manifest_of(&fixture.folder.path().join("out/latest/records.jsonl"));
         header
             .map(|header| header.node_program.map(|program| (program.name, program.sha256.len())))
             .map_err(|_| output)

@@ -23,6 +23,7 @@ use event_log::token::{Side, Token, challenge};
 use master::backend::{Backend, BackendError, NodeSpec};
 use master::display::Display;
 use master::experiment::conductor::{Conductor, ExperimentError, Options};
+use master::experiment::sweep::Sweep;
 use master::store::{Store, create_folder};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -338,6 +339,7 @@ async fn serve_connection(cluster: &MockCluster, name: &str, token: &Token, stre
             pid: 1,
             boot_id,
             life: node.life,
+            takes_all_orders: false,
         }
     };
     if send_reports(&mut write, &[hello]).await.is_err() {
@@ -438,6 +440,12 @@ fn handle_order(cluster: &MockCluster, name: &str, order: &Order) -> OrderOutcom
         Order::ReadClock { sent_ns } => {
             return OrderOutcome::Answer(vec![Report::Clock { sent_ns: *sent_ns, clock_ns: state.now_ns(name) }]);
         }
+        Order::LoseInBursts { .. }
+        | Order::Backlog
+        | Order::StartFault { .. }
+        | Order::StartTraffic { .. }
+        | Order::Init { .. }
+        | Order::EmulateNetwork { .. } => panic!("this node takes only the basic orders, but got {order:?}"),
     }
     OrderOutcome::Answer(Vec::new())
 }
@@ -583,7 +591,17 @@ pub(crate) async fn new_conductor(plan: &Plan, cluster: &MockCluster, out: &Path
         ..Options::default()
     };
     let backend = MockBackend::new(cluster.clone());
-    let conductor = Conductor::new(backend, plan.clone(), options, store, Display::silent()).await;
+    let mut sweep_plan = plan.clone();
+    // The tests do not wait for the measurement of the idle traffic.
+    sweep_plan.events.idle = netem::spec::Span::default();
+    let conductor = Conductor::new(
+        backend,
+        Sweep::new(sweep_plan, plan.runs()),
+        options,
+        store,
+        Display::silent(),
+    )
+    .await;
     (conductor.expect("a port is free"), folder)
 }
 

@@ -6,7 +6,7 @@
 //! this number of events to all nodes. `fixture.master(backend)` returns the command of the *master*, the program that
 //! conducts the experiment.
 
-use event_log::plan::{ExtendedPlan, origins};
+use event_log::plan::{Plan, origins};
 
 use super::*;
 
@@ -121,17 +121,11 @@ fn real_and_simulated_runs_have_the_same_origins_and_victims() {
     );
 
     assert_succeeds(&mut fixture.master("local"));
-    let plan = ExtendedPlan::load(&fixture.folder.path().join("plan.toml")).unwrap();
-    let request = gossip_sim::run::Request {
-        plan: &plan.plan,
-        plan_text: "",
-        out: &fixture.folder.path().join("sim"),
-        build: event_log::circumstances::Build { commit: String::new(), dirty: false },
-        threads: 1,
-        show: gossip_sim::run::Show::No,
-    };
+    let plan = Plan::load(&fixture.folder.path().join("plan.toml")).unwrap();
+    let build = event_log::circumstances::Build { commit: String::new(), dirty: false };
+    let finished = gossip_sim::run::Sweep::new(&plan, build).start(&fixture.folder.path().join("sim"), "");
     let real = fixture.read_log();
-    let simulated = support::read_log(&gossip_sim::run::run(&request).unwrap().folder);
+    let simulated = support::read_log(&finished.unwrap().folder);
 
     let choices = |log: &Log| -> BTreeSet<String> {
         let descriptions = log.lines.iter().filter_map(|line| match &line.record.what {
@@ -148,7 +142,7 @@ fn real_and_simulated_runs_have_the_same_origins_and_victims() {
 
     // After the previous event has completed, each event waits for its own fraction of a gossip round.
     let key = &plan.runs()[0].key;
-    let round = plan.plan.protocol.config().unwrap().gossip_interval;
+    let round = plan.protocol.config().unwrap().gossip_interval;
     let default_seed = 1;
     let mut completed_ns = 0;
     for line in &real.lines {

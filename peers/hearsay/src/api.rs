@@ -10,9 +10,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
-use event_log::control::Impairment;
-use event_log::control::complete::NodeReport;
-use event_log::control::extended::Outage;
+use event_log::control::{Impairment, Outage, Report};
 use gossip_node::http::{self, Body, Listen, Problem};
 use gossip_node::{Agent, Error};
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
@@ -134,7 +132,7 @@ async fn request_outage(
 ) -> Result<StatusCode, Problem> {
     match master {
         Some(master) => master
-            .try_send(NodeReport::Request { outage })
+            .try_send(Report::Request { outage })
             .map_err(|_| Problem::new(429, "no room", "too many requests wait for the master: try again later"))?,
         None => {
             agent

@@ -10,7 +10,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::process::Stdio;
 
-use event_log::control::complete::NodeReport;
+use event_log::control::Report;
 use event_log::program::start::{explain_failure, guard_command};
 use event_log::token;
 use gossip_node::Agent;
@@ -26,7 +26,7 @@ use crate::node::NodeError;
 pub(crate) const NODE_VARIABLE: &str = "LAB_NODE";
 
 /// The channel for reports to the master, which conducts the experiment. `None` if the node has no master.
-pub(crate) type MasterSender = Option<mpsc::Sender<NodeReport>>;
+pub(crate) type MasterSender = Option<mpsc::Sender<Report>>;
 
 /// A running application. It is killed when this is dropped, and when the agent's process ends.
 #[derive(Debug)]

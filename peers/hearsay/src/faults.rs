@@ -163,7 +163,7 @@ impl Faults {
 
     /// Returns the next time at which a delayed datagram is due or a fault ends.
     #[must_use]
-    pub fn next_due(&self) -> Option<Instant> {
+    pub(crate) fn next_due(&self) -> Option<Instant> {
         let due = [
             self.delayed_out.next_due(),
             self.delayed_in.next_due(),
@@ -196,7 +196,8 @@ impl Faults {
     }
 
     /// Schedules fault `id` to end at the time `at`, unless it ends earlier by itself.
-    pub fn end_at(&mut self, at: Instant, id: u32) {
+    #[cfg(feature = "application")]
+    pub(crate) fn end_at(&mut self, at: Instant, id: u32) {
         self.netem.end_at(id, since_origin(at));
     }
 
@@ -206,7 +207,7 @@ impl Faults {
     }
 
     /// Returns the id of the next fault that has ended by itself, if there is one.
-    pub fn poll_ended(&mut self, at: Instant) -> Option<u32> {
+    pub(crate) fn poll_ended(&mut self, at: Instant) -> Option<u32> {
         self.netem.poll_ended(since_origin(at))
     }
 

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use event_log::clock::process_cpu_ns;
-use event_log::control::Impairment;
-use event_log::control::extended::Outage;
+use event_log::control::{Impairment, Outage};
 use event_log::plan::NodeNetwork;
 use event_log::record::{EventKey, RecordBody, of_event};
-use gossip_core::{Event, Instant, Outcome};
+use gossip_core::raw::Outcome;
+use gossip_core::{Event, Instant};
 use gossip_node::{Counters, Hook, Step, Way};
 use netem::spec::{Loss, Sleep};
 use netem::{Burst, Effect, Fault};
@@ -28,7 +28,7 @@ use crate::log_limit;
 use crate::network::TrafficCount;
 use crate::obey::OrderVerifier;
 use crate::recording::RecordingFile;
-use crate::records::{RECORDS_MAX, Recorder};
+use crate::records::Recorder;
 use crate::traffic::Responder;
 
 /// The exit code of a node that was ordered to crash. Shells report the same code for a process killed by SIGKILL.
@@ -303,7 +303,6 @@ impl Inside {
             Outage::Leave => self.leave_ordered.notify_one(),
             // The node exits instead of killing itself, because process 1 of a container cannot send SIGKILL to itself.
             Outage::Crash => std::process::exit(CRASH_EXIT_CODE),
-            _ => {}
         }
     }
 
@@ -314,14 +313,16 @@ impl Inside {
     }
 
     /// Schedules a fault to end at the time `at`, unless it ends earlier by itself.
-    pub fn end_fault(&mut self, at: Instant, fault: u32) {
+    #[cfg(feature = "application")]
+    pub(crate) fn end_fault(&mut self, at: Instant, fault: u32) {
         self.faults.end_at(self.clock.time_at(at), fault);
     }
 
     /// Records a note of the application. Returns false, and drops the note, if the queue of records is a quarter full,
     /// because the agent's own records need room as well.
-    pub fn note(&mut self, now: Instant, text: String) -> bool {
-        let has_room = self.records.waiting() < RECORDS_MAX / 4;
+    #[cfg(feature = "application")]
+    pub(crate) fn note(&mut self, now: Instant, text: String) -> bool {
+        let has_room = self.records.waiting() < crate::records::RECORDS_MAX / 4;
         if has_room {
             self.now = now;
             info!(text, "noted");
@@ -340,7 +341,7 @@ impl Inside {
     }
 
     /// Freezes the protocol's clock for `duration`, starting now.
-    pub fn hold_clock(&mut self, now: Instant, duration: Duration) {
+    pub(crate) fn hold_clock(&mut self, now: Instant, duration: Duration) {
         self.clock.hold(now, duration);
     }
 

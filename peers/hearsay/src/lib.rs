@@ -13,7 +13,7 @@
 //! - `application` can start a user's program beside the agent, and `api` serves the agent's API to that program.
 //! - `traffic` generates the requests between nodes that a plan can ask for.
 //! - `obey` validates orders to sleep, leave or crash that arrive as datagrams.
-//! - `program` sets up the process, and `compat` implements the deprecated program `gossip-node`.
+//! - `program` sets up the process.
 //!
 //! Nodes that wrap other programs, such as `serf-node`, also use [`flags`], [`link`] and [`records`]. With
 //! `--maelstrom`, the node runs no agent, and is instead an adapter for a program that speaks Maelstrom's protocol.
@@ -24,8 +24,6 @@
 mod api;
 mod application;
 mod clock;
-#[doc(hidden)]
-pub mod compat;
 pub mod faults;
 pub mod flags;
 pub mod laboratory;
@@ -35,7 +33,6 @@ mod maelstrom;
 mod network;
 pub mod node;
 mod obey;
-#[doc(hidden)]
 pub mod program;
 pub mod recording;
 pub mod records;

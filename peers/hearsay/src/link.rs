@@ -2,15 +2,13 @@
 //!
 //! A background task connects, authenticates and reconnects. It passes the master's *orders* to the node over one
 //! channel, and takes the node's *reports* from another. Both travel as lines of JSON. Most reports belong to one
-//! connection, and are dropped with it. The *extended* ones, which schema 1.4 added, wait for the next connection.
+//! connection, and are dropped with it. The *lasting* ones wait for the next connection.
 
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use event_log::clock::now_ns;
-use event_log::control::complete::{NodeOrder, NodeReport};
-use event_log::control::extended::ExtendedHello;
 use event_log::control::{Order, Report};
 use event_log::lines::LineReader;
 use event_log::token::{self, Side, Token};
@@ -52,63 +50,15 @@ pub enum Message {
     Lost,
 }
 
-/// This crate's own form of a [`Message`], which can carry every order of the protocol.
-#[derive(Debug)]
-pub(crate) enum LinkEvent {
-    Connected(mpsc::Sender<Report>),
-    Order(NodeOrder),
-    Lost,
-}
-
-impl LinkEvent {
-    /// Converts to the public [`Message`], or returns `None` for an order that the released type `Order` lacks.
-    fn into_message(self) -> Option<Message> {
-        match self {
-            Self::Connected(reports) => Some(Message::Connected(reports)),
-            Self::Order(order) => order.into_released().map(Message::Order),
-            Self::Lost => Some(Message::Lost),
-        }
-    }
-}
-
 /// Keeps a connection to the master for as long as the returned receiver lives, and sends `hello` on each new
 /// connection. If this process has a [`Token`] in its environment, it obeys only a master that proves that it knows the
 /// same token.
+///
+/// The returned sender takes lasting reports, which are queued while there is no connection.
 #[must_use]
-pub fn connect(master: SocketAddr, hello: Report) -> mpsc::Receiver<Message> {
-    let (sender, receiver) = mpsc::channel(QUEUED_ORDERS_MAX);
-    let takes_extended_orders = false;
-    let (mut events, _) = keep_connected(master, ExtendedHello::new(hello, takes_extended_orders));
-
-    tokio::spawn(async move {
-        loop {
-            let message = tokio::select! {
-                Some(message) = events.recv() => message,
-                () = sender.closed() => return,
-            };
-            if let Some(message) = message.into_message() {
-                let _ = sender.send(message).await;
-            }
-        }
-    });
-
-    receiver
-}
-
-/// Does the same as [`connect`], but passes on every order, and returns a sender for extended reports. Those
-/// reports are queued while there is no connection.
-pub(crate) fn connect_extended(
-    master: SocketAddr,
-    hello: Report,
-) -> (mpsc::Receiver<LinkEvent>, mpsc::Sender<NodeReport>) {
-    let takes_extended_orders = true;
-    keep_connected(master, ExtendedHello::new(hello, takes_extended_orders))
-}
-
-/// Spawns the task that connects to the master, and reconnects with exponential backoff.
-fn keep_connected(master: SocketAddr, hello: ExtendedHello) -> (mpsc::Receiver<LinkEvent>, mpsc::Sender<NodeReport>) {
+pub fn connect(master: SocketAddr, hello: Report) -> (mpsc::Receiver<Message>, mpsc::Sender<Report>) {
     let (events, receiver) = mpsc::channel(QUEUED_ORDERS_MAX);
-    let (sender, mut extended) = mpsc::channel(QUEUED_ORDERS_MAX);
+    let (sender, mut lasting) = mpsc::channel(QUEUED_ORDERS_MAX);
     let token = Token::from_environment();
 
     tokio::spawn(async move {
@@ -118,15 +68,9 @@ fn keep_connected(master: SocketAddr, hello: ExtendedHello) -> (mpsc::Receiver<L
                 Ok(Ok(stream)) => {
                     info!(%master, "connected to the master");
                     let mut was_accepted = false;
-                    let reason = serve_connection(
-                        stream,
-                        &hello,
-                        token.as_ref(),
-                        &events,
-                        &mut extended,
-                        &mut was_accepted,
-                    )
-                    .await;
+                    let reason =
+                        serve_connection(stream, &hello, token.as_ref(), &events, &mut lasting, &mut was_accepted)
+                            .await;
                     warn!(%master, reason, "the connection to the master ended");
 
                     // Only a connection on which the master accepted this node is reported as lost. The report restarts
@@ -134,7 +78,7 @@ fn keep_connected(master: SocketAddr, hello: ExtendedHello) -> (mpsc::Receiver<L
                     // not keep such a node alive.
                     if was_accepted {
                         retry_delay = RETRY_DELAY_MIN;
-                        if events.send(LinkEvent::Lost).await.is_err() {
+                        if events.send(Message::Lost).await.is_err() {
                             return;
                         }
                     }
@@ -155,10 +99,10 @@ fn keep_connected(master: SocketAddr, hello: ExtendedHello) -> (mpsc::Receiver<L
 /// this node on it.
 async fn serve_connection(
     stream: TcpStream,
-    hello: &ExtendedHello,
+    hello: &Report,
     token: Option<&Token>,
-    events: &mpsc::Sender<LinkEvent>,
-    extended: &mut mpsc::Receiver<NodeReport>,
+    events: &mpsc::Sender<Message>,
+    lasting: &mut mpsc::Receiver<Report>,
     was_accepted: &mut bool,
 ) -> String {
     if let Err(error) = stream.set_nodelay(true).and_then(|()| enable_keepalive(&stream)) {
@@ -179,7 +123,7 @@ async fn serve_connection(
     // because the agent may still hold a sender.
     let reason = tokio::select! {
         reason = read_orders(LineReader::new(read), reports, token, events, &accepted_sender) => reason,
-        reason = write_reports(write, outgoing, extended, accepted_receiver) => reason,
+        reason = write_reports(write, outgoing, lasting, accepted_receiver) => reason,
     };
 
     *was_accepted = *accepted_sender.borrow();
@@ -204,18 +148,18 @@ fn enable_keepalive(stream: &TcpStream) -> io::Result<()> {
 async fn write_reports(
     mut write: OwnedWriteHalf,
     mut outgoing: mpsc::Receiver<Report>,
-    extended: &mut mpsc::Receiver<NodeReport>,
+    lasting: &mut mpsc::Receiver<Report>,
     mut accepted: watch::Receiver<bool>,
 ) -> String {
     let mut lines = Vec::new();
     loop {
         lines.clear();
 
-        // Extended reports are held back until the master has accepted the node, because nothing may be sent between
+        // Lasting reports are held back until the master has accepted the node, because nothing may be sent between
         // the Hello and the proof of the token.
         let after_welcome = async {
             accepted.wait_for(|is_accepted| *is_accepted).await.ok()?;
-            extended.recv().await
+            lasting.recv().await
         };
         tokio::select! {
             report = outgoing.recv() => match report {
@@ -248,7 +192,7 @@ async fn read_orders(
     mut lines: LineReader<OwnedReadHalf>,
     reports: mpsc::Sender<Report>,
     token: Option<&Token>,
-    events: &mpsc::Sender<LinkEvent>,
+    events: &mpsc::Sender<Message>,
     accepted: &watch::Sender<bool>,
 ) -> String {
     let challenge = token::challenge();
@@ -263,7 +207,7 @@ async fn read_orders(
             Err(error) => return error.to_string(),
         };
 
-        let order = match serde_json::from_slice::<NodeOrder>(line) {
+        let order = match serde_json::from_slice::<Order>(line) {
             Ok(order) => order,
             Err(error) => {
                 let text = String::from_utf8_lossy(&line[..line.len().min(80)]).into_owned();
@@ -272,13 +216,13 @@ async fn read_orders(
         };
 
         let event = match order {
-            NodeOrder::Challenge { challenge: master_challenge } => {
+            Order::Challenge { challenge: master_challenge } => {
                 let Some(token) = token else {
                     let reason = format!(
                         "it demands the token of its run, which {} does not have",
                         token::VARIABLE
                     );
-                    let _ = events.send(LinkEvent::Order(NodeOrder::Reject { reason })).await;
+                    let _ = events.send(Message::Order(Order::Reject { reason })).await;
                     return "this node has no token".to_owned();
                 };
 
@@ -287,28 +231,28 @@ async fn read_orders(
                 expected_proof = Some(token.prove(Side::Master, &challenge, &master_challenge));
                 continue;
             }
-            NodeOrder::Proof { proof } if expected_proof == Some(proof) => {
+            Order::Proof { proof } if expected_proof == Some(proof) => {
                 is_authenticated = true;
                 continue;
             }
 
             // A rejection is accepted without proof. That gives away nothing, because any program at this address could
             // also end this node by staying silent.
-            order @ NodeOrder::Reject { .. } => LinkEvent::Order(order),
+            order @ Order::Reject { .. } => Message::Order(order),
             _ if !is_authenticated => return format!("the master does not know the token in {}", token::VARIABLE),
 
             // The master asks for the current time, so the response must be immediate. The agent may be busy, and is
             // bypassed.
-            NodeOrder::ReadClock { sent_ns } => {
+            Order::ReadClock { sent_ns } => {
                 let _ = reports.try_send(Report::Clock { sent_ns, clock_ns: now_ns() });
                 continue;
             }
 
-            NodeOrder::Welcome => {
+            Order::Welcome => {
                 accepted.send_replace(true);
-                LinkEvent::Connected(reports.clone())
+                Message::Connected(reports.clone())
             }
-            order => LinkEvent::Order(order),
+            order => Message::Order(order),
         };
 
         if events.send(event).await.is_err() {
@@ -318,7 +262,7 @@ async fn read_orders(
 }
 
 /// Appends a report to `lines` as one line of JSON.
-fn push_line(lines: &mut Vec<u8>, report: &impl serde::Serialize) {
+fn push_line(lines: &mut Vec<u8>, report: &Report) {
     serde_json::to_writer(&mut *lines, report).expect("a report is plain data, and memory takes it");
     lines.push(b'\n');
 }

@@ -4,5 +4,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    hearsay_node::program::main("hearsay-node")
+    hearsay_node::program::main()
 }

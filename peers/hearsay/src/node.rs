@@ -8,12 +8,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use event_log::clock::{boot_id, now_ns};
-use event_log::control::Report;
-use event_log::control::complete::{NodeOrder, NodeReport};
+use event_log::control::{Order, Report};
 use event_log::token::Token;
-use gossip_core::{Command, CommandError, Instant};
-use gossip_node::compat::{self, Overrides};
-use gossip_node::{Agent, Driver, Error, Hook as _, Way};
+use gossip_core::raw::Command;
+use gossip_core::{CommandError, Instant};
+use gossip_node::{Agent, Builder, Driver, Error, Hook as _, Way};
 use thiserror::Error;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
@@ -24,7 +23,7 @@ use crate::application::{self, Application};
 use crate::faults::Faults;
 use crate::flags::Flags;
 use crate::laboratory::Laboratory;
-use crate::link::{self, LinkEvent};
+use crate::link::{self, Message};
 use crate::obey::OrderVerifier;
 use crate::recording::RecordingFile;
 use crate::records::Reports;
@@ -38,7 +37,7 @@ const HELD_DATAGRAMS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reason why a node ended early.
 #[derive(Debug, Error)]
-pub enum NodeError {
+pub(crate) enum NodeError {
     /// The agent did not start, or has ended.
     #[error(transparent)]
     Agent(#[from] Error),
@@ -88,24 +87,19 @@ struct ExperimentNode {
     /// The node's instrumentation, which injects faults and keeps the records. It is also the agent's *hook*.
     laboratory: Laboratory,
     reports: Reports,
-    /// The channel for the reports that `Report` has no variant for. `None` without a master.
-    extended_reports: Option<mpsc::Sender<NodeReport>>,
+    /// The channel for the reports that outlast a lost connection. `None` without a master.
+    lasting_reports: Option<mpsc::Sender<Report>>,
     /// The plan's application traffic, once the master has started it.
     traffic: Option<traffic::RunningTraffic>,
 }
 
-/// Runs a node until its master or a signal ends it.
+/// Runs a node until its master or a signal ends it. With `order_token`, the node also carries out orders that arrive
+/// as datagrams and are authenticated with this token.
 ///
 /// # Errors
 /// Returns a [`NodeError`] if the node cannot start, its agent or application fails, or the master rejects it or stays
 /// away.
-pub async fn run(flags: Flags) -> Result<(), NodeError> {
-    run_with(flags, Overrides::default(), None).await
-}
-
-/// Runs a node as `run` does. `overrides` has the settings of the deprecated program `gossip-node`. With `order_token`,
-/// the node also carries out orders that arrive as datagrams and are authenticated with this token.
-pub(crate) async fn run_with(flags: Flags, overrides: Overrides, order_token: Option<Token>) -> Result<(), NodeError> {
+pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), NodeError> {
     let Flags { name, bind, mut config, laboratory: options } = flags;
     let netem_seed = config.seed.map(|seed| netem::seed::child(seed, "netem"));
     config.seed = config.seed.map(|seed| netem::seed::child(seed, "core"));
@@ -119,7 +113,7 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, order_token: Op
     let laboratory = Laboratory::new(faults, recording.transpose()?);
     laboratory.lock().order_verifier = order_token.map(OrderVerifier::new);
     let ordered_to_leave = laboratory.lock().leave_ordered.clone();
-    let (agent, _) = compat::start(config.clone(), laboratory.clone(), overrides).await?;
+    let (agent, _) = Builder::from(config.clone()).hook(laboratory.clone()).start().await?;
 
     // `life` is the number that identifies this start of the node's process.
     let life = laboratory.lock().life;
@@ -130,17 +124,15 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, order_token: Op
         pid: std::process::id(),
         boot_id: boot_id(),
         life,
+        takes_all_orders: true,
     };
     let orphan_timeout = options.orphan_timeout.get();
-    let (mut messages, extended_reports) = options
-        .master
-        .map(|master| link::connect_extended(master, hello))
-        .unzip();
+    let (mut messages, lasting_reports) = options.master.map(|master| link::connect(master, hello)).unzip();
 
     let mut application = Application::start(
         &agent,
         &laboratory,
-        extended_reports.clone(),
+        lasting_reports.clone(),
         &name,
         &options.application,
     )
@@ -153,14 +145,14 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, order_token: Op
         agent,
         laboratory,
         reports: Reports::default(),
-        extended_reports,
+        lasting_reports,
         traffic: None,
     };
 
     loop {
         let next_step = tokio::select! {
             message = next_message(&mut messages) => {
-                if matches!(message, LinkEvent::Lost) {
+                if matches!(message, Message::Lost) {
                     orphan_deadline = tokio::time::Instant::now() + orphan_timeout;
                 }
                 node.on_message(message).await?
@@ -197,21 +189,21 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, order_token: Op
 }
 
 impl ExperimentNode {
-    async fn on_message(&mut self, message: LinkEvent) -> Result<NextStep, NodeError> {
+    async fn on_message(&mut self, message: Message) -> Result<NextStep, NodeError> {
         match message {
-            LinkEvent::Connected(reports) => self.reports.connected(reports),
-            LinkEvent::Lost => self.reports.lost(),
-            LinkEvent::Order(NodeOrder::Reject { reason }) => return Err(NodeError::Rejected(reason)),
-            LinkEvent::Order(order) => return Ok(self.on_order(order).await?),
+            Message::Connected(reports) => self.reports.connected(reports),
+            Message::Lost => self.reports.lost(),
+            Message::Order(Order::Reject { reason }) => return Err(NodeError::Rejected(reason)),
+            Message::Order(order) => return Ok(self.on_order(order).await?),
         }
         Ok(NextStep::Continue)
     }
 
-    async fn on_order(&mut self, order: NodeOrder) -> Result<NextStep, Error> {
+    async fn on_order(&mut self, order: Order) -> Result<NextStep, Error> {
         debug!(?order, "ordered");
         let laboratory = self.laboratory.clone();
         match order {
-            NodeOrder::Join { mut seeds } => {
+            Order::Join { mut seeds } => {
                 seeds.truncate(gossip_core::SEEDS_MAX);
                 if let Err(error) = self
                     .agent
@@ -222,7 +214,7 @@ impl ExperimentNode {
                 }
             }
 
-            NodeOrder::StartEvent { index, payload_bytes } => {
+            Order::StartEvent { index, payload_bytes } => {
                 let start = move |driver: &mut Driver| start_event(driver, &laboratory, index, payload_bytes);
                 if let Err(error) = self.agent.with(start).await? {
                     self.reports
@@ -232,47 +224,47 @@ impl ExperimentNode {
 
             // The fault is started in the agent's own task, so that the agent's driver then sees the fault's new
             // deadline.
-            NodeOrder::Impair { fault, impairment } => {
+            Order::Impair { fault, impairment } => {
                 self.agent
                     .with(move |_| laboratory.lock().impair(now(), fault, impairment))
                     .await?;
             }
-            NodeOrder::LoseInBursts { fault, loss, burst } => {
+            Order::LoseInBursts { fault, loss, burst } => {
                 self.agent
                     .with(move |_| laboratory.lock().lose_in_bursts(now(), fault, loss, burst))
                     .await?;
             }
-            NodeOrder::StartFault { fault, model } => {
+            Order::StartFault { fault, model } => {
                 self.agent
                     .with(move |_| laboratory.lock().start_fault(now(), fault, &model))
                     .await?;
             }
-            NodeOrder::EmulateNetwork { nodes, network } => {
+            Order::EmulateNetwork { nodes, network } => {
                 self.agent
                     .with(move |_| laboratory.lock().emulate_network(now(), network, &nodes))
                     .await?;
             }
-            NodeOrder::Heal => self.agent.with(move |_| laboratory.lock().heal(now())).await?,
+            Order::Heal => self.agent.with(move |_| laboratory.lock().heal(now())).await?,
 
-            NodeOrder::StartTraffic { traffic, seed, nodes } if self.traffic.is_none() => {
+            Order::StartTraffic { traffic, seed, nodes } if self.traffic.is_none() => {
                 let running = traffic::RunningTraffic::start(&self.agent, &laboratory, traffic, seed, nodes).await?;
                 self.traffic = Some(running);
             }
             // Traffic starts only once, and `Init` is meant for nodes that run a Maelstrom program instead of Hearsay.
-            NodeOrder::StartTraffic { .. } | NodeOrder::Init { .. } => {
+            Order::StartTraffic { .. } | Order::Init { .. } => {
                 self.reports
                     .send(Report::Refused { reason: format!("{order:?} is not supported") });
             }
 
-            NodeOrder::Backlog => {
+            Order::Backlog => {
                 let updates = self.agent.with(|driver| driver.node().member_updates_pending()).await?;
-                if let Some(extended) = &self.extended_reports {
-                    let _ = extended.try_send(NodeReport::Backlog { updates: updates as u64 });
+                if let Some(reports) = &self.lasting_reports {
+                    let _ = reports.try_send(Report::Backlog { updates: updates as u64 });
                 }
             }
 
             // The master asks for the node's records. It already has those with numbers below `acknowledged`.
-            NodeOrder::Collect { acknowledged } => {
+            Order::Collect { acknowledged } => {
                 let counters = self.agent.counters().await?;
                 let mut state = laboratory.lock();
                 state.records.acknowledge(acknowledged);
@@ -280,7 +272,7 @@ impl ExperimentNode {
                 self.reports.send_records(&state.records);
             }
 
-            NodeOrder::View { list } => {
+            Order::View { list } => {
                 let view = move |driver: &mut Driver| {
                     let live = driver.node().members().filter(|member| member.state.is_live());
                     let members = if list {
@@ -293,28 +285,28 @@ impl ExperimentNode {
                 self.reports.send(self.agent.with(view).await?);
             }
 
-            NodeOrder::HoldClock { duration } => {
+            Order::HoldClock { duration } => {
                 self.agent
                     .with(move |_| laboratory.lock().hold_clock(now(), duration.get()))
                     .await?;
             }
-            NodeOrder::Leave => return Ok(NextStep::Leave),
-            NodeOrder::Stop => return Ok(NextStep::Stop),
+            Order::Leave => return Ok(NextStep::Leave),
+            Order::Stop => return Ok(NextStep::Stop),
 
             // The connection task (`link`) handles these orders itself, except for `Reject`, which `on_message`
             // handles.
-            NodeOrder::Challenge { .. }
-            | NodeOrder::Proof { .. }
-            | NodeOrder::Welcome
-            | NodeOrder::Reject { .. }
-            | NodeOrder::ReadClock { .. } => {}
+            Order::Challenge { .. }
+            | Order::Proof { .. }
+            | Order::Welcome
+            | Order::Reject { .. }
+            | Order::ReadClock { .. } => {}
         }
         Ok(NextStep::Continue)
     }
 
     /// Leaves the cluster gracefully, and waits until the master has the last records or no longer wants them, but at
     /// most for `FLUSH_TIMEOUT`.
-    async fn leave(mut self, messages: &mut Option<mpsc::Receiver<LinkEvent>>) -> Result<(), NodeError> {
+    async fn leave(mut self, messages: &mut Option<mpsc::Receiver<Message>>) -> Result<(), NodeError> {
         if let Some(traffic) = self.traffic.take() {
             traffic.stop(&self.agent).await?;
         }
@@ -337,8 +329,8 @@ impl ExperimentNode {
         let flushed = async {
             while self.reports.is_connected() {
                 match next_message(messages).await {
-                    LinkEvent::Lost | LinkEvent::Order(NodeOrder::Stop) => return,
-                    LinkEvent::Order(NodeOrder::Collect { acknowledged }) if acknowledged >= next_number => return,
+                    Message::Lost | Message::Order(Order::Stop) => return,
+                    Message::Order(Order::Collect { acknowledged }) if acknowledged >= next_number => return,
                     _ => {}
                 }
             }
@@ -390,7 +382,7 @@ pub(crate) fn now() -> Instant {
 }
 
 /// Waits for the next message from the master. Never returns if there is no master, or if the channel is closed.
-async fn next_message(messages: &mut Option<mpsc::Receiver<LinkEvent>>) -> LinkEvent {
+async fn next_message(messages: &mut Option<mpsc::Receiver<Message>>) -> Message {
     if let Some(receiver) = messages
         && let Some(message) = receiver.recv().await
     {

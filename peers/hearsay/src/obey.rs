@@ -33,7 +33,7 @@ impl OrderVerifier {
 
 #[cfg(test)]
 mod tests {
-    use event_log::control::extended::Outage;
+    use event_log::control::Outage;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Writes the *recording* of a node: a file with all inputs of its protocol, from which `gossip-sim inputs` can replay
 //! the node's *life*, the time from one start to the exit or crash.
 //!
-//! Recorded data are written to the file within [`FLUSH_INTERVAL`], and from then on survive however the process ends.
+//! Recorded data are written to the file within `FLUSH_INTERVAL`, and from then on survive however the process ends.
 //! After a panic, a panic hook writes the data that are still buffered.
 
 use std::fs::{File, OpenOptions};
@@ -19,7 +19,7 @@ use gossip_node::Step;
 use tracing::{info, warn};
 
 /// The maximum time for which recorded data stay buffered.
-pub const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The number of buffered bytes at which they are written without waiting for the interval.
 const BUFFERED_BYTES_MAX: usize = 64 << 10;
@@ -73,7 +73,7 @@ impl RecordingFile {
 
     /// Records a step of the agent's driver. The datagrams that the node sends are recorded separately, by
     /// [`transmit`](Self::transmit).
-    pub fn observe(&mut self, at: Instant, step: &Step<'_>) {
+    pub(crate) fn observe(&mut self, at: Instant, step: &Step<'_>) {
         match step {
             Step::Start { config, setup, snapshot, .. } => {
                 // An older recording in the file is discarded only now that the node has really started.
@@ -126,7 +126,7 @@ impl RecordingFile {
 
     /// Returns the time at which [`flush`](Self::flush) should next be called, or `None` if nothing is buffered.
     #[must_use]
-    pub fn flush_due(&self) -> Option<Instant> {
+    pub(crate) fn flush_due(&self) -> Option<Instant> {
         self.recording
             .as_ref()
             .filter(|recording| recording.waiting() > 0)
@@ -261,8 +261,9 @@ fn create_numbered(folder: &Path, name: &str) -> io::Result<(File, PathBuf)> {
 
 #[cfg(test)]
 mod tests {
+    use gossip_core::Config;
+    use gossip_core::raw::{Command, Input, Setup};
     use gossip_core::recording::Reader;
-    use gossip_core::{Command, Config, Input, Setup};
     use gossip_node::{Hook as _, Way};
 
     use super::*;

@@ -10,7 +10,7 @@ use tracing::warn;
 
 /// The maximum number of unacknowledged records. Further records are refused and counted. The older records are the
 /// ones kept, because they come first in the log.
-pub const RECORDS_MAX: usize = 1 << 18;
+pub(crate) const RECORDS_MAX: usize = 1 << 18;
 
 /// The records that the master does not have yet.
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ impl Recorder {
     }
 
     /// Returns the waiting records from `number` on, oldest first.
-    pub fn waiting_from(&self, number: u64) -> impl Iterator<Item = &Record> {
+    pub(crate) fn waiting_from(&self, number: u64) -> impl Iterator<Item = &Record> {
         // The numbers have no gaps.
         let skipped = self
             .unacknowledged
@@ -61,8 +61,9 @@ impl Recorder {
     }
 
     /// Returns how many records have not been acknowledged yet.
+    #[cfg(feature = "application")]
     #[must_use]
-    pub fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         self.unacknowledged.len()
     }
 

@@ -10,7 +10,7 @@
 use std::net::SocketAddr;
 
 use event_log::plan::Traffic;
-use gossip_core::Command;
+use gossip_core::raw::Command;
 use gossip_node::{Agent, Error};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;

@@ -89,8 +89,9 @@ pub(crate) async fn run(flags: &Flags) -> Result<(), AgentError> {
         boot_id: boot_id(),
         // The number that identifies this start of the node's process.
         life: unix_time.as_nanos() as u64,
+        takes_all_orders: false,
     };
-    let mut messages = link::connect(master, hello);
+    let (mut messages, _) = link::connect(master, hello);
 
     // The time at which the node gives up if it is not connected to a master.
     let mut orphan_deadline = tokio::time::Instant::now() + flags.laboratory.orphan_timeout.get();
@@ -264,6 +265,13 @@ impl SerfAgent {
                 self.view_lists_members = list;
                 self.rpc.send_request(RpcCommand::Members, Vec::new())?;
             }
+
+            Order::LoseInBursts { .. }
+            | Order::Backlog
+            | Order::StartFault { .. }
+            | Order::StartTraffic { .. }
+            | Order::Init { .. }
+            | Order::EmulateNetwork { .. } => self.refuse("a Serf agent takes only the basic orders"),
 
             // The connection to the master and the main loop handle these orders.
             Order::Challenge { .. }

@@ -52,7 +52,7 @@ impl Visibility {
     /// Returns whether the output of an action is hidden. Only operators may see the output of a dry run that writes a
     /// file, because it prints the file's content.
     pub(crate) fn hides_output(self, action: &Action) -> bool {
-        self != Self::Operator && action.view().file().is_some_and(|file| file.dry_run)
+        self != Self::Operator && action.file().is_some_and(|file| file.dry_run)
     }
 }
 

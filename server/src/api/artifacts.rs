@@ -96,7 +96,7 @@ impl App {
     pub(super) async fn check_artifacts(self: &Arc<Self>, account: &Account, job: &NewJob) -> Result<(), Problem> {
         for (i, stage) in job.stage.iter().enumerate() {
             // Only a *step*, an action that the agent's own program carries out, can use artifacts.
-            let Some(step) = stage.action.view().into_step() else {
+            let Some(step) = stage.action.step() else {
                 continue;
             };
             let field = if matches!(step, Step::Put(_)) {

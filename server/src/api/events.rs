@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use control::fleet::Event;
+use control::model::event::Event;
 use futures_util::stream::try_unfold;
 use gossip_node::http::{Parameters, Problem};
 use tokio::sync::{OwnedSemaphorePermit, watch};

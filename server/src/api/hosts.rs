@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use control::engine::{Call, Request};
+use control::engine::Request;
 use control::model::account::Role;
 use control::model::host::Host;
 use control::model::select::Select;
@@ -117,7 +117,7 @@ pub(super) async fn set_labels(
                 .await?
         }
         (None, Some(changes)) => {
-            app.ask_driver(|reply| DriverMessage::Call(Call::Relabel { who, host, changes }, reply))
+            app.ask_driver(|reply| DriverMessage::Request(Request::Relabel { who, host, changes }, reply))
                 .await?
         }
         _ => return Err(Problem::new(400, "not valid", "send either `labels` or `merge`").at("labels")),
@@ -149,12 +149,12 @@ pub(super) async fn move_to_cluster(
         return Err(Problem::new(409, "conflict", detail));
     }
 
-    let call = Call::Move {
+    let request = Request::Move {
         who: account.name.clone(),
         host: name.clone(),
         cluster,
     };
-    app.ask_driver(|reply| DriverMessage::Call(call, reply)).await?;
+    app.ask_driver(|reply| DriverMessage::Request(request, reply)).await?;
     show(State(app), Extension(account), Segment(name)).await
 }
 

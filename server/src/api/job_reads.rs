@@ -44,10 +44,10 @@ impl App {
     ) -> Result<Json<JobView>, Problem> {
         let read = move |store: &Store| {
             let Some(saved) = store.job(id)? else { return Ok(None) };
-            let options = store.job_options(id)?;
+
             let update = store.update_of_job(&saved)?;
             let origin = store.origin_of_job(id)?;
-            Ok(Some(JobView::new(saved, &options, update.as_ref(), origin, visibility)))
+            Ok(Some(JobView::new(saved, update.as_ref(), origin, visibility)))
         };
 
         let Some(view) = self.read(read).await? else {

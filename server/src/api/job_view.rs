@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use control::engine::SavedJob;
 use control::model::action::{Action, Exec};
 use control::model::job::{Job, JobId, Stage, Task};
-use control::model::options::{HostOptions, JobOptions};
+use control::model::options::HostOptions;
 use control::model::update::Update;
 use serde::Serialize;
 
@@ -63,13 +63,11 @@ pub(super) struct TaskView {
 pub(super) struct StageView {
     #[serde(flatten)]
     stage: Stage,
-    name: Option<String>,
     /// A description such as `install web 2.0`, if the stage runs the agent's own program. Clients show it in place of
     /// the command.
     #[serde(skip_serializing_if = "Option::is_none")]
     step: Option<String>,
-    /// The action's options. They are not part of the action, because earlier versions of the command line parse the
-    /// action strictly.
+    /// The action's options. They stand apart from the action, which clients parse strictly.
     options: OptionsView,
     /// True if the account may not see the stage's output.
     output_hidden: bool,
@@ -109,22 +107,18 @@ impl JobView {
     /// much the account may see.
     pub(super) fn new(
         saved: SavedJob,
-        options: &JobOptions,
         update: Option<&Update>,
         origin: Option<RunOrigin>,
         visibility: Visibility,
     ) -> Self {
-        let SavedJob { job, stages, tasks } = saved;
+        let SavedJob { job, keep_going, stages, tasks } = saved;
         // This relies on the tasks being ordered by stage.
         let mut tasks = tasks.into_iter().peekable();
         let view = |stage: Stage| {
             let tasks = std::iter::from_fn(|| tasks.next_if(|task| task.stage == stage.number))
                 .map(TaskView::from)
                 .collect();
-            StageWithTasks {
-                stage: StageView::new(stage, options, visibility),
-                tasks,
-            }
+            StageWithTasks { stage: StageView::new(stage, visibility), tasks }
         };
         let stages = stages.into_iter().map(view).collect();
 
@@ -132,7 +126,7 @@ impl JobView {
         let update = update.filter(|update| !update.release.is_patch());
         Self {
             job,
-            keep_going: options.keep_going,
+            keep_going,
             update: update.map(|update| update.id),
             patch: patch.map(|patch| patch.id),
             replayed: false,
@@ -171,20 +165,17 @@ impl OptionsView {
 }
 
 impl StageView {
-    pub(super) fn new(mut stage: Stage, options: &JobOptions, visibility: Visibility) -> Self {
+    pub(super) fn new(mut stage: Stage, visibility: Visibility) -> Self {
         if let Action::File(file) = &mut stage.action {
             file.content = None;
         }
 
-        let stage_index = (stage.number as usize).saturating_sub(1);
-        let options = options.stage(stage_index);
         let output_hidden = visibility.hides_output(&stage.action);
 
         if visibility == Visibility::Grantee {
             // Clients need some action, so the real one is replaced by an empty command.
             stage.action = Action::Exec(Exec { command: Vec::new(), env_file: None });
             return Self {
-                name: options.name.clone(),
                 step: Some(HIDDEN_STEP.to_owned()),
                 options: OptionsView::new(&HostOptions::default(), visibility),
                 output_hidden,
@@ -192,11 +183,10 @@ impl StageView {
             };
         }
 
-        let step = stage.action.view().into_step().map(|step| step.to_string());
+        let step = stage.action.step().map(ToString::to_string);
         Self {
-            name: options.name.clone(),
             step,
-            options: OptionsView::new(&options.host, visibility),
+            options: OptionsView::new(&stage.options, visibility),
             output_hidden,
             stage,
         }

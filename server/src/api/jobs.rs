@@ -7,10 +7,9 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use control::engine::{Answer, Call, Request, Submission};
+use control::engine::{Answer, Request, Submission};
 use control::model::account::Role;
 use control::model::job::{JobId, NewJob};
-use control::model::spec::JobSpec;
 use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::Deserialize;
 
@@ -42,12 +41,12 @@ impl App {
     pub(crate) async fn submit_job(
         self: &Arc<Self>,
         account: Account,
-        spec: JobSpec,
+        mut job: NewJob,
         key: Option<&str>,
         dry_run: bool,
     ) -> Result<(Answer, bool), Problem> {
-        let key = key.map(|key| (key.to_owned(), secret::hash_request(&spec)));
-        let JobSpec { mut job, options, .. } = spec;
+        let key = key.map(|key| (key.to_owned(), secret::hash_request(&job)));
+
         self.restrict_to_operable(&account, job.stage.iter_mut().map(|stage| &mut stage.on).collect())
             .await?;
 
@@ -58,13 +57,13 @@ impl App {
         }
 
         // `Plan` asks the driver what the job would do, without starting it.
-        let call = if dry_run {
-            Call::Plan(job, options)
+        let request = if dry_run {
+            Request::Plan(job)
         } else {
             // The driver fills in `former`, the job that this key has started before.
-            Call::Submit(Submission { author: account.name, job, key, former: None }, options)
+            Request::Submit(Submission { author: account.name, job, key, former: None })
         };
-        let answer = self.ask_driver(|reply| DriverMessage::Call(call, reply)).await?;
+        let answer = self.ask_driver(|reply| DriverMessage::Request(request, reply)).await?;
         Ok((answer, earlier.is_some()))
     }
 
@@ -102,10 +101,10 @@ pub(super) async fn submit(
     Extension(account): Extension<Account>,
     Parameters(DryRunQuery { dry_run }): Parameters<DryRunQuery>,
     headers: HeaderMap,
-    Body(spec): Body<JobSpec>,
+    Body(job): Body<NewJob>,
 ) -> Result<Response, Problem> {
     match app
-        .submit_job(account, spec, idempotency_key(&headers)?, dry_run)
+        .submit_job(account, job, idempotency_key(&headers)?, dry_run)
         .await?
     {
         (Answer::Plan(plan), _) => Ok(Json(plan).into_response()),
@@ -142,8 +141,7 @@ pub(super) async fn retry(
     app.check_job(&account, job, Role::Operator).await?;
 
     // Read the job first, so that a missing encryption key is reported as such.
-    app.read(move |store| store.job(job).and(store.job_options(job)))
-        .await?;
+    app.read(move |store| store.job(job)).await?;
 
     let answer = app.retry_job(account, job).await?;
     app.accepted_response(answer, job).await

@@ -16,7 +16,6 @@ use base64::engine::general_purpose::STANDARD;
 use control::engine::SavedJob;
 use control::model::account::Role;
 use control::model::job::{Job, JobId};
-use control::model::options::JobOptions;
 use futures_util::stream::try_unfold;
 use gossip_node::http::{Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
@@ -101,8 +100,8 @@ enum OutputData {
 
 /// The format of a response.
 enum OutputFormat {
-    /// JSON lines, for which the job's options are needed to describe its stages.
-    Frames(JobOptions),
+    /// JSON lines.
+    Frames,
     /// Only the bytes of the log.
     Plain,
 }
@@ -137,10 +136,7 @@ pub(super) async fn stream(
     let JobStreamQuery { host, stage, from_stage, max_bytes, follow } = filter;
     let mut reader = OutputStream::new(app, account, job, host.clone()).await?;
 
-    let (saved, options) = reader
-        .app
-        .read(move |store| Ok((store.job(job)?, store.job_options(job)?)))
-        .await?;
+    let saved = reader.app.read(move |store| store.job(job)).await?;
     let mut saved = saved.ok_or_else(|| refusal_to_problem(unknown_job(job)))?;
 
     saved.tasks.retain(|task| {
@@ -160,7 +156,7 @@ pub(super) async fn stream(
     reader
         .open_follower(saved, until, max_bytes.unwrap_or(u64::MAX))
         .await?;
-    reader.format = OutputFormat::Frames(options);
+    reader.format = OutputFormat::Frames;
     Ok(streaming_response(NDJSON, try_unfold(reader, OutputStream::next_chunk)))
 }
 
@@ -305,7 +301,7 @@ impl OutputStream {
 
             if Instant::now() >= heartbeat_at {
                 heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
-                if matches!(self.format, OutputFormat::Frames(_)) {
+                if matches!(self.format, OutputFormat::Frames) {
                     // The heartbeat is an empty line. A plain log has none, because it would become part of the output.
                     bytes.push(b'\n');
                 }
@@ -323,18 +319,18 @@ impl OutputStream {
 
     /// Appends an item to the response, in the response's format.
     fn write_item(&self, item: FollowItem, out: &mut Vec<u8>) -> io::Result<()> {
-        let OutputFormat::Frames(options) = &self.format else {
+        if matches!(self.format, OutputFormat::Plain) {
             return match item {
                 FollowItem::Output { data, .. } => out.write_all(&data),
                 FollowItem::Gap { bytes, .. } => write!(out, "\n[{bytes} bytes are missing]\n"),
                 _ => Ok(()),
             };
-        };
+        }
 
         let frame = match item {
             FollowItem::Job(job) => StreamFrame::Job(job),
             FollowItem::Stage(stage, hosts) => StreamFrame::Stage {
-                view: Box::new(StageView::new(stage, options, self.visibility).without_script()),
+                view: Box::new(StageView::new(*stage, self.visibility).without_script()),
                 hosts,
             },
             FollowItem::Task(task) => StreamFrame::Task(task.into()),

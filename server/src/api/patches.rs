@@ -12,13 +12,13 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Extension, Json};
+use control::model::action::Action;
 use control::model::component::Facts;
 use control::model::forecast;
 use control::model::job::{NewJob, NewStage};
-use control::model::options::JobOptions;
 use control::model::patch::{self, Manager, NewPatch, Pending, Scan, Upgrade};
 use control::model::select::Select;
-use control::model::spec::JobSpec;
+use control::model::spec::Parallel;
 use control::model::step::Step;
 use control::model::update::{HostState, Preview};
 use gossip_node::http::{Body, Parameters, Problem, Segment};
@@ -254,17 +254,9 @@ async fn scan(
     headers: HeaderMap,
     Body(ScanRequest { on, no_refresh, manager }): Body<ScanRequest>,
 ) -> Result<Response, Problem> {
-    let mut scan = Scan::default();
-    scan.no_refresh = no_refresh;
-    scan.manager = manager;
-
-    let mut job_options = JobOptions::default();
-    // A failed search stops only its own host.
-    job_options.keep_going = true;
-
-    let defaults = NewStage::new(on, Step::Scan(scan).to_action());
+    let defaults = NewStage::new(on, Action::Step(Step::Scan(Scan { no_refresh, manager })));
     let stage = NewStage {
-        parallel: SCANNING_HOSTS_MAX,
+        parallel: Parallel::Hosts(SCANNING_HOSTS_MAX),
         wait: Some(SCAN_HOST_WAIT),
         timeout: Scan::TIMEOUT,
         ..defaults
@@ -272,8 +264,10 @@ async fn scan(
     let job = NewJob {
         name: "search for patches".to_owned(),
         exclusive: Some(false),
+        // A failed search stops only its own host.
+        keep_going: true,
         stage: vec![stage],
     };
 
-    jobs::submit(state, account, options, headers, Body(JobSpec::new(job, job_options))).await
+    jobs::submit(state, account, options, headers, Body(job)).await
 }

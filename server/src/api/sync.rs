@@ -179,7 +179,7 @@ impl App {
         let hosts = Vec::from_iter(choose_visible_hosts(&account, &hosts, Some(&request.on))?);
         // A ticket is a random name for the update.
         let requester = (account.name, generate_ticket()?);
-        let planned = sync::plan_after_rollbacks(&name, &hosts, &updates, &history, &components, requester);
+        let planned = sync::plan(&name, &hosts, &updates, &history, &components, requester);
         let (plan, start) = planned.map_err(refusal_to_problem)?;
         let Some(mut start) = start else {
             return Ok(SyncResponse { plan: Some(plan), update: None });

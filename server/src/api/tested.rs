@@ -55,8 +55,6 @@ impl App {
                     .await?;
                 tested_versions(&patches, |host| testers.iter().any(|tester| tester == host), choice)
             }
-
-            Some(_) => Err("this server does not know that kind of `like`".to_owned()),
         };
 
         choice.tested = tested.map_err(conflict)?;

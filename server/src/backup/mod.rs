@@ -37,7 +37,6 @@ const UNFINISHED_MARKER: &str = "restore-unfinished";
 
 /// Summary of a backup.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Backup {
     /// The time at which the database was read for the backup.
     pub created_at: Time,

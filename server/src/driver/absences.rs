@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use control::model::event::What;
+use control::model::event;
 
 /// The time without a session after which a host is lost.
 const LOST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -22,10 +22,10 @@ impl Absences {
         Self(hosts.into_iter().map(|host| (host, now)).collect())
     }
 
-    pub(super) fn on_event(&mut self, now: Duration, what: What, host: &str) {
+    pub(super) fn on_event(&mut self, now: Duration, what: &str, host: &str) {
         match what {
-            What::HostEnrolled | What::HostDisconnected => drop(self.0.insert(host.to_owned(), now)),
-            What::HostConnected | What::HostRemoved => drop(self.0.remove(host)),
+            event::HOST_ENROLLED | event::HOST_DISCONNECTED => drop(self.0.insert(host.to_owned(), now)),
+            event::HOST_CONNECTED | event::HOST_REMOVED => drop(self.0.remove(host)),
             _ => {}
         }
     }
@@ -61,8 +61,8 @@ mod tests {
         let mut absences = Absences::new(at(0), names.to_vec());
         let alive = BTreeMap::from([("back".to_owned(), false), ("dead".to_owned(), false)]);
 
-        absences.on_event(at(1), What::HostConnected, "back");
-        absences.on_event(at(1), What::HostRemoved, "removed");
+        absences.on_event(at(1), event::HOST_CONNECTED, "back");
+        absences.on_event(at(1), event::HOST_REMOVED, "removed");
 
         let mut lost = |now| {
             absences
@@ -74,8 +74,8 @@ mod tests {
         };
         assert_eq!([lost(2), lost(59), lost(60), lost(600)], ["dead", "", "silent", ""]);
 
-        absences.on_event(at(700), What::HostConnected, "silent");
-        absences.on_event(at(710), What::HostDisconnected, "silent");
+        absences.on_event(at(700), event::HOST_CONNECTED, "silent");
+        absences.on_event(at(710), event::HOST_DISCONNECTED, "silent");
         assert_eq!([769, 770].map(|now| absences.take_lost(at(now), &alive).len()), [0, 1]);
     }
 }

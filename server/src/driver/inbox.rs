@@ -5,11 +5,10 @@
 //! A position records how far the server has read a source. The position after a message is saved in the same
 //! transaction as the message's job or answer.
 
-use control::engine::{self, Call, Submission};
-use control::model::options::JobOptions;
+use control::engine::{self, Request, Submission};
 use tokio::sync::oneshot;
 
-use super::{Driver, Reply};
+use super::{Driver, Reply, WaitingCaller};
 use crate::store::inbox::{InboxAnswer, InboxChange, SourcePosition};
 use crate::store::{self, StoreWrite};
 
@@ -21,11 +20,7 @@ pub(crate) const REPEATED_EVENT: &str = "inbox.repeated";
 pub(crate) enum InboxDriverMessage {
     /// Submits a job that has an idempotency key. If the engine (the state machine for hosts and jobs) refuses the job,
     /// the position is not saved.
-    Submit(
-        Box<(Submission, JobOptions)>,
-        Option<SourcePosition>,
-        Reply<engine::Answer>,
-    ),
+    Submit(Box<Submission>, Option<SourcePosition>, Reply<engine::Answer>),
     /// Records the answer to a message that started no job. The string is the name of the source's account.
     Answer(String, InboxAnswer, Option<SourcePosition>, Reply<engine::Answer>),
     /// Saves positions without a job or an answer.
@@ -36,12 +31,12 @@ impl Driver {
     pub(super) fn handle_inbox_message(&mut self, message: InboxDriverMessage) -> store::Result<()> {
         let (change, reply) = match message {
             InboxDriverMessage::Submit(job, position, reply) => {
-                let (mut submission, options) = *job;
+                let mut submission = *job;
                 let author = submission.author.clone();
                 let (key, hash) = submission.key.clone().unwrap_or_default();
                 // Look up whether an earlier request with this idempotency key has started a job.
                 submission.former = self.store.job_by_request_key(&author, &key)?;
-                self.pass_call(Call::Submit(submission, options), reply);
+                self.ask_engine(Request::Submit(submission), WaitingCaller::Reply(reply));
 
                 let Some(position) = position else { return Ok(()) };
                 // `PositionAfterJob` saves the position only if the job exists. The engine's answer is sent to `reply`

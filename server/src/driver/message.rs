@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use control::engine::{Answer, Call, Problem, Refusal, Request};
+use control::engine::{Answer, Problem, Refusal, Request};
 use control::fleet;
 use control::model::job::JobId;
 use control::model::update::{NewUpdate, Preview};
@@ -28,9 +28,6 @@ pub(crate) type OutgoingItem = Result<proto::ToHost, Status>;
 pub(crate) enum DriverMessage {
     /// A request that the engine, the state machine for hosts and jobs, answers.
     Request(Request, Reply<Answer>),
-    /// Another kind of request that the engine answers, such as a submission with job options or a host's move to
-    /// another cluster.
-    Call(Call, Reply<Answer>),
     /// Retries a job. If a schedule has started the job, the retry is recorded as a run of that schedule.
     Retry(String, JobId, Option<Box<Schedule>>, Reply<Answer>),
     /// Removes a job.

@@ -34,9 +34,9 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use control::engine::{self, Answer, Call, Effect, Input, Problem, Refusal, Request};
+use control::engine::{self, Answer, Effect, Input, Problem, Refusal, Request};
 use control::fleet::{self, Fleet};
-use control::model::job::{Job, JobId, State};
+use control::model::job::JobId;
 use control::model::time::Now;
 use control::session::ToHost;
 use tokio::runtime::Runtime;
@@ -196,15 +196,14 @@ impl Driver {
     /// Handles one message. The resulting changes are saved by the next `flush`.
     fn handle_message(&mut self, message: DriverMessage) -> store::Result<()> {
         match message {
-            DriverMessage::Request(request, reply) => self.ask_engine(request, WaitingCaller::Reply(reply)),
-            DriverMessage::Call(mut call, reply) => {
-                if let Call::Submit(submission, _) = &mut call
+            DriverMessage::Request(mut request, reply) => {
+                if let Request::Submit(submission) = &mut request
                     && let Some((key, _)) = &submission.key
                 {
                     // Look up whether an earlier request with this idempotency key has started a job.
                     submission.former = self.store.job_by_request_key(&submission.author, key)?;
                 }
-                self.pass_call(call, reply);
+                self.ask_engine(request, WaitingCaller::Reply(reply));
             }
 
             DriverMessage::Retry(who, id, schedule, reply) => self.retry_job(&who, id, schedule, reply)?,
@@ -217,7 +216,7 @@ impl Driver {
             // A preview says what an update would do.
             DriverMessage::Preview(update, reply) => drop(reply.send(self.fleet.preview(&update))),
             DriverMessage::Batch(message, reply) => self.handle_batch_message(message, reply)?,
-            DriverMessage::Access(who, change, reply) => self.change_access(who, change, reply)?,
+            DriverMessage::Access(who, change, reply) => self.change_access(&who, change, reply)?,
             DriverMessage::Artifact(change, reply) => self.change_artifact(change, reply)?,
             DriverMessage::Schedule(change, notes, reply) => self.change_schedule(change, notes, reply),
             DriverMessage::Inbox(message) => self.handle_inbox_message(message)?,
@@ -276,11 +275,6 @@ impl Driver {
         self.pass_request(waiting, |id| Input::Request { id, request }.into());
     }
 
-    /// Passes a `Call`, such as a submission with job options or a host's move, to the fleet. `reply` gets the answer.
-    fn pass_call(&mut self, call: Call, reply: Reply<Answer>) {
-        self.pass_request(WaitingCaller::Reply(reply), |id| fleet::Input::Call(id, call));
-    }
-
     /// Passes a request to the fleet under a new number, which later matches the answer to the waiting caller.
     fn pass_request(&mut self, waiting: WaitingCaller, request: impl FnOnce(u64) -> fleet::Input) {
         self.last_issued_number += 1;
@@ -289,12 +283,7 @@ impl Driver {
     }
 
     /// Checks a change of accounts or tokens by the account `who`, and queues it for saving.
-    fn change_access(
-        &mut self,
-        who: String,
-        change: accounts::AccessChange,
-        reply: Reply<Answer>,
-    ) -> store::Result<()> {
+    fn change_access(&mut self, who: &str, change: accounts::AccessChange, reply: Reply<Answer>) -> store::Result<()> {
         // Save pending changes first, because one of them may forbid this change.
         self.flush();
         if let Some(refusal) = self.store.refuse_access_change(&change)? {
@@ -305,9 +294,9 @@ impl Driver {
         // A note records an event in the server's history.
         if let accounts::AccessChange::LogIn { from, .. } = &change {
             let detail = format!("from {}", from.to_canonical());
-            self.fleet.note(self.now(), &who, LOGIN_SUCCEEDED_EVENT, None, detail);
+            self.fleet.note(self.now(), who, LOGIN_SUCCEEDED_EVENT, None, detail);
         } else if let Some((what, detail)) = change.event() {
-            self.fleet.handle_input(self.now(), Input::Note { who, what, detail });
+            self.fleet.note(self.now(), who, what, None, detail);
         }
         self.pending_writes.push((StoreWrite::Access(change), reply));
         Ok(())
@@ -340,8 +329,10 @@ impl Driver {
 
         let refusal = match (self.store.retry_of(id)?, self.store.job(id)?) {
             (None, Some(job)) => {
-                let options = self.store.job_options(id)?;
-                self.pass_call(Call::Retry { who: who.to_owned(), job, options }, reply);
+                self.ask_engine(
+                    Request::Retry { who: who.to_owned(), job: Box::new(job) },
+                    WaitingCaller::Reply(reply),
+                );
                 if let Some(schedule) = schedule {
                     self.record_retry_as_run(*schedule, who, id);
                 }
@@ -385,8 +376,9 @@ impl Driver {
 
         for change in &changes {
             // The data folder may have logs of a job with the same number, from a database that was used earlier.
-            if let StoreWrite::Engine(engine::Change::Job(Job { id, state: State::Pending, .. })) = change {
-                match logs::set_aside(&self.data_folder, *id) {
+            if let StoreWrite::Engine(engine::Change::NewJob(saved)) = change {
+                let id = saved.job.id;
+                match logs::set_aside(&self.data_folder, id) {
                     Ok(None) => {}
                     Ok(Some(kept)) => warn!(job = id, "set the logs of another database aside as {}", kept.display()),
                     Err(error) => warn!(job = id, %error, "cannot set the logs of another database aside"),

@@ -52,6 +52,6 @@ impl Driver {
         // These are the later patches (upgrades of installed packages), and the later updates of the same component,
         // that share a host with this one.
         let later = self.store.later_updates(&update.update)?;
-        self.request_update(Request::RollBackHosts { who, update: Box::new(update), later }, reply)
+        self.request_update(Request::RollBack { who, update: Box::new(update), later }, reply)
     }
 }

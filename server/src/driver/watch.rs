@@ -24,7 +24,7 @@ impl Driver {
         let now = self.now().steady;
         for write in saved {
             if let StoreWrite::Engine(Change::Event(Event { what, host: Some(host), .. })) = write {
-                self.absences.on_event(now, *what, host);
+                self.absences.on_event(now, what, host);
             }
         }
     }

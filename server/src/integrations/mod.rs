@@ -36,7 +36,7 @@ use tokio::task::JoinSet;
 
 use crate::api::App;
 use crate::error::Error;
-use crate::settings::Options;
+use crate::settings::Config;
 
 /// The configured job sources, each with its validated settings and the name of the account as which it acts.
 pub(crate) struct JobSources {
@@ -52,10 +52,10 @@ pub(crate) struct JobSources {
 
 impl JobSources {
     /// Validates the settings. It contacts no service, because a service may be down when the server starts.
-    pub(crate) fn new(options: &Options) -> Result<Self, Error> {
-        let Options {
+    pub(crate) fn new(config: &Config) -> Result<Self, Error> {
+        let Config {
             drop, kafka, redis, llm, inbox_max_age: max_age, ..
-        } = options;
+        } = config;
         for (flag, feature, is_wanted, is_built) in [
             ("--drop", "ftp", drop.is_some(), cfg!(feature = "ftp")),
             ("--kafka", "kafka", kafka.is_some(), cfg!(feature = "kafka")),

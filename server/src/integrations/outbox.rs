@@ -28,7 +28,6 @@ const COALESCE_DELAY: Duration = Duration::from_millis(25);
 
 /// A status message, which reports one event to a source of jobs such as Kafka or Redis.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Status {
     /// The number of the event. The same status message may be delivered twice.
     pub event: u64,

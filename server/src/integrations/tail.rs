@@ -43,7 +43,7 @@ impl JobTail {
         let subscriber = app.shared.feed.subscribe(job, only_host);
         let visibility = app.check_job(&inbox.account().await?, job, Role::Viewer).await?;
         let saved = app
-            .read(move |store| store.job(job))
+            .read(move |store| store.job_without_options(job))
             .await?
             .ok_or_else(|| refusal_to_problem(unknown_job(job)))?;
 

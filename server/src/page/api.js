@@ -151,7 +151,7 @@ export async function followEvents(signal) {
       tell(event)
     }
     // Something may have been missed before the stream opens.
-    await readLines(`api/events?kinds=all&follow=true&heartbeat=true&${from}`, signal, take, tell)
+    await readLines(`api/events?follow=true&heartbeat=true&${from}`, signal, take, tell)
   })
 }
 

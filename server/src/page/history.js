@@ -30,7 +30,7 @@ const LEVELS = {
 // `read` has the `events` that fit, the newest first, and the range of numbers that has been searched. Older
 // events are searched only once for each wish (`wantsOlder`), since a rare kind would cost many requests each time.
 async function readMore(read, { level, ...filter }, room) {
-  const wanted = Object.entries({ ...filter, limit: PAGE, kinds: 'all' }).filter(([, value]) => value)
+  const wanted = Object.entries({ ...filter, limit: PAGE }).filter(([, value]) => value)
   const fetchPage = async range =>
     (await get(`api/events?${new URLSearchParams([...wanted, ...Object.entries(range)])}`)).reverse()
   let { events, newest, oldest, hasOlder } = read

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use control::model::digest::Digest;
-use control::model::spec::JobSpec;
+use control::model::job::NewJob;
 use control::template::withheld::{self, Fingerprint, Withhold};
 use control::template::{self, JobTemplate, TemplateError, Values, job_file};
 use gossip_node::http::Problem;
@@ -91,9 +91,9 @@ fn parse_job(mut job: Value, values: Values, schedule_name: &str) -> Result<Save
 
     let Some(template) = JobTemplate::parse(&job).map_err(template_problem)? else {
         refuse_values(&values)?;
-        let mut spec: JobSpec = parse_field("job", &job)?;
-        if spec.job.name.is_empty() {
-            schedule_name.clone_into(&mut spec.job.name);
+        let mut spec: NewJob = parse_field("job", &job)?;
+        if spec.name.is_empty() {
+            schedule_name.clone_into(&mut spec.name);
         }
         return Ok(SavedWork::Fixed(ScheduledWork::Job(spec)));
     };
@@ -103,7 +103,7 @@ fn parse_job(mut job: Value, values: Values, schedule_name: &str) -> Result<Save
         .render_sample(&values, &Values::new())
         .map_err(template_problem)?;
     let has_name = job["name"].as_str().is_some_and(|name| !name.is_empty());
-    if !has_name && parse_field::<JobSpec>("job", &sample)?.job.name.is_empty() {
+    if !has_name && parse_field::<NewJob>("job", &sample)?.name.is_empty() {
         job["name"] = schedule_name.into();
         return parse_job(job, values, schedule_name);
     }

@@ -4,9 +4,11 @@
 use std::collections::BTreeSet;
 
 use control::model::digest::Digest;
+use control::model::job::NewJob;
 use control::model::patch::NewPatch;
 use control::model::select::Select;
-use control::model::spec::{JobSpec, Parallel};
+use control::model::spec::Parallel;
+use control::model::step::Step;
 use control::model::update::NewUpdate;
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +16,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum ScheduledWork {
-    Job(JobSpec),
+    Job(NewJob),
     Patch(Box<NewPatch>),
     Sync(SyncOptions),
 }
@@ -45,22 +47,10 @@ pub(crate) struct SyncOptions {
 }
 
 impl ScheduledWork {
-    /// Returns whether the work has an option that release 0.1.3 lacks.
-    pub(crate) fn has_maintenance_options(&self) -> bool {
-        match self {
-            Self::Job(_) => false,
-            Self::Patch(patch) => {
-                let update = NewUpdate::from((**patch).clone());
-                update.ignore_services || !update.release.level_3_fields().is_empty()
-            }
-            Self::Sync(options) => options.skip_newer || options.ignore_services,
-        }
-    }
-
     /// Returns the choice of hosts of each stage. A patch or sync has one.
     pub(crate) fn choices_of_hosts(&self) -> Vec<Select> {
         match self {
-            Self::Job(spec) => spec.job.stage.iter().map(|stage| stage.on.clone()).collect(),
+            Self::Job(spec) => spec.stage.iter().map(|stage| stage.on.clone()).collect(),
             Self::Patch(patch) => vec![NewUpdate::from((**patch).clone()).on],
             Self::Sync(sync) => vec![sync.on.clone()],
         }
@@ -80,13 +70,8 @@ impl ScheduledWork {
         match self {
             Self::Job(spec) => {
                 // A step is an action that the agent's own program carries out. Only steps use artifacts.
-                let steps = Vec::from_iter(
-                    spec.job
-                        .stage
-                        .iter()
-                        .filter_map(|stage| stage.action.view().into_step()),
-                );
-                steps.iter().flat_map(|step| step.artifacts()).cloned().collect()
+                let steps = spec.stage.iter().filter_map(|stage| stage.action.step());
+                steps.flat_map(Step::artifacts).cloned().collect()
             }
             Self::Patch(patch) => NewUpdate::from((**patch).clone())
                 .release

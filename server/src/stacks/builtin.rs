@@ -1,12 +1,10 @@
 //! The built-in stacks, which are embedded in the program from the folder `stacks/`. A stack has the scripts and
 //! templates that run some software, such as Kafka, as a service.
 
-use std::io::Read as _;
 use std::sync::LazyLock;
 
 use control::model::digest::Digest;
 use control::services::stack::Stack;
-use flate2::read::GzDecoder;
 use tar::{Builder, Header};
 
 use super::digest;
@@ -21,8 +19,8 @@ macro_rules! files {
     };
 }
 
-/// The current version of each built-in stack. A test compares this list with the folder.
-pub(super) const CURRENT_STACKS: [EmbeddedFiles; 6] = [
+/// The files of each built-in stack. A test compares this list with the folder.
+pub(super) const STACKS: [EmbeddedFiles; 6] = [
     files!("hdfs": "checkpoints.sh", "datanode/check.sh", "datanode/install.sh", "datanode/run.sh", "datanode/safe.sh",
         "hadoop.sh", "hdfs.sh", "lib.sh", "namenode/check.sh", "namenode/exclude.sh", "namenode/init.sh",
         "namenode/install.sh", "namenode/layout.sh", "namenode/leave.sh", "namenode/reload.sh", "namenode/run.sh",
@@ -52,42 +50,15 @@ pub(super) const CURRENT_STACKS: [EmbeddedFiles; 6] = [
         "server/templates/env.j2", "server/templates/zoo.cfg.j2", "stack.toml", "zookeeper.sh"),
 ];
 
-/// The archives of the stack versions in releases 0.1.2 and 0.1.3. Services may still run these versions, and users may
-/// still request them.
-const RELEASED_ARCHIVES: [&[u8]; 10] = [
-    include_bytes!("../../stacks/compat/hdfs-1.tar.gz"),
-    include_bytes!("../../stacks/compat/kafka-1.tar.gz"),
-    include_bytes!("../../stacks/compat/redis-1.tar.gz"),
-    include_bytes!("../../stacks/compat/yarn-1.tar.gz"),
-    include_bytes!("../../stacks/compat/zookeeper-1.tar.gz"),
-    include_bytes!("../../stacks/compat/hdfs-2.tar.gz"),
-    include_bytes!("../../stacks/compat/kafka-2.tar.gz"),
-    include_bytes!("../../stacks/compat/redis-2.tar.gz"),
-    include_bytes!("../../stacks/compat/yarn-2.tar.gz"),
-    include_bytes!("../../stacks/compat/zookeeper-2.tar.gz"),
-];
-
-/// Returns all built-in stacks with their tar archives, earlier versions first.
+/// Returns all built-in stacks with their tar archives.
 pub(crate) fn all() -> &'static [(Stack, Vec<u8>)] {
     static ALL: LazyLock<Vec<(Stack, Vec<u8>)>> = LazyLock::new(|| {
         let load = |archive: Vec<u8>| {
             let folder = StackFolder::read(archive.as_slice()).expect("a test reads the built-in stacks");
             (Stack::new(folder.manifest, digest(&archive)), archive)
         };
-        let decompress = |compressed| {
-            let mut archive = Vec::new();
-            GzDecoder::new(compressed)
-                .read_to_end(&mut archive)
-                .expect("a test reads the built-in stacks");
-            archive
-        };
 
-        RELEASED_ARCHIVES
-            .into_iter()
-            .map(decompress)
-            .chain(CURRENT_STACKS.into_iter().map(pack))
-            .map(load)
-            .collect()
+        STACKS.into_iter().map(pack).map(load).collect()
     });
     &ALL
 }
@@ -98,13 +69,6 @@ pub(crate) fn archive(artifact: &Digest) -> Option<&'static [u8]> {
         .iter()
         .find(|(stack, _)| stack.artifact == *artifact)
         .map(|(_, archive)| archive.as_slice())
-}
-
-/// Returns whether `artifact` is a built-in stack of release 0.1.2, the first release with stacks.
-pub(crate) fn is_original(artifact: &Digest) -> bool {
-    all()[..RELEASED_ARCHIVES.len()]
-        .iter()
-        .any(|(stack, _)| stack.artifact == *artifact && stack.manifest.version == "1")
 }
 
 /// Packs files into a tar archive. The result is reproducible, so the same files always give the same digest.

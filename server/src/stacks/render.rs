@@ -114,7 +114,7 @@ impl Templates {
             self.environment.add_global(name.clone(), Value::from(Serde(value)));
         }
 
-        let mut bundle = Bundle::default();
+        let mut members = Vec::new();
         let mut total_bytes = 0;
         for (member, host) in draft.member_variables() {
             let context = Value::from(Serde(&serde_json::json!({ "host": host })));
@@ -146,13 +146,10 @@ impl Templates {
             }
 
             // The variable `uses` describes the other services that this one uses.
-            bundle
-                .members
-                .push(Rendered::of(member, &draft.version, &variables["uses"], files, digest));
+            members.push(Rendered::new(member, &draft.version, &variables["uses"], files, digest));
         }
 
-        bundle.format = bundle.required_format();
-        Ok(bundle)
+        Ok(Bundle::new(members))
     }
 }
 

@@ -51,24 +51,26 @@ fn hosts() -> Vec<Host> {
 fn render(archive: &[u8], settings: serde_json::Value, uses: &[Service]) -> Result<(Draft, Bundle), String> {
     let folder = StackFolder::read(archive)?;
 
-    let mut request = Request::default();
-    request.stack = Some(Stack::new(folder.manifest.clone(), digest(archive)));
+    let mut request = Request {
+        stack: Some(Stack::new(folder.manifest.clone(), digest(archive))),
+        package: Some(digest(b"")),
+        settings: serde_json::from_value(settings).unwrap(),
+        uses: uses.iter().map(|service| service.name.clone()).collect(),
+        ..Request::default()
+    };
     request.placement.on = Some("all".to_owned().try_into().unwrap());
-    request.package = Some(digest(b""));
-    request.settings = serde_json::from_value(settings).unwrap();
-    request.uses = uses.iter().map(|service| service.name.clone()).collect();
 
     // The new service is called `s`.
     let draft = Draft::add("s", &request, &hosts(), uses).map_err(|refusal| refusal.detail)?;
     Templates::new(&folder)?.render(&draft).map(|bundle| (draft, bundle))
 }
 
-/// Renders the latest version of a built-in stack with its default settings. It also asserts that bash accepts each
+/// Renders a built-in stack with its default settings. It also asserts that bash accepts each
 /// member's `env` file.
 fn render_builtin(name: &str, uses: &[Service]) -> (Draft, Bundle) {
     let (_, archive) = builtin::all()
         .iter()
-        .rfind(|(stack, _)| stack.manifest.name == name)
+        .find(|(stack, _)| stack.manifest.name == name)
         .unwrap();
     let (draft, bundle) = render(archive, json!({}), uses).unwrap();
 
@@ -114,9 +116,9 @@ fn web_stack(files: &[(&str, &str)]) -> Vec<u8> {
 
 #[test]
 fn all_files_of_the_folder_are_built_in() {
-    let current = &builtin::all()[builtin::all().len() - builtin::CURRENT_STACKS.len()..];
+    let current = builtin::all();
 
-    for ((stack, _), files) in current.iter().zip(builtin::CURRENT_STACKS) {
+    for ((stack, _), files) in current.iter().zip(builtin::STACKS) {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("stacks")
             .join(&stack.manifest.name);
@@ -139,40 +141,11 @@ fn all_files_of_the_folder_are_built_in() {
 }
 
 #[test]
-fn the_released_versions_keep_their_artifacts() {
-    let name = |(stack, _): &(Stack, _)| {
-        format!(
-            "{}={} {:.8}",
-            stack.manifest.name,
-            stack.manifest.version,
-            stack.artifact.as_str()
-        )
-    };
-    let released = [
-        "hdfs=1 cc5fae35",
-        "kafka=1 b6771314",
-        "redis=1 73d274aa",
-        "yarn=1 7aadee92",
-        "zookeeper=1 2ba46122",
-    ];
-    assert_eq!(builtin::all()[..5].iter().map(name).collect::<Vec<_>>(), released);
-
-    let released = [
-        "hdfs=2 2d9e7a81",
-        "kafka=2 d8280320",
-        "redis=2 f0d12ea9",
-        "yarn=2 3f00a605",
-        "zookeeper=2 ff131de5",
-    ];
-    assert_eq!(builtin::all()[5..10].iter().map(name).collect::<Vec<_>>(), released);
-}
-
-#[test]
 fn other_settings_pass_through_unless_the_stack_manages_them() {
     let render = |name: &str, settings| {
         let (_, archive) = builtin::all()
             .iter()
-            .rfind(|(stack, _)| stack.manifest.name == name)
+            .find(|(stack, _)| stack.manifest.name == name)
             .unwrap();
         render(archive, settings, &[]).map(|(_, bundle)| bundle)
     };
@@ -272,7 +245,7 @@ fn shared_scripts_count_only_in_format_3() {
     assert_eq!(bundle.members[0].release.scripts, [Script::Leader]);
     assert_eq!(bundle.format, 3);
 
-    // Older agents can run a stack whose folder `scripts` has no meaning, and a stack that uses nothing of format 3.
+    // Without a feature of format 3, the files keep version 1, and with it their digest.
     for older in [archive(2, "", &shared[1..]), archive(3, "", &[])] {
         let (_, bundle) = render(&older, json!({}), &[]).unwrap();
         assert_eq!(bundle.members[0].release.scripts, []);
@@ -350,7 +323,7 @@ fn zookeeper_and_redis_get_ports_of_their_own() {
 fn a_redis_replica_can_never_be_spared_if_writes_need_all_replicas() {
     let (_, archive) = builtin::all()
         .iter()
-        .rfind(|(stack, _)| stack.manifest.name == "redis")
+        .find(|(stack, _)| stack.manifest.name == "redis")
         .unwrap();
     let folder = tempfile::tempdir().unwrap();
 
@@ -425,7 +398,7 @@ fn kafka_has_one_quorum_and_distinct_nodes() {
 fn share_consumers_work_with_few_brokers_unless_a_setting_says_otherwise() {
     let (_, archive) = builtin::all()
         .iter()
-        .rfind(|(stack, _)| stack.manifest.name == "kafka")
+        .find(|(stack, _)| stack.manifest.name == "kafka")
         .unwrap();
     let last_value = |settings, key: &str| {
         let (_, bundle) = render(archive, settings, &[]).unwrap();
@@ -451,7 +424,7 @@ fn share_consumers_work_with_few_brokers_unless_a_setting_says_otherwise() {
 #[test]
 fn yarn_finds_the_namenode_of_its_hdfs() {
     let (draft, hdfs) = render_builtin("hdfs", &[]);
-    // The optional role takes no host away from the datanodes, and agents of release 0.1.3 can run the stack.
+    // The optional role takes no host away from the datanodes.
     let roles: Vec<&str> = draft.members.iter().map(|member| member.role.as_str()).collect();
     assert_eq!(roles, ["namenode", "datanode", "datanode"]);
     assert_eq!(hdfs.format, 1);

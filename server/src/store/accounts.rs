@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 use control::engine::{Problem, Refusal};
 use control::model::account::{ALL, Role, Roles};
-use control::model::event::What;
+use control::model::event;
 use control::model::job::JobId;
 use control::model::time::Time;
 use serde::Serialize;
@@ -256,9 +256,9 @@ fn refuse_last_admin(name: &str) -> Result<Option<Refusal>> {
 }
 
 impl AccessChange {
-    /// Returns the kind and the detail of the event that records this change. The event of a login is not one of
-    /// the kinds of `What`.
-    pub(crate) fn event(&self) -> Option<(What, String)> {
+    /// Returns the kind and the detail of the event that records this change. The driver describes a login
+    /// itself.
+    pub(crate) fn event(&self) -> Option<(&'static str, String)> {
         let describe_roles = |roles: &mut dyn Iterator<Item = (&String, Option<Role>)>| {
             let roles = roles.map(|(cluster, role)| format!("{} in {cluster}", role.map_or("nothing", Role::name)));
             roles.collect::<Vec<_>>().join(", ")
@@ -267,7 +267,7 @@ impl AccessChange {
         let (what, detail) = match self {
             Self::AddAccount { name, roles, .. } => {
                 let roles = describe_roles(&mut roles.0.iter().map(|(cluster, role)| (cluster, Some(*role))));
-                (What::AccountAdded, format!("{name}: {roles}"))
+                (event::ACCOUNT_ADDED, format!("{name}: {roles}"))
             }
             Self::EditAccount { name, password, roles } => {
                 let roles = describe_roles(&mut roles.iter().map(|(cluster, role)| (cluster, *role)));
@@ -276,25 +276,25 @@ impl AccessChange {
                     .into_iter()
                     .chain(Some(roles).filter(|roles_text| !roles_text.is_empty()))
                     .collect();
-                (What::AccountChanged, format!("{name}: {}", parts.join(", ")))
+                (event::ACCOUNT_CHANGED, format!("{name}: {}", parts.join(", ")))
             }
-            Self::RemoveAccount(name) => (What::AccountRemoved, name.clone()),
+            Self::RemoveAccount(name) => (event::ACCOUNT_REMOVED, name.clone()),
             Self::AddNamedToken(Token { purpose: TokenPurpose::Api { account }, .. }, name) => {
-                (What::TokenAdded, format!("for {account}, named {name}"))
+                (event::TOKEN_ADDED, format!("for {account}, named {name}"))
             }
             Self::AddToken(token) | Self::AddNamedToken(token, _) => match &token.purpose {
-                TokenPurpose::Api { account } => (What::TokenAdded, format!("for {account}")),
+                TokenPurpose::Api { account } => (event::TOKEN_ADDED, format!("for {account}")),
                 TokenPurpose::Join { cluster, host: None, .. } => {
-                    (What::TokenAdded, format!("for new hosts in the cluster {cluster}"))
+                    (event::TOKEN_ADDED, format!("for new hosts in the cluster {cluster}"))
                 }
                 TokenPurpose::Join { cluster, host: Some(host), .. } => (
-                    What::TokenAdded,
+                    event::TOKEN_ADDED,
                     format!("for the host {host} in the cluster {cluster}"),
                 ),
                 TokenPurpose::Login { .. } | TokenPurpose::Removed => return None,
             },
             Self::LogIn { .. } => return None,
-            Self::RemoveToken(id) => (What::TokenRemoved, format!("token {id}")),
+            Self::RemoveToken(id) => (event::TOKEN_REMOVED, format!("token {id}")),
         };
 
         Some((what, detail))

@@ -4,7 +4,7 @@
 //! A `Store` wraps a `Database`, and a `Time` wraps Unix milliseconds.
 
 use control::engine::{Problem, Refusal};
-use control::model::action::{Action, ActionView};
+use control::model::action::Action;
 use control::model::digest::Digest;
 use control::model::job::{JobId, Stage, State, Task};
 use control::model::step::Step;
@@ -100,8 +100,8 @@ pub(super) fn write(database: &Database, change: &ArtifactChange) -> Result<()> 
 pub(super) fn write_uses(database: &Database, stage: &Stage) -> Result<()> {
     // The columns are `job_id`, `stage` and `sha256`. Only a step, which the agent's own program runs, uses artifacts.
     let sql = "INSERT INTO artifact_use VALUES (?1, ?2, ?3) ON CONFLICT (job_id, stage, sha256) DO NOTHING";
-    let step = stage.action.view().into_step();
-    let mut artifacts = step.iter().flat_map(Step::artifacts);
+    let step = stage.action.step();
+    let mut artifacts = step.into_iter().flat_map(Step::artifacts);
     artifacts.try_for_each(|sha256| database.execute(sql, params![sql_int(stage.job), stage.number, sha256.as_str()]))
 }
 
@@ -168,7 +168,7 @@ impl Store {
         let action: Option<Action> = self.query_one(sql, params![sql_int(task.job), task.stage], |row| {
             self.0.decrypt_json(row, 0)
         })?;
-        Ok(action.is_some_and(|action| matches!(action.view(), ActionView::Step(Step::Get(_), _))))
+        Ok(action.is_some_and(|action| matches!(action, Action::Step(Step::Get(_)))))
     }
 
     /// Returns the task that was sent to `host` under the order number `order`, if it is a running `get`.

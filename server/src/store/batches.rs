@@ -131,7 +131,6 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             let sql = "UPDATE batch SET is_removed = 1, request_key = NULL, content = '' WHERE id = ?1";
             database.execute(sql, params![sql_int(*id)])
         }
-        other => Err(super::StoreError::Other(format!("there is no table for {other:?}"))),
     }
 }
 

@@ -4,9 +4,10 @@
 use std::path::Path;
 
 use control::fleet::batches::Request;
-use control::fleet::{self, Event, Input};
+use control::fleet::{self, Input};
 use control::model::batch::BatchId;
 use control::model::digest::Digest;
+use control::model::event::Event;
 use control::model::job::JobId;
 use control::model::time::{Now, Time};
 
@@ -227,12 +228,14 @@ impl Store {
 
     /// Adds the event for a restore to a database that no server uses yet.
     pub(crate) fn record_restore(&mut self, backup: &BackupManifest, now: Time) -> Result<()> {
-        let mut event = Event::default();
-        event.id = self.last_event()? + 1;
-        event.at = now;
-        event.who = "server".into();
-        event.what = SERVER_RESTORED.into();
-        event.detail = format!("from {}. Later changes are undone", backup.describe());
+        let event = Event {
+            id: self.last_event()? + 1,
+            at: now,
+            who: "server".into(),
+            what: SERVER_RESTORED.into(),
+            detail: format!("from {}. Later changes are undone", backup.describe()),
+            ..Event::default()
+        };
 
         // The backup was made before its database could learn of it.
         self.write(&[

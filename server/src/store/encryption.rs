@@ -9,9 +9,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use control::model::action::{Action, ActionView};
+use control::model::action::Action;
 use control::model::batch::Batch;
-use control::model::options::{HostOptions, JobOptions};
+use control::model::options::HostOptions;
 use control::model::step::Step;
 use control::model::time::Time;
 use control::model::update::Update;
@@ -20,6 +20,7 @@ use serde::de::DeserializeOwned;
 
 use super::Store;
 use super::database::{Database, Result, SqlRow, SqlValue, params};
+use super::job_options::StoredOptions;
 use super::keys::ENCRYPTED_PREFIX;
 use super::rows::{self, sql_int, to_json, upsert};
 
@@ -102,11 +103,11 @@ pub(super) trait MaybeSecret: Serialize + DeserializeOwned {
 impl MaybeSecret for Action {
     /// A command does not count as a secret, because every viewer can see it.
     fn has_secrets(&self) -> bool {
-        match self.view() {
-            ActionView::File(_) => true,
+        match self {
+            Action::File(_) => true,
             // The step that prepares an update carries the container's arguments, with its environment variables.
-            ActionView::Step(Step::Prepare(_, release), _) => !release.arguments.is_empty(),
-            ActionView::Command(_) | ActionView::Reboot | ActionView::Step(..) => false,
+            Action::Step(Step::Prepare(_, release)) => !release.arguments.is_empty(),
+            Action::Exec(_) | Action::Reboot(_) | Action::Step(_) => false,
         }
     }
 }
@@ -115,12 +116,6 @@ impl MaybeSecret for HostOptions {
     /// Variables, standard input and scripts are secret, except for the variable that holds a batch's item.
     fn has_secrets(&self) -> bool {
         self.variables().any(|(name, _)| name != "HEARSAY_ITEM") || self.stdin.is_some() || self.script.is_some()
-    }
-}
-
-impl MaybeSecret for JobOptions {
-    fn has_secrets(&self) -> bool {
-        self.stages.iter().any(|stage| stage.host.has_secrets())
     }
 }
 
@@ -258,7 +253,7 @@ impl Database {
             self.encrypt_text_if_secret::<Action>(text)
         })?;
         self.rewrite_column("job_options", "job_id", "options", |text| {
-            self.encrypt_text_if_secret::<JobOptions>(text)
+            self.encrypt_text_if_secret::<StoredOptions>(text)
         })?;
         self.rewrite_column("rollout", "id", "content", |text| {
             self.encrypt_text_if_secret::<Update>(text)

@@ -1,8 +1,8 @@
 //! Reads the control server's history, which is the table of events.
 
-use control::fleet::Event;
 use control::model::batch::BatchId;
 use control::model::duration;
+use control::model::event::Event;
 use control::model::job::{JobId, State};
 use control::model::time::Time;
 use serde::{Deserialize as _, Deserializer, de};
@@ -14,13 +14,6 @@ use crate::clock::wall_time;
 
 /// The kind of the event that records a lost host.
 pub(crate) const HOST_LOST: &str = "host.lost";
-
-/// An SQL condition that selects the kinds of events that release 0.1.1 can parse.
-const LEGACY_KINDS_CONDITION: &str =
-    "AND what IN ('job.submitted', 'job.started', 'job.cancelled', 'job.ended', 'task.started',
-    'task.ended', 'task.late', 'order.unknown', 'host.enrolled', 'host.removed', 'host.labelled', 'host.connected',
-    'host.disconnected', 'host.alive', 'host.dead', 'account.added', 'account.changed', 'account.removed',
-    'token.added', 'token.removed')";
 
 /// The query parameters that select events.
 #[derive(Debug, Clone, Default, serde::Deserialize)]
@@ -40,11 +33,12 @@ pub(crate) struct EventFilter {
     /// True if a stream sends empty lines while it is idle, to keep proxies from closing it.
     #[serde(default)]
     pub(crate) heartbeat: bool,
-    pub(crate) kinds: Option<EventKinds>,
+    /// It has no effect, because every list has all kinds. Clients of release 0.1.4 send it.
+    #[serde(rename = "kinds")]
+    pub(crate) _kinds: Option<EventKinds>,
 }
 
-/// The value of the parameter `kinds`. Without that parameter, a client gets only the kinds of events that release
-/// 0.1.1 can parse.
+/// The value of the parameter `kinds`.
 #[derive(Debug, Clone, Copy, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum EventKinds {
@@ -124,9 +118,8 @@ impl Store {
         } else {
             "(?3 IS NULL OR host = ?3)"
         };
-        let of_kind = filter.kinds.map_or(LEGACY_KINDS_CONDITION, |_| "");
         let sql = format!(
-            "SELECT {EVENT_COLUMNS} FROM event WHERE id > ?1 AND id < ?7 AND {of_job} AND {of_host} {of_kind}
+            "SELECT {EVENT_COLUMNS} FROM event WHERE id > ?1 AND id < ?7 AND {of_job} AND {of_host}
              AND (?4 IS NULL OR who = ?4) AND at >= ?8 AND {} ORDER BY id {order} LIMIT ?5",
             accounts::sees_event("?6")
         );

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use control::fleet::Event;
+use control::model::event::Event;
 use control::model::job::{JobId, State};
 
 use super::Store;

@@ -5,12 +5,11 @@ use control::engine::{Former, Problem, Refusal, SavedJob};
 use control::model::action::Action;
 use control::model::batch::BatchId;
 use control::model::job::{Job, JobId, State, Task};
-use control::model::options::JobOptions;
 use serde::{Deserialize as _, Deserializer, de};
 
 use super::database::{Result, params};
 use super::rows::{self, JOB_COLUMNS, STAGE_COLUMNS, TASK_COLUMNS, read_optional_u64, read_u64, sql_int};
-use super::{Store, accounts};
+use super::{Store, accounts, job_options};
 
 /// An SQL condition that holds if a job is not removed, and has the state `?2`, the author `?3` and the host `?4`. Each
 /// of these may be NULL.
@@ -68,12 +67,22 @@ pub(crate) fn unknown_job(id: JobId) -> Refusal {
 impl Store {
     /// Returns a job with its stages and tasks.
     pub(crate) fn job(&self, id: JobId) -> Result<Option<SavedJob>> {
+        let Some(mut saved) = self.job_without_options(id)? else {
+            return Ok(None);
+        };
+        job_options::read_into(&self.0, &mut saved)?;
+        Ok(Some(saved))
+    }
+
+    /// Returns a job without what the table `job_options` has. So its output can be read even if the encryption key of
+    /// its options is missing.
+    pub(crate) fn job_without_options(&self, id: JobId) -> Result<Option<SavedJob>> {
         let Some(job) = self.job_row(id)? else { return Ok(None) };
         let sql = format!("SELECT {STAGE_COLUMNS} FROM stage WHERE job_id = ?1 ORDER BY number");
         let stages = self.query_all(&sql, params![sql_int(id)], |row| rows::read_stage(&self.0, row))?;
         let sql = format!("SELECT {TASK_COLUMNS} FROM task WHERE job_id = ?1 ORDER BY stage, host");
         let tasks = self.query_all(&sql, params![sql_int(id)], rows::read_task)?;
-        Ok(Some(SavedJob { job, stages, tasks }))
+        Ok(Some(SavedJob { job, keep_going: false, stages, tasks }))
     }
 
     /// Returns a job without its stages. An erased job keeps a row with `is_removed` set, and counts as missing.
@@ -95,20 +104,14 @@ impl Store {
         Ok(action.flatten())
     }
 
-    pub(crate) fn job_options(&self, id: JobId) -> Result<JobOptions> {
-        let sql = "SELECT options FROM job_options WHERE job_id = ?1";
-        let options = self.query_one(sql, params![sql_int(id)], |row| self.0.decrypt_json(row, 0))?;
-        Ok(options.unwrap_or_default())
-    }
-
-    /// Returns the job of `task`, reduced to that task and its stage.
+    /// Returns the job of `task`, reduced to that task and its stage, and without options.
     pub(crate) fn job_with_only_task(&self, task: Task) -> Result<Option<SavedJob>> {
         let job = self.job_row(task.job)?;
         let sql = format!("SELECT {STAGE_COLUMNS} FROM stage WHERE job_id = ?1 AND number = ?2");
         let stages = self.query_all(&sql, params![sql_int(task.job), task.stage], |row| {
             rows::read_stage(&self.0, row)
         })?;
-        Ok(job.map(|job| SavedJob { job, stages, tasks: vec![task] }))
+        Ok(job.map(|job| SavedJob { job, keep_going: false, stages, tasks: vec![task] }))
     }
 
     /// Returns the states of a host's tasks in a job.

@@ -17,6 +17,7 @@ mod database;
 pub(crate) mod encryption;
 mod events;
 pub(crate) mod inbox;
+mod job_options;
 mod jobs;
 pub(crate) mod keys;
 #[cfg(feature = "postgres")]
@@ -33,20 +34,15 @@ pub(crate) mod statistics;
 pub(crate) mod updates;
 pub(crate) mod webhooks;
 
-use std::collections::BTreeMap;
-
 use control::engine::{Change, Effect, Engine, Saved};
 use control::fleet::{self, Decisions, Fleet};
 use control::model::host::Host;
 use control::model::job::JobId;
-use control::model::options::JobOptions;
 use control::model::time::{Now, Time};
 
 use crate::error::Error;
 use database::{Database, SqlRow, SqlValue, params};
 pub(crate) use database::{DatabaseLocation, Result, StoreError};
-#[cfg(feature = "advice")]
-pub(crate) use events::EventKinds;
 pub(crate) use events::{BatchEnding, EventFilter, HOST_LOST, JobEnding};
 pub(crate) use jobs::{JobFilter, unknown_job};
 use rows::{HOST_COLUMNS, read_optional_u64, read_u64, sql_int};
@@ -94,8 +90,6 @@ pub(crate) enum StoreWrite {
     Fleet(fleet::Change),
     /// A change to stacks or services.
     Service(services::ServiceTableChange),
-    /// The options of a new job.
-    JobOptions(JobId, JobOptions),
     /// Erases a job that has ended.
     RemoveJob(JobId),
     /// A change to accounts or tokens.
@@ -118,16 +112,12 @@ pub(crate) enum StoreWrite {
     Secret(secrets::SecretChange),
 }
 
-impl TryFrom<fleet::Save> for StoreWrite {
-    type Error = StoreError;
-
-    fn try_from(save: fleet::Save) -> Result<Self> {
+impl From<fleet::Save> for StoreWrite {
+    fn from(save: fleet::Save) -> Self {
         match save {
-            fleet::Save::Engine(change) => Ok(Self::Engine(change)),
-            fleet::Save::Options(job, options) => Ok(Self::JobOptions(job, options)),
-            fleet::Save::Fleet(change) => Ok(Self::Fleet(change)),
-            fleet::Save::Service(change) => Ok(Self::Service(services::ServiceTableChange::Fleet(change))),
-            other => Err(StoreError::Other(format!("there is no table for {other:?}"))),
+            fleet::Save::Engine(change) => Self::Engine(change),
+            fleet::Save::Fleet(change) => Self::Fleet(change),
+            fleet::Save::Service(change) => Self::Service(services::ServiceTableChange::Fleet(change)),
         }
     }
 }
@@ -135,7 +125,6 @@ impl TryFrom<fleet::Save> for StoreWrite {
 /// The rows that the engine and the fleet need after a start.
 pub(crate) struct LoadedState {
     saved: Saved,
-    options: BTreeMap<JobId, JobOptions>,
     fleet: fleet::Saved,
     /// The hosts that have not been reported as lost since their last session.
     pub(crate) expected_hosts: Vec<String>,
@@ -143,7 +132,7 @@ pub(crate) struct LoadedState {
 
 impl LoadedState {
     pub(crate) fn into_fleet(self, now: Now) -> Fleet {
-        Fleet::resume(now, Engine::load_with(now, self.saved, self.options), self.fleet)
+        Fleet::resume(now, Engine::load(now, self.saved), self.fleet)
     }
 }
 
@@ -252,13 +241,11 @@ impl Store {
         self.0.transaction(|| {
             writes.iter().try_for_each(|write| match write {
                 StoreWrite::Engine(change) => rows::write(&self.0, change),
-                StoreWrite::Fleet(fleet::Change::Batch(change)) => batches::write(&self.0, change),
                 StoreWrite::BatchList(chunks, at) => chunks
                     .iter()
                     .try_for_each(|chunk| batches::write_chunk(&self.0, chunk, *at)),
                 StoreWrite::Fleet(change) => updates::write(&self.0, change),
                 StoreWrite::Service(change) => services::write(&self.0, change),
-                StoreWrite::JobOptions(job, options) => rows::write_options(&self.0, *job, options),
                 StoreWrite::RemoveJob(job) => removal::erase_job(&self.0, *job),
                 StoreWrite::Access(change) => accounts::write(&self.0, change),
                 StoreWrite::Artifact(change) => artifacts::write(&self.0, change),
@@ -285,7 +272,7 @@ impl Store {
         loop {
             match fleet.drain() {
                 Ok(Decisions { saves, effects, .. }) => {
-                    let writes = saves.into_iter().map(StoreWrite::try_from).collect::<Result<_>>()?;
+                    let writes = saves.into_iter().map(StoreWrite::from).collect();
                     return Ok((writes, effects));
                 }
                 Err(wanted) => {
@@ -334,12 +321,8 @@ impl Store {
 
     /// Loads the state that the engine and the fleet need after a start.
     pub(crate) fn load(&self) -> Result<LoadedState> {
-        let open_jobs = self.all_open_jobs()?;
-        let options = open_jobs
-            .iter()
-            .map(|&id| Ok((id, self.job_options(id)?)))
-            .collect::<Result<_>>()?;
-        let jobs = open_jobs
+        let jobs = self
+            .all_open_jobs()?
             .into_iter()
             .filter_map(|id| self.job(id).transpose())
             .collect::<Result<_>>()?;
@@ -352,17 +335,19 @@ impl Store {
         let last_event = max_id("SELECT max(id) FROM event")?;
         let saved = Saved { hosts: self.hosts()?, jobs, last_job, last_event };
 
-        let mut fleet = fleet::Saved::default();
-        fleet.updates = self.open_updates()?;
-        fleet.components = self.components()?;
-        fleet.services = self.services()?;
-        fleet.operations = self.open_operations()?;
-        fleet.secrets = self.secrets_with_values()?;
-        (fleet.batches, fleet.last_batch) = self.open_batches()?;
+        let (batches, last_batch) = self.open_batches()?;
+        let fleet = fleet::Saved {
+            updates: self.open_updates()?,
+            components: self.components()?,
+            services: self.services()?,
+            operations: self.open_operations()?,
+            batches,
+            last_batch,
+            secrets: self.secrets_with_values()?,
+        };
 
         Ok(LoadedState {
             saved,
-            options,
             fleet,
             expected_hosts: self.expected_hosts()?,
         })
@@ -450,7 +435,7 @@ mod tests {
             wall: Time(at),
             steady: std::time::Duration::from_millis(at),
         };
-        let mut engine = store.load().unwrap().into_fleet(now);
+        let mut fleet = store.load().unwrap().into_fleet(now);
         let job = r#"{"stage":[{"on":"h1","wait":"0s","exec":{"command":["true"]}}]}"#;
         let job = serde_json::from_str(job).unwrap();
         // The request has no idempotency key, and so no `former` job with that key.
@@ -460,19 +445,10 @@ mod tests {
             key: None,
             former: None,
         };
-        engine.handle(now, Input::Request { id: 1, request: Request::Submit(submission) });
-        engine.handle(now, Input::Timeout);
+        fleet.handle_input(now, Input::Request { id: 1, request: Request::Submit(submission) });
+        fleet.handle_input(now, Input::Timeout);
 
-        let effects = std::iter::from_fn(|| engine.poll_effect());
-        let writes: Vec<StoreWrite> = effects
-            .filter_map(|effect| {
-                if let Effect::Save(change) = effect {
-                    Some(StoreWrite::Engine(change))
-                } else {
-                    None
-                }
-            })
-            .collect();
+        let (writes, _) = store.drain_fleet(&mut fleet, now).unwrap();
         store.write(&writes).unwrap();
     }
 

@@ -8,18 +8,16 @@
 
 use std::time::Duration;
 
-use control::engine::Change;
-use control::fleet;
+use control::engine::{Change, SavedJob};
 use control::model::event::Event;
 use control::model::host::Host;
-use control::model::job::{Job, JobId, Stage, Task};
-use control::model::options::JobOptions;
+use control::model::job::{Job, Stage, Task};
 use control::model::time::Time;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::database::{Database, Result, SqlRow, SqlValue, StoreError, params};
-use super::{Token, TokenPurpose, artifacts};
+use super::{Token, TokenPurpose, artifacts, job_options};
 
 /// The columns of `host`. This list and the following ones start with the primary key, and have the order in which the
 /// functions below read and write the columns.
@@ -36,22 +34,11 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     match change {
         Change::Host(row) => write_host(database, row),
         Change::RemoveHost(name) => remove_host(database, name),
+        Change::NewJob(saved) => write_new_job(database, saved),
         Change::Job(row) => write_job(database, row),
         Change::Stage(row) => write_stage(database, row),
         Change::Task(row) => write_task(database, row),
-        Change::Event(row) => {
-            let Event { id, at, who, what, job, host, detail } = row;
-            let values = params![
-                sql_int(*id),
-                sql_int(at.0),
-                who,
-                serialized_name(what),
-                job.map(sql_int),
-                host,
-                detail
-            ];
-            upsert(database, "event", 1, EVENT_COLUMNS, values)
-        }
+        Change::Event(row) => write_event(database, row),
     }
 }
 
@@ -84,6 +71,23 @@ fn remove_host(database: &Database, name: &str) -> Result<()> {
     database.execute("DELETE FROM host WHERE name = ?1", params![name])
 }
 
+pub(super) fn write_event(database: &Database, row: &Event) -> Result<()> {
+    let Event { id, at, who, what, job, host, detail } = row;
+    let values = params![sql_int(*id), sql_int(at.0), who, what, job.map(sql_int), host, detail];
+    upsert(database, "event", 1, EVENT_COLUMNS, values)
+}
+
+fn write_new_job(database: &Database, saved: &SavedJob) -> Result<()> {
+    write_job(database, &saved.job)?;
+    for stage in &saved.stages {
+        write_stage(database, stage)?;
+        // This records which artifacts (files stored at the server) the stage uses.
+        artifacts::write_uses(database, stage)?;
+    }
+    saved.tasks.iter().try_for_each(|task| write_task(database, task))?;
+    job_options::write(database, saved)
+}
+
 fn write_job(database: &Database, row: &Job) -> Result<()> {
     let Job { name, reason, author, request_key, exclusive, .. } = row;
     let request_hash = row
@@ -109,16 +113,6 @@ fn write_job(database: &Database, row: &Job) -> Result<()> {
     upsert(database, "job", 1, JOB_COLUMNS, values)
 }
 
-pub(super) fn write_options(database: &Database, job: JobId, options: &JobOptions) -> Result<()> {
-    upsert(
-        database,
-        "job_options",
-        1,
-        "job_id, options",
-        params![sql_int(job), database.encrypt_if_secret(options)?],
-    )
-}
-
 fn write_stage(database: &Database, row: &Stage) -> Result<()> {
     let millis = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
     let values = params![
@@ -132,9 +126,7 @@ fn write_stage(database: &Database, row: &Stage) -> Result<()> {
         millis(row.timeout),
         row.action.name()
     ];
-    upsert(database, "stage", 2, &format!("{STAGE_COLUMNS}, kind"), values)?;
-    // This records which artifacts (files stored at the server) the stage uses.
-    artifacts::write_uses(database, row)
+    upsert(database, "stage", 2, &format!("{STAGE_COLUMNS}, kind"), values)
 }
 
 fn write_task(database: &Database, row: &Task) -> Result<()> {
@@ -259,16 +251,16 @@ pub(super) fn read_job(row: &SqlRow) -> Result<Job> {
     })
 }
 
+/// Reads a stage without its name and options, which are in the table `job_options`.
 pub(super) fn read_stage(database: &Database, row: &SqlRow) -> Result<Stage> {
     Ok(Stage {
         job: read_u64(row, 0)?,
         number: row.get(1)?,
         state: read_name(row, 2)?,
-        action: database.decrypt_json(row, 3)?,
         parallel: row.get(4)?,
         tolerate: row.get(5)?,
         wait: read_optional_u64(row, 6)?.map(Duration::from_millis),
-        timeout: Duration::from_millis(read_u64(row, 7)?),
+        ..Stage::new(database.decrypt_json(row, 3)?, Duration::from_millis(read_u64(row, 7)?))
     })
 }
 
@@ -290,16 +282,16 @@ pub(super) fn read_task(row: &SqlRow) -> Result<Task> {
     })
 }
 
-pub(super) fn read_event(row: &SqlRow) -> Result<fleet::Event> {
-    let mut event = fleet::Event::default();
-    event.id = read_u64(row, 0)?;
-    event.at = Time(read_u64(row, 1)?);
-    event.who = row.get(2)?;
-    event.what = row.get(3)?;
-    event.job = read_optional_u64(row, 4)?;
-    event.host = row.get(5)?;
-    event.detail = row.get(6)?;
-    Ok(event)
+pub(super) fn read_event(row: &SqlRow) -> Result<Event> {
+    Ok(Event {
+        id: read_u64(row, 0)?,
+        at: Time(read_u64(row, 1)?),
+        who: row.get(2)?,
+        what: row.get(3)?,
+        job: read_optional_u64(row, 4)?,
+        host: row.get(5)?,
+        detail: row.get(6)?,
+    })
 }
 
 /// Converts a number to the signed type that the database stores, saturating at its maximum.
@@ -329,11 +321,6 @@ fn read_optional_time(row: &SqlRow, column: usize) -> Result<Option<Time>> {
 
 pub(super) fn to_json(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("maps of texts are JSON")
-}
-
-/// Returns the name of a state or kind, as the API writes it.
-fn serialized_name(value: &impl Serialize) -> String {
-    to_json(value).trim_matches('"').to_owned()
 }
 
 /// Reads a text column into a type that is serialised as a string, such as a state.

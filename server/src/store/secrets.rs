@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use control::model::options::JobOptions;
+use control::model::job::NewJob;
 use control::model::secret::{Secret, SecretObstacle, SecretReferences, covers};
 use control::model::time::Time;
 use serde::Serialize;
@@ -43,18 +43,18 @@ impl SecretChange {
 
 /// Returns why a job could not get the secrets to which it refers, or `None` if it could. `stage_clusters` has the
 /// clusters of each stage's hosts.
-pub(crate) fn obstacle(
-    options: &JobOptions,
-    stage_clusters: &[BTreeSet<String>],
-    secrets: &[SecretRow],
-) -> Option<String> {
-    stage_clusters.iter().enumerate().find_map(|(index, clusters)| {
-        let references = &options.stage(index).host.secrets;
-        let detail = clusters
-            .iter()
-            .find_map(|cluster| obstacle_in_cluster(references, cluster, secrets))?;
-        Some(format!("stage {}: {detail}", index + 1))
-    })
+pub(crate) fn obstacle(job: &NewJob, stage_clusters: &[BTreeSet<String>], secrets: &[SecretRow]) -> Option<String> {
+    job.stage
+        .iter()
+        .zip(stage_clusters)
+        .enumerate()
+        .find_map(|(index, (stage, clusters))| {
+            let references = &stage.options.secrets;
+            let detail = clusters
+                .iter()
+                .find_map(|cluster| obstacle_in_cluster(references, cluster, secrets))?;
+            Some(format!("stage {}: {detail}", index + 1))
+        })
 }
 
 /// Returns why the hosts of a cluster could not get the secrets of these references, or `None` if they could.

@@ -11,7 +11,7 @@ use control::services::stack::Stack;
 use control::services::{Operation, Service, Version};
 
 use super::Store;
-use super::database::{Database, Result, StoreError, params};
+use super::database::{Database, Result, params};
 use super::rows::{read_json, sql_int, to_json, upsert};
 
 /// A change to the tables of stacks and services.
@@ -66,7 +66,6 @@ pub(super) fn write(database: &Database, change: &ServiceTableChange) -> Result<
             "DELETE FROM service WHERE cluster = ?1 AND name = ?2",
             params![cluster, name],
         ),
-        ServiceTableChange::Fleet(other) => Err(StoreError::Other(format!("there is no table for {other:?}"))),
     }
 }
 

@@ -9,7 +9,7 @@
 
 use control::engine::SavedJob;
 use control::fleet::rolled_back::is_withdrawn;
-use control::fleet::{Change, Event, HostComponent};
+use control::fleet::{Change, HostComponent};
 use control::model::action::Action;
 use control::model::job::JobId;
 use control::model::patch;
@@ -17,10 +17,10 @@ use control::model::step::Step;
 use control::model::time::Time;
 use control::model::update::{SavedUpdate, State, Update};
 
-use super::Store;
 use super::accounts::{cluster_of_host, sees_all, sees_host};
 use super::database::{Database, Result, SqlRow, StoreError, params};
-use super::rows::{EVENT_COLUMNS, read_json, read_u64, sql_int, to_json, upsert};
+use super::rows::{read_json, read_u64, sql_int, to_json, upsert, write_event};
+use super::{Store, batches};
 
 /// The query parameters that select the updates of a list.
 #[derive(Debug, Default, serde::Deserialize)]
@@ -81,14 +81,8 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             "DELETE FROM component WHERE host = ?1 AND name = ?2",
             params![host, name],
         ),
-        Change::Event(Event { id, at, who, what, job, host, detail, .. }) => upsert(
-            database,
-            "event",
-            1,
-            EVENT_COLUMNS,
-            params![sql_int(*id), sql_int(at.0), who, what, job.map(sql_int), host, detail],
-        ),
-        other => Err(StoreError::Other(format!("there is no table for {other:?}"))),
+        Change::Event(row) => write_event(database, row),
+        Change::Batch(change) => batches::write(database, change),
     }
 }
 
@@ -141,10 +135,10 @@ impl Store {
 
     /// Like [`update_of_job`](Self::update_of_job), but takes only the job's number and its first action.
     pub(crate) fn update_of_action(&self, id: JobId, action: Option<&Action>) -> Result<Option<Update>> {
-        let (name, ticket, earliest) = match action.and_then(|action| action.view().into_step()) {
-            Some(Step::Prepare(ticket, release)) => (release.name, ticket, id),
+        let (name, ticket, earliest) = match action.and_then(Action::step) {
+            Some(Step::Prepare(ticket, release)) => (&release.name, ticket, id),
             Some(Step::Restore(target) | Step::CheckRestore(target) | Step::Reboot(target)) => {
-                (target.name, target.ticket, 0)
+                (&target.name, &target.ticket, 0)
             }
             _ => return Ok(None),
         };
@@ -156,7 +150,7 @@ impl Store {
         Ok(updates
             .into_iter()
             .flatten()
-            .find(|update: &Update| update.ticket == ticket))
+            .find(|update: &Update| update.ticket == *ticket))
     }
 
     /// Returns whether an update that has ended may still be rolled back on some host.

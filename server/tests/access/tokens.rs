@@ -43,9 +43,7 @@ async fn a_token_has_a_name_and_a_last_use_and_can_end_itself() {
     }
     assert_eq!(admin.get("/api/whoami").await["token"]["purpose"], "login");
 
-    // Release 0.1.1 cannot parse the event of a login, so it appears only on request.
-    assert!(!admin.get("/api/events").await.to_string().contains("login.succeeded"));
-    let first = admin.get("/api/events?kinds=all").await[0].clone();
+    let first = admin.get("/api/events").await[0].clone();
     assert_eq!(
         ["who", "what", "detail"].map(|key| first[key].clone()),
         ["admin", "login.succeeded", "from 127.0.0.1"]

@@ -1,4 +1,4 @@
-//! Tests backups of a running server, and restoring them. When the tests run under `.ci/postgres`, a backup of
+//! Tests backups of a running server, and restoring them. When the tests run under `checks/lib/postgres`, a backup of
 //! PostgreSQL is restored into both SQLite and PostgreSQL.
 //!
 //! An *order* is a task as a host gets it, with a number. A mock agent opens a session with the highest number that it

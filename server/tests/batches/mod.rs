@@ -222,12 +222,11 @@ async fn accounts_have_only_the_batches_of_their_clusters() {
         );
     }
 
-    let events = field_values(&vera.get("/api/events?kinds=all").await, "what");
+    let events = field_values(&vera.get("/api/events").await, "what");
     assert_eq!(
         events,
         json!(["host.enrolled", "batch.started", "batch.cancelled", "batch.ended"])
     );
-    assert!(!admin.get("/api/events").await.to_string().contains("batch."));
 
     server.end().await;
 }

@@ -4,30 +4,30 @@
 //! `InboxServer` is a running server with the hosts h1 and d1, and the account `ci`, which sees only h1. An *order* is
 //! a task as a host gets it, and `succeed` takes its number and the length of its log.
 
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::routing::post;
 use axum::{Json, Router};
 use serde_json::{Value, json};
-use server::{Model, Options};
+use server::{Config, Model};
 use tokio::net::TcpListener;
 
 use super::{InboxServer, job};
-use crate::support::ApiClient;
+use crate::support::{ApiClient, config};
 
-/// Returns the options of a server that uses the model at `url`, with the API key `the-key`.
-fn model_options(url: String) -> Options {
-    let mut options = Options::default();
-    options.llm = Some(Model::new(url, "m".to_owned(), Some("the-key".to_owned())));
-    options
+/// Returns the settings of a server that uses the model at `url`, with the API key `the-key`.
+fn model_config(data: &Path, url: String) -> Config {
+    let llm = Some(Model::new(url, "m".to_owned(), Some("the-key".to_owned())));
+    Config { llm, ..config(data) }
 }
 
 /// Starts a mock model that proposes a job on the host named by the last word of the question. The word `quota` gets an
 /// error response instead, and `malformed` an invalid job.
 ///
-/// Returns the options for a server that uses this model, and the list in which the model records its requests.
-async fn start_model() -> (Options, Arc<Mutex<Vec<Value>>>) {
+/// Returns the model's URL, and the list in which the model records its requests.
+async fn start_model() -> (String, Arc<Mutex<Vec<Value>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let requests = Arc::<Mutex<Vec<Value>>>::default();
     let url = format!("http://{}/v1/", listener.local_addr().unwrap());
@@ -60,7 +60,7 @@ async fn start_model() -> (Options, Arc<Mutex<Vec<Value>>>) {
     };
 
     tokio::spawn(axum::serve(listener, Router::new().route("/v1/chat/completions", post(complete))).into_future());
-    (model_options(url), requests)
+    (url, requests)
 }
 
 /// Asks the adviser. `query` is the URL's query with its `?`, or is empty.
@@ -73,8 +73,8 @@ async fn ask(client: &ApiClient, query: &str, question: Value) -> (u16, Value) {
 #[tokio::test]
 async fn the_model_sees_what_the_asker_sees_and_starts_nothing() {
     let data = tempfile::tempdir().unwrap();
-    let (options, requests) = start_model().await;
-    let site = InboxServer::new(data.path(), options).await;
+    let (url, requests) = start_model().await;
+    let site = InboxServer::new(model_config(data.path(), url)).await;
     let ci = site.admin.log_in("ci", "password of ci").await;
     let last_order = 0;
     let open_orders = [];
@@ -136,7 +136,7 @@ async fn the_model_sees_what_the_asker_sees_and_starts_nothing() {
 #[tokio::test]
 async fn a_missing_model_is_told_from_one_that_is_down() {
     let data = tempfile::tempdir().unwrap();
-    let site = InboxServer::new(data.path(), Options::default()).await;
+    let site = InboxServer::new(config(data.path())).await;
 
     assert_eq!(ask(&site.admin, "", json!({ "question": "?" })).await.0, 501);
 
@@ -144,7 +144,7 @@ async fn a_missing_model_is_told_from_one_that_is_down() {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let url = format!("http://{}/v1", socket.local_addr().unwrap());
-    let site = site.restart(data.path(), model_options(url), || ()).await;
+    let site = site.restart(model_config(data.path(), url), || ()).await;
     assert_eq!(ask(&site.admin, "", json!({ "question": "?" })).await.0, 502);
 
     site.server.end().await;
@@ -183,7 +183,7 @@ async fn start_echo_model() -> String {
 async fn options_suit_servers_without_schemas_and_azure() {
     let data = tempfile::tempdir().unwrap();
     let address = start_echo_model().await;
-    let mut site = InboxServer::new(data.path(), model_options(format!("{address}/v1"))).await;
+    let mut site = InboxServer::new(model_config(data.path(), format!("{address}/v1"))).await;
 
     let (status, problem) = ask(&site.admin, "", json!({ "question": "?" })).await;
     let detail = problem["detail"].as_str().unwrap();
@@ -211,7 +211,7 @@ async fn options_suit_servers_without_schemas_and_azure() {
         ),
     ] {
         site = site
-            .restart(data.path(), model_options(format!("{address}{url}")), || ())
+            .restart(model_config(data.path(), format!("{address}{url}")), || ())
             .await;
         let advice = ask(&site.admin, "", json!({ "question": "?" })).await;
         assert_eq!(advice, (200, json!({ "answer": sent, "job": job("h1") })));

@@ -12,16 +12,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use server::{Options, Source};
+use server::{Config, Source};
 use test_support::until_async;
 
 use super::{InboxServer, job, until_found};
+use crate::support::config;
 
-/// Returns the options of a server that takes jobs from `folder`, and runs them as the account `ci`.
-fn drop_options(folder: &Path) -> Options {
-    let mut options = Options::default();
-    options.drop = Some(Source::new(folder.display().to_string(), "ci".to_owned()));
-    options
+/// Returns the settings of a server that takes jobs from `folder`, and runs them as the account `ci`.
+fn drop_config(data: &Path, folder: &Path) -> Config {
+    let drop = Some(Source::new(folder.display().to_string(), "ci".to_owned()));
+    Config { drop, ..config(data) }
 }
 
 /// Writes the marker which says that the job `name` is completely uploaded.
@@ -50,7 +50,7 @@ async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
     let folder = tempfile::tempdir().unwrap();
     let data = data.path();
     let folder = folder.path();
-    let site = InboxServer::new(data, drop_options(folder)).await;
+    let site = InboxServer::new(drop_config(data, folder)).await;
     let mut session = site.h1.open_session(0, &[]).await.unwrap();
 
     fs::write(folder.join("in/unmarked.json"), job("h1").to_string()).unwrap();
@@ -61,7 +61,7 @@ async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
 
     // A crash after moving the job, but before deleting its marker, would leave this marker.
     let site = site
-        .restart(data, drop_options(folder), || mark_ready(folder, "a"))
+        .restart(drop_config(data, folder), || mark_ready(folder, "a"))
         .await;
     let session = site.h1.open_session(order, &[order]).await.unwrap();
     until_async("the marker to go", async || !folder.join("in/a.ready").exists()).await;
@@ -89,7 +89,7 @@ async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
 
     // A marker without a job gets a refusal as its result. The job's real result is kept, under another name.
     let site = site
-        .restart(data, drop_options(folder), || mark_ready(folder, "a"))
+        .restart(drop_config(data, folder), || mark_ready(folder, "a"))
         .await;
     until_async("the repeated marker to go", async || {
         !folder.join("in/a.ready").exists()
@@ -126,7 +126,7 @@ async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
     // The pause makes the marker clearly older than the server's first start.
     tokio::time::sleep(Duration::from_millis(50)).await;
 
-    let site = InboxServer::new(data, drop_options(folder)).await;
+    let site = InboxServer::new(drop_config(data, folder)).await;
     let mut session = site.h1.open_session(0, &[]).await.unwrap();
 
     let target = folder.join("target.json");
@@ -180,7 +180,7 @@ async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
     // Of the eight refusals, `early` and `alone` cause no event.
     assert_eq!(
         (refusals("/api/events").await, refusals("/api/events?kinds=all").await),
-        (0, 6)
+        (6, 6)
     );
     site.server.end().await;
 }
@@ -191,7 +191,7 @@ async fn the_output_folder_of_another_program_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     fs::create_dir_all(folder.path().join("out/site.json")).unwrap();
 
-    let started = server::Server::start_with(crate::support::config(data.path()), drop_options(folder.path())).await;
+    let started = server::Server::start(drop_config(data.path(), folder.path())).await;
     assert!(started.is_err_and(|error| error.to_string().contains("could replace the files")));
 }
 
@@ -199,7 +199,7 @@ async fn the_output_folder_of_another_program_is_refused() {
 async fn a_folder_that_is_gone_shows_in_the_health() {
     let data = tempfile::tempdir().unwrap();
     let folder = tempfile::tempdir().unwrap();
-    let site = InboxServer::new(data.path(), drop_options(folder.path())).await;
+    let site = InboxServer::new(drop_config(data.path(), folder.path())).await;
     let incoming = folder.path().join("in");
     site.until_source_is("drop", "healthy").await;
 

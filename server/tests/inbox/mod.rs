@@ -12,10 +12,9 @@ mod kafka;
 mod redis;
 
 use std::fmt::Debug;
-use std::path::Path;
 
 use serde_json::{Value, json};
-use server::{Options, Server, Source};
+use server::{Config, Server, Source};
 use test_support::until_seen_async;
 
 use crate::support::{ApiClient, MockAgent, config};
@@ -31,9 +30,10 @@ struct InboxServer {
 
 #[allow(dead_code, reason = "each feature uses a part")]
 impl InboxServer {
-    async fn new(data: &Path, options: Options) -> Self {
-        let server = Server::start_with(config(data), options).await.unwrap();
-        let admin = ApiClient::log_in_as_admin(&server, data).await;
+    async fn new(config: Config) -> Self {
+        let data = config.data.clone();
+        let server = Server::start(config).await.unwrap();
+        let admin = ApiClient::log_in_as_admin(&server, &data).await;
 
         let h1 = MockAgent::new(admin.join_token(json!({ "cluster": "web" })).await, "h1");
         h1.enrol().await.unwrap();
@@ -48,12 +48,12 @@ impl InboxServer {
         Self { server, admin, h1 }
     }
 
-    /// Stops the server, calls `meanwhile`, and starts the server again with `options`.
-    async fn restart(mut self, data: &Path, options: Options, meanwhile: impl FnOnce()) -> Self {
+    /// Stops the server, calls `meanwhile`, and starts the server again with `config`.
+    async fn restart(mut self, config: Config, meanwhile: impl FnOnce()) -> Self {
         self.server.end().await;
         meanwhile();
 
-        self.server = Server::start_with(config(data), options).await.unwrap();
+        self.server = Server::start(config).await.unwrap();
         // The new server listens on other ports.
         self.admin.http = self.server.http();
         self.h1.token.server = self.server.agents().to_owned();
@@ -101,14 +101,11 @@ async fn until_found<T: Debug>(what: &str, mut find: impl FnMut() -> Option<T>) 
 #[tokio::test]
 async fn a_wrong_setting_is_named_without_its_password() {
     let data = tempfile::tempdir().unwrap();
-    let mut options = Options::default();
+    let mut config = config(data.path());
     // The second argument is the account whose rights the source's jobs have.
-    options.kafka = Some(Source::new("kafka://ci:secret@b1:0".to_owned(), "ci".to_owned()));
-    assert!(!format!("{options:?}").contains("secret"));
+    config.kafka = Some(Source::new("kafka://ci:secret@b1:0".to_owned(), "ci".to_owned()));
+    assert!(!format!("{config:?}").contains("secret"));
 
-    let error = Server::start_with(config(data.path()), options)
-        .await
-        .unwrap_err()
-        .to_string();
+    let error = Server::start(config).await.unwrap_err().to_string();
     assert!(error.contains("--kafka") && !error.contains("secret"), "{error}");
 }

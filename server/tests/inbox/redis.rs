@@ -1,14 +1,15 @@
 //! Tests Redis as a source of jobs, against a small mock that implements only the commands that the server sends.
-//! `.ci/services/redis.sh` tests with real Redis servers.
+//! `.ci/long integrations/redis` tests with real Redis servers.
 //!
 //! The server reads jobs from the stream `hearsay:tasks`, and answers in the stream `hearsay:status`. `InboxServer` is
 //! a running server with the hosts h1 and d1, and an *order* is a task as a host gets it.
 
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
-use server::{Options, Source};
+use server::{Config, Source};
 use test_support::until_seen_async;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -57,12 +58,12 @@ async fn read_command(stream: &mut BufReader<TcpStream>) -> Option<Vec<String>> 
 }
 
 impl MockRedis {
-    /// Starts listening, and returns the options of a server that uses this mock.
-    async fn start(&self) -> Options {
+    /// Starts listening, and returns the settings of a server that uses this mock.
+    async fn start(&self, data: &Path) -> Config {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let redis = self.clone();
-        let mut options = Options::default();
-        options.redis = Some(Source::new(
+        let mut config = crate::support::config(data);
+        config.redis = Some(Source::new(
             format!("redis://{}", listener.local_addr().unwrap()),
             "ci".to_owned(),
         ));
@@ -73,7 +74,7 @@ impl MockRedis {
             }
         });
 
-        options
+        config
     }
 
     /// Serves one connection. The result is always `None`, and only allows `?` to end the connection.
@@ -177,8 +178,8 @@ impl MockRedis {
 async fn messages_are_answered_and_a_restart_reads_on() {
     let data = tempfile::tempdir().unwrap();
     let redis = MockRedis::default();
-    let options = redis.start().await;
-    let site = InboxServer::new(data.path(), options.clone()).await;
+    let config = redis.start(data.path()).await;
+    let site = InboxServer::new(config.clone()).await;
     let last_order = 0;
     // The host has never accepted an order, and so has no open ones.
     let mut session = site.h1.open_session(last_order, &[]).await.unwrap();
@@ -224,9 +225,7 @@ async fn messages_are_answered_and_a_restart_reads_on() {
     assert!(written.contains("hearsay:host:h1") && !written.contains(":d1") && !written.contains("host\\\":\\\"d1"));
 
     // The closure runs while the server is down.
-    let site = site
-        .restart(data.path(), options, || redis.0.lock().unwrap().commands.clear())
-        .await;
+    let site = site.restart(config, || redis.0.lock().unwrap().commands.clear()).await;
     let first_read = until_found("a read", || redis.sent_commands("XREAD").into_iter().next()).await;
     assert_eq!(first_read.last(), Some(&last));
     assert_eq!(site.job_count().await, 1);
@@ -238,7 +237,7 @@ async fn messages_are_answered_and_a_restart_reads_on() {
 async fn a_message_waits_while_the_server_cannot_save() {
     let data = tempfile::tempdir().unwrap();
     let redis = MockRedis::default();
-    let site = InboxServer::new(data.path(), redis.start().await).await;
+    let site = InboxServer::new(redis.start(data.path()).await).await;
 
     let blocked = block_writes(data.path());
     redis.add_job(0, "k", job("h1"));
@@ -255,8 +254,8 @@ async fn a_message_waits_while_the_server_cannot_save() {
 async fn trimmed_entries_and_refused_writes_show_in_the_health() {
     let data = tempfile::tempdir().unwrap();
     let redis = MockRedis::default();
-    let options = redis.start().await;
-    let site = InboxServer::new(data.path(), options.clone()).await;
+    let config = redis.start(data.path()).await;
+    let site = InboxServer::new(config.clone()).await;
 
     redis.add_job(0, "a", job("h1"));
     redis.until_status("a", "job.submitted").await;
@@ -271,7 +270,7 @@ async fn trimmed_entries_and_refused_writes_show_in_the_health() {
         state.trimmed = 3;
         state.is_full = true;
     };
-    let site = site.restart(data.path(), options, overflow).await;
+    let site = site.restart(config, overflow).await;
 
     until_seen_async("the second job", async || site.job_count().await, |&jobs| jobs == 2).await;
     let failing = site.until_source_is("redis", "failing").await;

@@ -6,6 +6,7 @@
 mod answers;
 mod fields;
 mod release_0_1_3;
+mod release_0_1_4;
 mod schema_6;
 mod schemas;
 #[path = "../../../released/times.rs"]
@@ -21,7 +22,7 @@ use server::Server;
 
 use self::answers::RELEASE_0_1_2;
 use self::times::Shift;
-use crate::support::{ApiClient, sqlite_config};
+use crate::support::{ApiClient, MockAgent, sqlite_config};
 
 const SAMPLE_FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/5318529/server");
 
@@ -142,7 +143,7 @@ async fn the_data_of_5318529_opens_whole() {
             .await;
         assert_eq!(log, (200, text.to_owned()), "job {job} on {host}");
     }
-    assert_eq!(client.submit_command(&["true"]).await, 4, "job numbers continue");
+    assert_eq!(submit_beside_old_hosts(&client).await, 4, "job numbers continue");
 
     assert!(
         data.path().join("hearsay.db.1").exists(),
@@ -405,4 +406,29 @@ async fn assert_sample_jobs(client: &ApiClient) {
             tasks
         );
     }
+}
+
+/// Asserts that the hosts of a sample before release 0.1.4 get no work. Then submits a job for a new host, and returns
+/// its number.
+async fn submit_beside_old_hosts(client: &ApiClient) -> u64 {
+    let submit = async |on: &str| {
+        let job = json!({ "stage": [{ "on": on, "exec": { "command": ["true"] } }] });
+        client.send("POST", "/api/jobs", &[], &job).await
+    };
+
+    let (status, problem) = submit("h1").await;
+    assert_eq!(status, 409, "{problem}");
+    assert!(
+        problem["detail"]
+            .as_str()
+            .unwrap()
+            .starts_with("the agent of h1 is older than 0.1.4"),
+        "{problem}"
+    );
+
+    let token = client.join_token(json!({ "cluster": "default" })).await;
+    MockAgent::new(token, "new").enrol().await.unwrap();
+    let (status, job) = submit("new").await;
+    assert_eq!(status, 202, "{job}");
+    job["id"].as_u64().unwrap()
 }

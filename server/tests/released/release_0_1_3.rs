@@ -75,7 +75,11 @@ async fn assert_opens_whole(data: &Path, shift: Shift, deliveries: &mut Unbounde
         "job 2 stays erased"
     );
     assert_failure_of_job_14(&timeout(TIMEOUT, deliveries.recv()).await.unwrap().unwrap());
-    assert_eq!(client.submit_command(&["true"]).await, 15, "job numbers continue");
+    assert_eq!(
+        super::submit_beside_old_hosts(&client).await,
+        15,
+        "job numbers continue"
+    );
 
     server.end().await;
     // A later delivery, such as one about the absent hosts, must not count for the next server.
@@ -99,7 +103,7 @@ fn stored_responses(shift: Shift) -> Value {
 }
 
 /// Does to a database what [`Shift::apply`] does to a dump.
-fn move_times_in_database(file: &Path, shift: Shift) {
+pub(super) fn move_times_in_database(file: &Path, shift: Shift) {
     let mut database = Connection::open(file).unwrap();
     let transaction = database.transaction().unwrap();
 
@@ -129,7 +133,7 @@ fn read_pairs<T: rusqlite::types::FromSql>(database: &Connection, select: &str) 
 }
 
 /// Returns the route and the content of each file `logs/JOB/STAGE/HOST.0`. The 0 is the file's offset in the log.
-fn read_logs(data: &Path) -> Vec<(String, String)> {
+pub(super) fn read_logs(data: &Path) -> Vec<(String, String)> {
     let entries = |folder: &Path| -> Vec<PathBuf> {
         fs::read_dir(folder)
             .unwrap()

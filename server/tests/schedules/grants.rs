@@ -161,6 +161,8 @@ async fn a_grantee_gets_nothing_else_from_any_route() {
     let expected = [
         "GET /api/accounts",
         "PATCH /api/accounts/desk",
+        // These are the events about the runs of its schedule.
+        "GET /api/events",
         "GET /api/jobs",
         "GET /api/jobs/3",
         "GET /api/jobs/3/log",
@@ -182,6 +184,10 @@ async fn a_grantee_gets_nothing_else_from_any_route() {
     let events_after = world.admin.get("/api/events?kinds=all&limit=1000").await;
     let is_new = |event: &&Value| !events_before.as_array().unwrap().contains(event);
     for event in events_after.as_array().unwrap().iter().filter(is_new) {
+        // The test's hosts are not connected, which the server reports if the requests take more than a minute.
+        if event["what"] == "host.lost" {
+            continue;
+        }
         assert_eq!(
             (&event["who"], &event["what"]),
             (&json!("desk"), &json!("account.changed")),

@@ -13,7 +13,7 @@ use std::process::Command;
 
 use control::session::{Order, ToHost};
 use serde_json::{Value, json};
-use server::{Options, Server};
+use server::{Config, Server};
 
 use crate::support::{AgentSession, ApiClient, MockAgent, config, database, sqlite_config, start_server};
 
@@ -221,9 +221,8 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
         "{error}"
     );
 
-    let mut options = Options::default();
-    options.erase_unreadable = true;
-    let server = Server::start_with(config(data.path()), options).await.unwrap();
+    let erasing = Config { erase_unreadable: true, ..config(data.path()) };
+    let server = Server::start(erasing).await.unwrap();
     let client = ApiClient { http: server.http(), ..client };
 
     assert_eq!(client.get("/api/jobs").await.as_array().unwrap().len(), 1);

@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use server::{Options, Server};
+use server::{Config, Server};
 
 use super::{connect_host, database_contents, next_order, status_and_detail, submit_with_key};
 use crate::access::TwoClusterServer;
@@ -268,9 +268,8 @@ async fn a_secret_without_its_key_is_named_and_can_be_set_again_or_erased() {
     set_value(&client, "second-value").await;
     server.end().await;
 
-    let mut options = Options::default();
-    options.erase_unreadable = true;
-    let server = Server::start_with(config(data.path()), options).await.unwrap();
+    let erasing = Config { erase_unreadable: true, ..config(data.path()) };
+    let server = Server::start(erasing).await.unwrap();
     let client = ApiClient { http: server.http(), ..client };
 
     assert_eq!(client.get("/api/secrets").await.as_array().unwrap().len(), 1);

@@ -86,10 +86,7 @@ async fn a_service_outlasts_the_server_and_keeps_its_artifacts() {
 
     let (_, metrics) = client.send_for_text("GET", "/metrics", &[], &Value::Null).await;
     assert!(metrics.contains(r#"_member_healthy{cluster="web",service="cache",role="primary",host="h1"} 0"#));
-    assert!(
-        !client.get("/api/events").await.to_string().contains("service.ended"),
-        "old clients cannot parse it"
-    );
+    assert!(client.get("/api/events").await.to_string().contains("service.ended"));
 
     server.end().await;
 

@@ -1,4 +1,4 @@
-//! Chooses the database of a test. By default it is an SQLite file. Under `.ci/postgres`, which sets
+//! Chooses the database of a test. By default it is an SQLite file. Under `checks/lib/postgres`, which sets
 //! `HEARSAY_TEST_DATABASE`, each data folder gets its own database on that PostgreSQL server.
 
 use std::path::Path;

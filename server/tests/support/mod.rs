@@ -23,8 +23,8 @@ use tokio::time::timeout;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic::{Request, Status, Streaming};
 
-/// Returns the configuration of a server on free loopback ports. It uses PostgreSQL under `.ci/postgres`, and SQLite
-/// otherwise.
+/// Returns the configuration of a server on free loopback ports. It uses PostgreSQL under `checks/lib/postgres`, and
+/// SQLite otherwise.
 pub(crate) fn config(data: &Path) -> Config {
     Config {
         database: database::url(data),
@@ -32,7 +32,7 @@ pub(crate) fn config(data: &Path) -> Config {
     }
 }
 
-/// Returns the configuration of a server that uses SQLite even under `.ci/postgres`.
+/// Returns the configuration of a server that uses SQLite even under `checks/lib/postgres`.
 pub(crate) fn sqlite_config(data: &Path) -> Config {
     let free_port = SocketAddr::from(([127, 0, 0, 1], 0));
     Config {
@@ -44,6 +44,14 @@ pub(crate) fn sqlite_config(data: &Path) -> Config {
         certificate: None,
         join: Vec::new(),
         keyring: None,
+        advertise: None,
+        plain_http: false,
+        drop: None,
+        kafka: None,
+        redis: None,
+        inbox_max_age: None,
+        llm: None,
+        erase_unreadable: false,
     }
 }
 

@@ -317,10 +317,7 @@ async fn the_audit_has_wrong_passwords_and_labels() {
         json!([])
     );
     assert_eq!(client.get("/api/events?kinds=all&since=1h").await, events);
-    assert!(
-        !client.get("/api/events").await.to_string().contains("login.failed"),
-        "old clients cannot parse it"
-    );
+    assert_eq!(client.get("/api/events").await, events);
 
     server.end().await;
 }

@@ -11,7 +11,7 @@ use crate::plot::{Figure, PlotError};
 use crate::report::format::ms;
 use crate::report::overview::range_cell;
 use crate::report::sheet::{Cell, Sheet, SheetBuilder};
-use crate::result::StudySupplement;
+use crate::study::Study;
 
 /// The reason why small clusters cannot show what the growing fan-out gains.
 const SAME_UP_TO_64: &str = "Up to 64 nodes the growing fan-out is 2, so it differs from a constant 2 only beyond one \
@@ -49,7 +49,7 @@ pub(in crate::report) fn summary(simulated: &[SimulatedFanout]) -> Option<String
 /// Draws the times of the result's first setting and of the simulated fan-outs against N.
 pub(in crate::report) fn figure(
     simulated: &[SimulatedFanout],
-    supplement: &StudySupplement,
+    study: &Study,
     backend: Backend,
 ) -> Result<Figure, PlotError> {
     let mut sizes: Vec<u32> = Vec::new();
@@ -59,7 +59,7 @@ pub(in crate::report) fn figure(
         interval,
     };
 
-    let first_setting = supplement.groups.iter().filter(|group| group.setting == 0);
+    let first_setting = study.groups.iter().filter(|group| group.setting == 0);
     let measured = first_setting.filter_map(|group| Some(point(group.key.size, Estimate::mean_of(&group.clusters)?)));
     let measured_name = match backend {
         Backend::Sim => "this run",

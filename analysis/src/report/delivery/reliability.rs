@@ -7,7 +7,7 @@ use crate::report::format::{share, share_range};
 use crate::report::overview::{add_quantity_figures, group_sheet};
 use crate::report::page::ReportPage;
 use crate::report::sheet::Cell;
-use crate::result::StudySupplement;
+use crate::study::Study;
 
 /// The two measures of reliability.
 pub(in crate::report) const QUANTITIES: [Quantity<'static>; 2] = [Quantity::NodesReached, Quantity::CompleteEvents];
@@ -18,20 +18,20 @@ const EXPLANATION: &str = "An event is complete if it reached every node that st
     includes Student's interval over the clusters. With fewer, they do not show how much clusters differ.";
 
 /// Adds the section, unless every event is complete and the plan neither sweeps a key nor cites a reliability.
-pub(in crate::report) fn add_section(supplement: &StudySupplement, page: &mut ReportPage) -> Result<(), PlotError> {
-    let extensions = &supplement.extras.plan.extensions;
-    let is_cited = extensions
+pub(in crate::report) fn add_section(study: &Study, page: &mut ReportPage) -> Result<(), PlotError> {
+    let plan = study.experiment.plan();
+    let is_cited = plan
         .published
         .iter()
         .filter_map(Quantity::of_published)
         .any(Quantity::is_share);
-    let is_of_interest = supplement.has_unfinished_events() || extensions.sweep.is_some() || is_cited;
-    if !is_of_interest || supplement.groups.is_empty() {
+    let is_of_interest = study.has_unfinished_events() || plan.swept_key.is_some() || is_cited;
+    if !is_of_interest || study.groups.is_empty() {
         return Ok(());
     }
 
     page.add_heading(2, "Reliability");
-    add_quantity_figures(supplement, &QUANTITIES, page)?;
+    add_quantity_figures(study, &QUANTITIES, page)?;
 
     let value_cell = |group: &Observations, quantity| {
         Cell::maybe(group.estimate(quantity), |estimate| {
@@ -45,7 +45,7 @@ pub(in crate::report) fn add_section(supplement: &StudySupplement, page: &mut Re
         })
     };
 
-    let sheet = group_sheet(supplement, |group| group.event_count() > 0)
+    let sheet = group_sheet(study, |group| group.event_count() > 0)
         .add("nodes reached", "reached_percent", |group| {
             value_cell(group, Quantity::NodesReached)
         })

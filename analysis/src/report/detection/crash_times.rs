@@ -5,7 +5,7 @@ use crate::plot::PlotError;
 use crate::report::overview::{add_quantity_figures, group_sheet, range_cell};
 use crate::report::page::ReportPage;
 use crate::report::sheet::Cell;
-use crate::result::StudySupplement;
+use crate::study::Study;
 
 const EXPLANATION: &str = "Mean time from a crash until any node suspected the crashed node, until any node declared \
     it dead, and until all survivors had done so. With 3 clusters or more, the interval is Student's over the \
@@ -15,16 +15,16 @@ const UNDETECTED_NOTE: &str = " A mean leaves out the crashes that did not get t
     then too low: see the counts beside it.";
 
 /// Adds the figures and the table, if any node crashed.
-pub(super) fn add(supplement: &StudySupplement, page: &mut ReportPage) -> Result<(), PlotError> {
-    add_quantity_figures(supplement, &DetectionStage::ALL.map(Quantity::Detection), page)?;
+pub(super) fn add(study: &Study, page: &mut ReportPage) -> Result<(), PlotError> {
+    add_quantity_figures(study, &DetectionStage::ALL.map(Quantity::Detection), page)?;
 
-    let mut columns = group_sheet(supplement, |group| group.crash_count() > 0)
+    let mut columns = group_sheet(study, |group| group.crash_count() > 0)
         .add("clusters", "clusters", |group| Cell::integer(group.cluster_count()))
         .add("crashes", "crashes", |group| Cell::integer(group.crash_count()));
     let mut text = EXPLANATION.to_owned();
 
     let has_undetected = |stage| {
-        let mut groups = supplement.observations.iter();
+        let mut groups = study.observations.iter();
         groups.any(|group| group.detected_count(stage) < group.crash_count())
     };
     if DetectionStage::ALL.into_iter().any(has_undetected) {

@@ -1,6 +1,6 @@
 //! Sets the results of papers, which a plan states in its sections `[[published]]`, beside the measured values.
 
-use event_log::plan::{ExtendedPlan, Formula, PublishedResult};
+use event_log::plan::{Formula, Plan, PublishedResult};
 
 use crate::clusters::CLUSTERS_MIN;
 use crate::estimate::Estimate;
@@ -11,11 +11,11 @@ use crate::report::delivery::reliability;
 use crate::report::format::{precise, share, share_range};
 use crate::report::page::ReportPage;
 use crate::report::sheet::{Cell, Sheet, SheetBuilder};
-use crate::result::StudySupplement;
+use crate::study::Study;
 
 /// One published result, with the sizes and settings to which it applies.
 pub(in crate::report) struct PublishedComparison<'a> {
-    plan: &'a ExtendedPlan,
+    plan: &'a Plan,
     result: &'a PublishedResult,
     quantity: Quantity<'a>,
     rows: Vec<ComparedRow<'a>>,
@@ -37,15 +37,15 @@ impl ComparedRow<'_> {
 }
 
 /// Adds the figures of the published quantities, and then the verdict and the table of each published result.
-pub(in crate::report) fn add_section(supplement: &StudySupplement, page: &mut ReportPage) -> Result<(), PlotError> {
-    let comparisons = PublishedComparison::all(supplement);
+pub(in crate::report) fn add_section(study: &Study, page: &mut ReportPage) -> Result<(), PlotError> {
+    let comparisons = PublishedComparison::all(study);
 
     let mut quantities: Vec<Quantity<'_>> = comparisons.iter().map(|comparison| comparison.quantity).collect();
     // The two figures of reliability explain each other, so they stay together.
     if quantities.iter().any(|quantity| quantity.is_share()) {
         quantities.extend(reliability::QUANTITIES);
     }
-    super::add_quantity_figures(supplement, &quantities, page)?;
+    super::add_quantity_figures(study, &quantities, page)?;
 
     for comparison in &comparisons {
         page.add_text(&comparison.verdict());
@@ -56,13 +56,13 @@ pub(in crate::report) fn add_section(supplement: &StudySupplement, page: &mut Re
 
 impl<'a> PublishedComparison<'a> {
     /// Returns a comparison for each published result of the plan.
-    pub(in crate::report) fn all(supplement: &'a StudySupplement) -> Vec<Self> {
-        let published = supplement.extras.plan.extensions.published.iter();
-        published.filter_map(|result| Self::new(supplement, result)).collect()
+    pub(in crate::report) fn all(study: &'a Study) -> Vec<Self> {
+        let published = study.experiment.plan().published.iter();
+        published.filter_map(|result| Self::new(study, result)).collect()
     }
 
-    fn new(supplement: &'a StudySupplement, result: &'a PublishedResult) -> Option<Self> {
-        let plan = &supplement.extras.plan;
+    fn new(study: &'a Study, result: &'a PublishedResult) -> Option<Self> {
+        let plan = study.experiment.plan();
         let quantity = Quantity::of_published(result)?;
 
         let row = |observations: &'a Observations| {
@@ -74,7 +74,7 @@ impl<'a> PublishedComparison<'a> {
                 measured: observations.estimate(quantity),
             })
         };
-        let rows = supplement
+        let rows = study
             .observations
             .iter()
             .filter(|observations| result.applies_to(plan, &observations.key.setting))
@@ -126,7 +126,7 @@ impl<'a> PublishedComparison<'a> {
             .add("N", "size", |row| Cell::integer(row.observations.key.size as usize))
             .add("setting", "setting", |row| {
                 let setting = &row.observations.key.setting;
-                Cell::text(setting).shown_as(&label::setting(self.plan.as_released(), setting))
+                Cell::text(setting).shown_as(&label::setting(self.plan, setting))
             })
             .add("published", "published", |row| value_cell(row.published))
             .add("ours", "measured", |row| {
@@ -258,7 +258,7 @@ impl<'a> PublishedComparison<'a> {
         match (self.result.value, self.result.formula) {
             (Some(value), _) => self.format(value),
             (None, Some(Formula::FanoutThreshold)) => {
-                let swept_key = self.plan.extensions.sweep.as_deref().unwrap_or("fanout");
+                let swept_key = self.plan.swept_key.as_deref().unwrap_or("fanout");
                 format!("exp(−exp(−c)) with c = {swept_key} − ln N")
             }
             (None, _) => "a formula".to_owned(),

@@ -15,8 +15,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use benches::{address, datagram, drain, introduce, update};
+use gossip_core::raw::{Input, Setup};
 use gossip_core::wire::{Message, Sender};
-use gossip_core::{Config, Input, Instant, Node, Setup};
+use gossip_core::{Config, Instant, Node};
 
 /// The maximum number of exchanges after which the two nodes must agree.
 const EXCHANGES_MAX: u32 = 10;

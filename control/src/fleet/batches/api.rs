@@ -8,7 +8,6 @@ use crate::model::batch::{Batch, BatchId, Item, NewBatch, Progress};
 
 /// A request about a batch. The answer is [`Answer::Job`](crate::engine::Answer::Job) with the batch's number.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub enum Request {
     /// Starts a batch.
     Start(Box<Start>),
@@ -37,7 +36,6 @@ pub enum Request {
 
 /// A request to start a batch.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Start {
     /// Account that starts it.
     pub author: String,
@@ -62,7 +60,6 @@ impl Start {
 
 /// A batch as the database has it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SavedBatch {
     /// The batch.
     pub batch: Batch,
@@ -82,7 +79,6 @@ impl SavedBatch {
 
 /// A change of the database. Rows replace those with the same key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Change {
     /// Adds a batch, with its request's idempotency key and the hash of the request's body.
     Add(Box<SavedBatch>, Option<(String, String)>),
@@ -99,7 +95,6 @@ pub enum Change {
 /// The items that the fleet needs from the database, in order. The driver may supply any number of them, but must
 /// supply at least one if any exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Wanted {
     /// The batch.
     pub batch: BatchId,

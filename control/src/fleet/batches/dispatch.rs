@@ -198,18 +198,9 @@ impl Fleet {
         progress.state = State::Running;
         progress.reason = None;
 
-        let stage = job::Stage {
-            job: 0,
-            number: 0,
-            state: State::Pending,
-            action,
-            parallel: 0,
-            tolerate: 0,
-            wait: None,
-            timeout: row.timeout,
-        };
+        let stage = job::Stage { options, ..job::Stage::new(action, row.timeout) };
         let name = format!("batch {id} item {number}");
-        let job = self.engine.submit_item(now, &row.author, name, (stage, options), host);
+        let job = self.engine.submit_item(now, &row.author, name, stage, host);
 
         let item = Item {
             number,

@@ -25,7 +25,7 @@ use std::time::Duration;
 use super::Fleet;
 use crate::engine::{self, Effect};
 use crate::model::batch::{Batch, BatchId, Item, Progress};
-use crate::model::event::What;
+use crate::model::event;
 use crate::model::job::{JobId, State};
 use crate::model::time::Now;
 
@@ -238,9 +238,9 @@ impl Fleet {
                     self.batches.processors.remove(host);
                     self.batches.must_check_all_hosts = true;
                 }
-                engine::Change::Event(event) => match (event.what, &event.host) {
-                    (What::HostConnected | What::HostLabelled, _) => self.batches.must_check_all_hosts = true,
-                    (What::HostDisconnected, Some(host)) => {
+                engine::Change::Event(event) => match (event.what.as_str(), &event.host) {
+                    (event::HOST_CONNECTED | event::HOST_LABELLED, _) => self.batches.must_check_all_hosts = true,
+                    (event::HOST_DISCONNECTED, Some(host)) => {
                         self.batches.must_check_all_hosts = true;
                         self.set_absence_alarm(&host.clone());
                     }

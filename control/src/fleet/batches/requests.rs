@@ -65,8 +65,8 @@ impl Fleet {
             .map_err(|detail| invalid(format!("`on`: {detail}")))?;
         let rows = chosen.iter().filter_map(|host| self.engine.host_row(host));
         let hosts = rows.map(|row| (row.name.clone(), row.cluster.clone())).collect();
-        // This refuses an action or an option that the agent of one of the hosts does not implement.
-        self.engine.check_agents(&chosen, &new.action(), &new.options)?;
+        self.engine
+            .check_agents_for_action(&chosen, &new.action(), &new.options)?;
         self.engine
             .check_secrets(&chosen, &new.options)
             .map_err(|detail| refuse(Problem::Conflict, detail))?;
@@ -190,9 +190,13 @@ impl Fleet {
         let own_hosts = row
             .hosts
             .iter()
-            .filter(|(host, cluster)| is_still_enrolled((host.as_str(), cluster.as_str())));
+            .filter(|(host, cluster)| is_still_enrolled((host.as_str(), cluster.as_str())))
+            .map(|(host, _)| host);
+        // The work itself was checked when the batch started.
+        let local_work = None;
+        self.engine.check_agents(own_hosts.clone(), local_work)?;
         self.engine
-            .check_secrets(own_hosts.map(|(host, _)| host), &row.options)
+            .check_secrets(own_hosts, &row.options)
             .map_err(|detail| refuse(Problem::Conflict, detail))?;
         self.check_batch_limit()?;
 

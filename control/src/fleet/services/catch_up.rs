@@ -9,14 +9,14 @@
 //! A `Draft` is the service as it should be after an operation, and its `based_on` is the service before.
 //! A `ServiceKey` is the cluster and the name of a service.
 
-use super::secrets::options_with_secrets;
+use super::secrets::add_secrets;
 use super::stages::{Participants, verb_stage};
 use super::{Fleet, ServiceKey, Services, requests};
 use crate::engine::StageHosts;
 use crate::model::step::service::{ServiceStep, Verb};
 use crate::model::time::Now;
 use crate::services::draft::Draft;
-use crate::services::{Facts, Kind, Member, Operation, Service, Wanted};
+use crate::services::{Kind, Member, Operation, Service, Wanted};
 
 impl Services {
     /// Records that a member has caught up, if `step` redirected a member that was behind or removed a departed one.
@@ -58,14 +58,14 @@ impl Fleet {
             let also_start = service.wanted == Wanted::Running;
             let is_selected =
                 |member: &Member, has_departed| member.host == host && (has_departed || !member.kept_down);
-            let stages = self.catch_up_stages(service, is_selected, also_start);
+            let mut stages = self.catch_up_stages(service, is_selected, also_start);
             if !stages.is_empty() && self.services.catch_ups_started.insert((host, key.clone())) {
                 let name = format!("service catch up {}", key.1);
                 let request_key = None;
                 let exclusive = true;
-                let options = options_with_secrets(&stages, &[&service.deployment]);
+                add_secrets(&mut stages, &[&service.deployment]);
                 self.engine
-                    .submit_steps_with(now, "server", name, request_key, exclusive, (stages, options));
+                    .submit_stages(now, "server", name, request_key, exclusive, stages);
             }
         }
     }
@@ -96,7 +96,7 @@ impl Fleet {
     }
 
     /// Returns the stages that remove departed members and redirect the members that are behind. Members are left out
-    /// if their host is absent, or if its agent cannot change membership.
+    /// if their host is absent, or if its agent cannot take the work.
     ///
     /// `is_selected` selects the members, and its second argument is true for a departed one. With `also_start`, the
     /// redirected members are also started.
@@ -108,7 +108,9 @@ impl Fleet {
     ) -> Vec<StageHosts> {
         let is_ready = |member: &&Member| {
             let host = self.host_in_cluster(&service.cluster, &member.host);
-            self.engine.absent_since(&member.host).is_none() && host.is_some_and(|host| Facts::of(host).membership)
+            self.engine.absent_since(&member.host).is_none()
+                && host.is_some_and(|host| !host.facts.is_empty())
+                && self.engine.check_agents([&member.host], Some("a service")).is_ok()
         };
         let behind = service
             .members

@@ -9,11 +9,11 @@
 
 use super::Fleet;
 use super::plan::is_full_member;
-use super::stages::{script_stage, service_stage, verb_stage};
+use super::stages::{service_stage, verb_stage};
 use crate::engine::StageHosts;
 use crate::model::step::service::Verb;
 use crate::services::draft::Draft;
-use crate::services::{Facts, Kind, Member, Operation};
+use crate::services::{Kind, Member, Operation};
 
 impl Fleet {
     /// Inserts the comparison after the first of an operation's `stages`, which prepares the hosts. `members` are the
@@ -40,9 +40,7 @@ impl Fleet {
 
         let host_row = |member: &Member| self.host_in_cluster(&draft.cluster, &member.host);
         let is_present = |member: &Member| self.engine.absent_since(&member.host).is_none();
-        // The fact `compares` is true if the host's agent is able to compare the data of members.
-        let can_compare =
-            |member: &Member| is_present(member) && host_row(member).is_some_and(|host| Facts::of(host).compares);
+        let can_compare = |member: &Member| is_present(member) && host_row(member).is_some();
         let primary = draft
             .members
             .iter()
@@ -51,17 +49,13 @@ impl Fleet {
         // A primary that starts alone would erase the data of all replicas that run, so these are compared too.
         let mut members = members.to_vec();
         if operation.kind == Kind::Start && members.iter().any(|member| member.role == "primary") {
-            let is_reachable = |member: &&Member| host_row(member).is_some() && is_present(member);
             let full_members = draft.members.iter().filter(|member| is_full_member(draft, member));
-            members = full_members.filter(is_reachable).collect();
+            members = full_members.filter(|member| can_compare(member)).collect();
         }
         let replicas = members.iter().filter(|member| member.role == "replica");
 
-        // An unasked member can neither compare its data nor move it to a separate folder, as `force` would have it do,
-        // because its host is absent or its agent is too old.
-        let is_unasked = |member: &&Member| {
-            host_row(member).is_some() && !can_compare(member) && !(is_present(member) && operation.manner.force)
-        };
+        // An unasked member can neither compare its data nor move it to a separate folder, as `force` would have it do.
+        let is_unasked = |member: &&Member| host_row(member).is_some() && !is_present(member);
         // Removing a service keeps its members' data folders. So if adding a service was refused, a member that was
         // never initialised may still hold the data of a removed one.
         let may_have_data =
@@ -81,33 +75,7 @@ impl Fleet {
         let replica_hosts = replicas.filter(|member| can_compare(member)).map(|member| &member.host);
         let compare = verb_stage(operation, Verb::Compare, "replica", replica_hosts);
 
-        // Agents of release 0.1.2 cannot compare data, so they run a script with simpler checks instead. If the primary
-        // has such an agent, all replicas run the script.
-        let is_primary_old = members
-            .iter()
-            .any(|member| member.role == "primary" && !can_compare(member));
-        let [old_primary, old_replicas] = ["primary", "replica"].map(|role| {
-            let old = members
-                .iter()
-                .filter(|member| member.role == role && (is_primary_old || !can_compare(member)));
-            script_stage(
-                operation,
-                include_str!("compat.sh"),
-                role,
-                &[&operation.manner.force.to_string()],
-                old.map(|member| &member.host),
-            )
-        });
-
-        stages.splice(
-            1..1,
-            [
-                old_primary,
-                service_stage(operation, survey, primary_host()),
-                compare,
-                old_replicas,
-            ],
-        );
+        stages.splice(1..1, [service_stage(operation, survey, primary_host()), compare]);
         if matches!(operation.kind, Kind::Add | Kind::Start | Kind::Grow | Kind::Replace) {
             // The primary begins a new replication stream when its first replica connects. This last check records the
             // stream before the primary can crash.

@@ -45,7 +45,6 @@ use crate::services::{self, Debt, Deployment, Facts, Kind, Member, Operation, Re
 
 /// A request for an operation. The answer is [`Answer::Job`](crate::engine::Answer::Job) with its number.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Begin {
     /// The service as it should be after the operation.
     pub draft: Draft,
@@ -69,7 +68,6 @@ impl Begin {
 
 /// A change of the tables of services. Rows replace those with the same key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ServiceChange {
     /// Writes a service.
     Service(Box<Service>),

@@ -5,8 +5,7 @@
 //!
 //! A *member* is one role of the service on one host. A draft's `based_on` is the service before the operation, and its
 //! `manner` holds the operation's time limits and flags. A *deployment* is a version of the settings with the files
-//! rendered from it. `Facts` says what a host's agent supports: `stacks` is its feature level for services, and
-//! `membership` is true if it can add, remove and promote members.
+//! rendered from it.
 //!
 //! An operation's `Ticket` is the random name by which the hosts know it. It starts, changes or stops its *chosen*
 //! members, and only runs a script of the *informed* ones.
@@ -15,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::plan::{chosen_members, demoted_member, informed_members};
-use super::secrets::options_with_secrets;
+use super::secrets::add_secrets;
 use super::{Begin, Fleet, OpenOperation, ServiceChange, ServiceKey, service_key};
 use crate::engine::{Answer, Problem, Refusal, list_hosts, refuse};
 use crate::model::job::JobId;
@@ -23,10 +22,7 @@ use crate::model::step::Ticket;
 use crate::model::time::Now;
 use crate::model::update;
 use crate::services::draft::Draft;
-use crate::services::stack::{Manifest, Role};
-use crate::services::{
-    Deployment, Facts, Kind, LEVEL, MEMBERS_PER_HOST_MAX, Member, Operation, Script, Service, Wanted,
-};
+use crate::services::{Deployment, Kind, MEMBERS_PER_HOST_MAX, Member, Operation, Service, Wanted};
 
 /// Returns a refusal of the kind `Conflict`, which also says that nothing was started.
 pub(super) fn conflict(detail: &str) -> Refusal {
@@ -69,13 +65,6 @@ impl Fleet {
             )));
         }
 
-        let all_members = || draft.members.iter().chain(&draft.leaving);
-        let hosts: BTreeSet<&String> = all_members().map(|member| &member.host).collect();
-        let is_outdated = |host: &&String| {
-            self.engine
-                .host_row(host)
-                .is_some_and(|host_row| !Facts::of(host_row).membership)
-        };
         let mut row = Operation {
             cluster: draft.cluster.clone(),
             service: draft.name.clone(),
@@ -86,24 +75,21 @@ impl Fleet {
             on: draft.named_hosts(),
             kept_down: draft.kept_down_hosts(),
             created_at: now.wall,
-            folders: folder_names(all_members()),
-            outdated: hosts.into_iter().filter(is_outdated).cloned().collect(),
+            folders: folder_names(draft.members.iter().chain(&draft.leaving)),
             ..new_operation(draft.kind, deployment, ticket)
         };
 
-        check_agents(&draft, &row)?;
-        self.check_stack_format(&draft, &row)?;
-        let (stages, switch) = self.plan_operation(&draft, &row).map_err(|detail| conflict(&detail))?;
+        let (mut stages, switch) = self.plan_operation(&draft, &row).map_err(|detail| conflict(&detail))?;
         row.switch = switch;
         self.engine
             .check_task_limit(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
 
         // Members that have to catch up are first prepared with the service's present deployment.
         let present = draft.based_on.as_ref().map(|service| &service.deployment);
-        let options = options_with_secrets(&stages, &Vec::from_iter([&row.target].into_iter().chain(present)));
-        for ((_, hosts), stage_options) in stages.iter().zip(&options.stages) {
+        add_secrets(&mut stages, &Vec::from_iter([&row.target].into_iter().chain(present)));
+        for (stage, hosts) in &stages {
             self.engine
-                .check_secrets(hosts, &stage_options.host)
+                .check_secrets(hosts, &stage.options)
                 .map_err(|detail| conflict(&detail))?;
         }
 
@@ -115,14 +101,9 @@ impl Fleet {
 
         let name = format!("service {} {}", draft.kind.name(), draft.name);
         let exclusive = true;
-        row.id = self.engine.submit_steps_with(
-            now,
-            &draft.author,
-            name.clone(),
-            request_key,
-            exclusive,
-            (stages, options),
-        );
+        row.id = self
+            .engine
+            .submit_stages(now, &draft.author, name.clone(), request_key, exclusive, stages);
         self.record_event(now, &draft.author, "service.started", Some(row.id), None, name);
         self.save_service(draft, &row);
 
@@ -253,36 +234,6 @@ impl Fleet {
         Ok((open.map(|open| open.row.id), self.check_member_hosts(draft)?))
     }
 
-    /// Refuses the operation if an agent would get a stack with a feature that it does not know, or named secrets.
-    /// Both came with the same release.
-    fn check_stack_format(&self, draft: &Draft, row: &Operation) -> Result<(), Refusal> {
-        let Manifest { name, version, roles, .. } = &draft.version.recipe.stack.manifest;
-        let of_stack = roles.iter().find_map(Role::format_3_feature);
-        let has_secrets = !draft.version.recipe.secrets.is_empty();
-        let feature = of_stack
-            .map(|feature| format!("{name} {version} uses {feature}"))
-            .or_else(|| has_secrets.then(|| format!("{} uses named secrets", draft.name)));
-
-        // These two operations send no files to the hosts.
-        let Some(feature) = feature.filter(|_| !matches!(draft.kind, Kind::Stop | Kind::Remove)) else {
-            return Ok(());
-        };
-
-        let is_old = |host: &&String| {
-            let host_row = self.engine.host_row(host);
-            !row.skipped.contains(host) && host_row.is_some_and(|host_row| Facts::of(host_row).stack_format < 3)
-        };
-        let members = draft.members.iter().chain(&draft.leaving);
-        let old_hosts: BTreeSet<&String> = members.map(|member| &member.host).filter(is_old).collect();
-
-        match list_hosts(old_hosts.into_iter()) {
-            Some(hosts) => Err(conflict(&format!(
-                "{feature}, and the agent on {hosts} is too old for that: upgrade it"
-            ))),
-            None => Ok(()),
-        }
-    }
-
     /// Refuses the operation if the hosts of its members cannot take part. Otherwise returns the absent and removed
     /// hosts that the operation leaves out.
     fn check_member_hosts(&self, draft: &Draft) -> Result<Vec<String>, Refusal> {
@@ -336,21 +287,13 @@ impl Fleet {
         }
 
         let rows = present.iter().filter_map(|host| self.engine.host_row(host));
-        let without_facts = rows.clone().filter(|host| host.facts.is_empty());
+        let without_facts = rows.filter(|host| host.facts.is_empty());
         refuse_any(
             without_facts.map(|host| &host.name).collect(),
             "no facts yet from",
             "try again in a moment",
         )?;
-        let old = rows
-            .filter(|host| Facts::of(host).stacks < LEVEL)
-            .map(|host| &host.name)
-            .collect();
-        refuse_any(
-            old,
-            "the agent cannot run services on",
-            "it needs a newer version, on the host itself",
-        )?;
+        self.engine.check_agents(present.iter().copied(), Some("a service"))?;
 
         let others = self
             .services
@@ -372,29 +315,6 @@ impl Fleet {
 
         Ok(skipped.into_iter().cloned().collect())
     }
-}
-
-/// Refuses the operation if an agent is too old for its part in a change of membership, or in `stop --on`.
-fn check_agents(draft: &Draft, row: &Operation) -> Result<(), Refusal> {
-    let manifest = &draft.version.recipe.stack.manifest;
-    let needs_new_agent = |member: &&Member| {
-        // An admission introduces a new member to the others, by the script `join.sh` or `admit.sh`.
-        let is_admitted = row.kind.changes_member_set() && manifest.role(&member.role).is_ok_and(Role::has_admission);
-        let must_be_spared = row.kind == Kind::Stop && !draft.stops_service();
-        is_admitted || must_be_spared || row.kind == Kind::Promote || member.folder() != member.role
-    };
-    let runs_leave =
-        |member: &&Member| !draft.leaving.is_empty() && manifest.role_has_script(&member.role, Script::Leave);
-
-    let needed = chosen_members(draft)
-        .filter(needs_new_agent)
-        .chain(informed_members(draft).filter(runs_leave))
-        .chain(&draft.leaving);
-    let old_hosts = needed
-        .map(|member| &member.host)
-        .filter(|host| row.outdated.contains(host) && !row.skipped.contains(host));
-    let refusal = |hosts| conflict(&format!("the agent on {hosts} is too old for this: upgrade it"));
-    list_hosts(old_hosts.collect::<BTreeSet<_>>().into_iter()).map_or(Ok(()), |hosts| Err(refusal(hosts)))
 }
 
 /// Returns an operation that has not begun. Its number, cluster, service and author are left for the caller to fill in.
@@ -421,7 +341,6 @@ pub(super) fn new_operation(kind: Kind, target: Deployment, ticket: Ticket) -> O
         ended_at: None,
         notes: Vec::new(),
         folders: BTreeMap::new(),
-        outdated: Vec::new(),
         switch: None,
     }
 }

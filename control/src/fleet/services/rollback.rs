@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::{Fleet, Services, service_key, stages};
-use crate::model::event::{Event, What};
+use crate::model::event::{self, Event};
 use crate::model::job::{self, JobId, Task};
 use crate::model::step::LATER;
 use crate::model::time::Now;
@@ -67,14 +67,14 @@ impl Services {
     /// waiting for that host, either because the host owes a restore or because the quorum needs it.
     pub(super) fn on_event(&mut self, event: &Event) {
         // A new session entitles the host to another catch-up job, which applies a promotion or removal that it missed.
-        if event.what == What::HostConnected {
+        if event.what == event::HOST_CONNECTED {
             self.catch_ups_started
                 .retain(|(host, _)| Some(host) != event.host.as_ref());
         }
 
         if !matches!(
-            event.what,
-            What::HostConnected | What::HostDisconnected | What::HostRemoved
+            event.what.as_str(),
+            event::HOST_CONNECTED | event::HOST_DISCONNECTED | event::HOST_REMOVED
         ) {
             return;
         }
@@ -89,7 +89,7 @@ impl Services {
                 .get(&service_key(&open.row))
                 .map_or(&[][..], |service| &service.members);
             if members.iter().any(|member| Some(&member.host) == event.host.as_ref()) {
-                if event.what == What::HostConnected {
+                if event.what == event::HOST_CONNECTED {
                     open.retry_at = Duration::ZERO;
                 }
                 self.to_advance.insert(id);
@@ -142,7 +142,7 @@ impl Fleet {
                 let exclusive = false;
                 let job = self
                     .engine
-                    .submit_steps(now, &author, name, request_key, exclusive, stages);
+                    .submit_stages(now, &author, name, request_key, exclusive, stages);
 
                 self.services
                     .open_operations

@@ -4,29 +4,21 @@
 //! rollback work even if a secret changes meanwhile. A *deployment* is a version of the settings with its files.
 
 use crate::engine::StageHosts;
-use crate::model::options::{JobOptions, StageOptions};
 use crate::model::step::Step;
 use crate::model::step::service::Verb;
 use crate::services::{Deployment, SECRET_VARIABLE_PREFIX};
 
-/// Returns the options with which each stage that prepares one of the `deployments` gets the secrets of that one.
-pub(super) fn options_with_secrets(stages: &[StageHosts], deployments: &[&Deployment]) -> JobOptions {
-    let stage_options = |(stage, _): &StageHosts| {
-        let mut options = StageOptions::default();
-        if let Some(Step::Service(step)) = stage.action.view().into_step()
+/// Gives each stage that prepares one of the `deployments` the references to the secrets of that one.
+pub(super) fn add_secrets(stages: &mut [StageHosts], deployments: &[&Deployment]) {
+    for (stage, _) in stages {
+        if let Some(Step::Service(step)) = stage.action.step()
             && step.verb == Verb::Prepare
             && let Some(deployment) = deployments.iter().find(|deployment| deployment.config == step.config)
         {
             let references = deployment.version.recipe.secrets.iter();
-            options.host.secrets = references
+            stage.options.secrets = references
                 .map(|(variable, name)| (format!("{SECRET_VARIABLE_PREFIX}{variable}"), name.clone()))
                 .collect();
         }
-        options
-    };
-
-    JobOptions {
-        stages: stages.iter().map(stage_options).collect(),
-        ..JobOptions::default()
     }
 }

@@ -74,12 +74,12 @@ impl<'a> Participants<'a> {
             .collect()
     }
 
-    /// Returns the members that can run a script.
+    /// Returns the members whose role has a script.
     fn members_with_script(&self, script: Script, members: &[&'a Member]) -> Vec<&'a Member> {
         members
             .iter()
             .copied()
-            .filter(|member| can_run_script(self.operation, script, &member.host, &member.role))
+            .filter(|member| has_script(self.operation, script, &member.role))
             .collect()
     }
 
@@ -138,17 +138,12 @@ impl<'a> Participants<'a> {
         let (may_lead, rest): (Vec<&Member>, Vec<&Member>) = members
             .iter()
             .partition(|member| leaders.iter().any(|leader| leader.id == member.id));
-        // `outdated` lists the hosts whose agents are too old to run optional scripts.
-        let has_current_agent = |member: &&Member| !self.operation.outdated.contains(&member.host);
-        let with_current_agent: Vec<&Member> = members
-            .iter()
-            .copied()
-            .filter(|member| has_current_agent(member) && members.len() > 1)
-            .collect();
 
         let mut stages = self.rotate_stages();
         stages.extend(self.stages_by_role(Verb::Repair, members));
-        stages.extend(self.stages_in_pass(Verb::Repair, Pass::Slow, &with_current_agent));
+        if members.len() > 1 {
+            stages.extend(self.stages_in_pass(Verb::Repair, Pass::Slow, members));
+        }
 
         // `Pass::Followers` changes only the members whose `leader.sh` says that they do not lead.
         for role in role_names(self.operation) {
@@ -168,9 +163,8 @@ impl<'a> Participants<'a> {
     }
 }
 
-/// Returns whether a member can run an optional script: its role has the script, and its agent is new enough to support
-/// it.
-fn can_run_script(operation: &Operation, script: Script, host: &String, role: &str) -> bool {
+/// Returns whether a role has an optional script.
+fn has_script(operation: &Operation, script: Script, role: &str) -> bool {
     operation
         .target
         .version
@@ -178,19 +172,17 @@ fn can_run_script(operation: &Operation, script: Script, host: &String, role: &s
         .stack
         .manifest
         .role_has_script(role, script)
-        && !operation.outdated.contains(host)
 }
 
 /// Returns the stages of a rollback job for the members in `debts`. A failure on one member does not keep the others
 /// from being restored.
 pub(super) fn rollback_stages(operation: &Operation, debts: &[&Debt]) -> Vec<StageHosts> {
     let role_stage = |verb: Verb, role: &str| {
-        let rotates =
-            |debt: &Debt| operation.kind.is_rolling() && can_run_script(operation, Script::Rotate, &debt.host, role);
-        let is_needed = |debt: &Debt| matches!(verb, Verb::UndoFailed | Verb::Undo) || rotates(debt);
+        let rotates = operation.kind.is_rolling() && has_script(operation, Script::Rotate, role);
+        let is_needed = matches!(verb, Verb::UndoFailed | Verb::Undo) || rotates;
         let hosts = debts
             .iter()
-            .filter(|debt| debt.role == role && is_needed(debt))
+            .filter(|debt| debt.role == role && is_needed)
             .map(|debt| &debt.host);
 
         let (mut stage, hosts) = verb_stage(operation, verb, role, hosts);
@@ -230,8 +222,8 @@ pub(super) fn verb_stage<'a>(
     service_stage(operation, operation.step(verb, role), hosts)
 }
 
-/// Returns a stage that runs a Bash script instead of a step, so that agents of any version can run it. The script's
-/// arguments are the service, the role, and then `arguments`.
+/// Returns a stage that runs a Bash script instead of a step. The script's arguments are the service, the role, and
+/// then `arguments`.
 pub(super) fn script_stage<'a>(
     operation: &Operation,
     script: &str,

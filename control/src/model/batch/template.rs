@@ -6,7 +6,6 @@
 use super::PLACEHOLDER;
 
 /// A command, and the way in which items are put into it.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct Template<'a> {
     pub(super) command: &'a [String],

@@ -20,7 +20,6 @@ const DURATION_MAX: Duration = Duration::from_secs(86_400);
 /// The kind of work that a step does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Verb {
     /// Stores the files and runs `install.sh`, for all roles of the host. It stops no member.
     Prepare,
@@ -77,12 +76,11 @@ pub enum Verb {
     Follow,
 }
 
-/// The members to which a [`Verb::Repair`] or [`Verb::Change`] applies. Agents of release 0.1.2 treat every pass as
-/// `All`.
-#[doc(hidden)]
+/// The members to which a [`Verb::Repair`] or [`Verb::Change`] applies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Pass {
+    /// Every member of the stage.
     #[default]
     All,
     /// The members whose health checks have timed out. They may still be serving.
@@ -92,12 +90,13 @@ pub enum Pass {
 }
 
 /// Another member that a step concerns: the member that leaves, or the former primary in a promotion.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subject {
+    /// The member's host.
     pub host: String,
     /// The member's permanent number within the service.
     pub id: u32,
+    /// The address at which the other members reach it.
     pub address: String,
     /// The number that is added to the member's ports, to tell apart members with the same address.
     pub offset: u32,
@@ -107,7 +106,6 @@ pub struct Subject {
 
 /// The time limits and flags with which an operation runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Manner {
     /// Time within which a member must be healthy after its start, or safe to stop.
     #[serde(with = "duration")]
@@ -154,7 +152,6 @@ impl Manner {
 
 /// A step of an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ServiceStep {
     /// The kind of work to do.
     pub verb: Verb,
@@ -174,25 +171,20 @@ pub struct ServiceStep {
     pub stack: Digest,
     /// The artifact with the software, if the service has one.
     pub package: Option<Digest>,
-    /// For [`Verb::Survey`]: the hosts whose replicas can neither compare their data nor set it aside.
-    #[doc(hidden)]
+    /// For [`Verb::Survey`]: the absent hosts, whose replicas can neither compare their data nor set it aside.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unasked: Vec<String>,
     /// Name of the operation's kind.
-    #[doc(hidden)]
     #[serde(default)]
     pub operation: String,
     /// The members to which the step applies.
-    #[doc(hidden)]
     #[serde(default)]
     pub pass: Pass,
     /// The name of the member's folder by host, for members whose folder is not named after the role. A promotion
     /// changes the role but does not rename the folder.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub folders: BTreeMap<String, String>,
     /// The other member that the step concerns, if any.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<Subject>,
 }
@@ -218,7 +210,6 @@ impl ServiceStep {
     }
 
     /// Returns the name of the folder of the member on a host.
-    #[doc(hidden)]
     #[must_use]
     pub fn folder(&self, host: &str) -> &str {
         self.folders.get(host).unwrap_or(&self.role)

@@ -10,15 +10,9 @@ use serde::{Deserialize, Serialize};
 use super::patterns::{Exclusions, Selection};
 use crate::model::action::{Action, File, check_path};
 use crate::model::digest::Digest;
-use crate::model::options::{HostOptions, StageOptions};
-
-/// The feature level of transfer options that this version implements. An agent reports it to the server as `files` in
-/// its facts.
-#[doc(hidden)]
-pub const LEVEL: u64 = 1;
+use crate::model::options::HostOptions;
 
 /// The maximum total size of the files in a folder that is copied, in bytes.
-#[doc(hidden)]
 pub const FOLDER_BYTES_MAX: u64 = 32 << 30;
 
 /// The maximum size of an artifact, and of a file that a host sends, in bytes.
@@ -30,7 +24,6 @@ pub const ENTRIES_MAX: usize = 100_000;
 /// The action `file` with an artifact as its content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Put {
     /// The path, mode, check and dry-run flag. Its `content` and `from` must not be set.
     pub file: File,
@@ -62,7 +55,6 @@ pub struct Put {
 /// A file that each host sends to the server. With `recursive` or `glob`, the host creates and sends a tar archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Get {
     /// The path on the host.
     pub path: String,
@@ -94,13 +86,6 @@ impl Put {
         }
     }
 
-    /// Returns whether the step needs a server and agents that are newer than release 0.1.2.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_newer_options(&self) -> bool {
-        self.parents || self.has_folder_options()
-    }
-
     fn has_folder_options(&self) -> bool {
         self.outside_links || self.delete || !self.exclude.is_empty()
     }
@@ -120,12 +105,12 @@ impl Put {
 
         // The remaining fields are checked as those of an ordinary `file` action with empty content.
         let action = Action::File(File { content: Some(String::new()), ..self.file.clone() });
-        let host = HostOptions {
+        let options = HostOptions {
             owner: self.owner.clone(),
             ..HostOptions::default()
         };
         action.check()?;
-        StageOptions { host, ..StageOptions::default() }.check(&action)
+        options.check(&action)
     }
 }
 
@@ -151,7 +136,6 @@ impl Get {
     ///
     /// # Errors
     /// The path is not a valid pattern, or does not end with a name.
-    #[doc(hidden)]
     pub fn selection(&self) -> Result<Selection<'_>, String> {
         Selection::new(&self.path, self.glob)
     }

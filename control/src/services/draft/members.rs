@@ -18,7 +18,6 @@ const MEMBERS_MAX: usize = 1000;
 
 /// The hosts that a user has chosen for the roles of a service.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Placement {
     /// The hosts for the roles that `roles` does not name. A role with a `max` takes the first of these hosts for
     /// itself, and each other role gets all the remaining hosts. An optional role gets none.

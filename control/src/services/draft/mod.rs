@@ -32,7 +32,6 @@ const SECRETS_MAX: usize = 100;
 
 /// A user's request for an operation. Each kind of operation reads only the fields that concern it.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Request {
     /// The account that makes the request.
     pub author: String,
@@ -64,7 +63,6 @@ pub struct Request {
 
 /// A service as it should be after an operation.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Draft {
     /// Kind of the operation.
     pub kind: Kind,

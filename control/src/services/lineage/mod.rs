@@ -45,6 +45,7 @@ pub struct Log {
 pub struct Snapshot {
     /// The creation time in the file's header, in seconds since 1970.
     pub made_at: u64,
+    /// The length of the file, in bytes.
     pub length: u64,
     /// The replication position in the file's header, if it has one.
     pub position: Option<Position>,
@@ -55,11 +56,13 @@ pub struct Snapshot {
 pub struct Files {
     /// True if the log or the snapshot contains any data.
     pub has_data: bool,
+    /// The end of the append-only file, if there is one.
     pub log: Option<Log>,
     /// Number of bytes that the log has gained since its last rewrite, or 0 if that is unknown.
     pub appended: u64,
     /// Hashes of the log's last commands, the newest first.
     pub writes: Vec<u32>,
+    /// The snapshot, if there is one.
     pub snapshot: Option<Snapshot>,
     /// True if the snapshot is older than the log, and was put beside it later.
     pub is_snapshot_late: bool,
@@ -72,6 +75,7 @@ pub struct Live {
     pub is_master: bool,
     /// True if the append-only file is switched on.
     pub is_logging: bool,
+    /// The position that the server has reached in its replication stream.
     pub position: Option<Position>,
 }
 
@@ -80,7 +84,9 @@ pub struct Live {
 pub struct Look {
     /// True if the member's role in the service is that of the primary.
     pub is_primary: bool,
+    /// True if the member's process is running.
     pub is_running: bool,
+    /// The files in its storage.
     pub files: Files,
     /// The server's response, or `None` if it is not running or gave no usable response.
     pub live: Option<Live>,
@@ -104,6 +110,7 @@ pub enum Since {
 /// The replication history of the data in a storage, which the agent saves as a file beside that data.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
+    /// The format version, at most [`FORMAT`].
     pub format: u32,
     /// The streams that led to the data, each with the offset that the data has reached in it. The newest stream is
     /// last.
@@ -112,6 +119,7 @@ pub struct Note {
     pub log: Option<Log>,
     /// The latest snapshot that is known to belong to this data.
     pub snapshot: Option<Snapshot>,
+    /// The activity that may have changed the data after the note was saved.
     pub since: Since,
 }
 
@@ -119,6 +127,7 @@ pub struct Note {
 /// them has newer data.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extent {
+    /// True if the member has any data.
     pub has_data: bool,
     /// The offset that the data has reached in each stream, with the newest stream last.
     pub history: Vec<Position>,

@@ -16,7 +16,7 @@ mod record;
 mod rolling;
 mod site;
 
-pub use record::{Bundle, Change, FORMAT, NEWEST_FORMAT, Record, Release, Rendered, Verdict};
+pub use record::{Bundle, Change, FORMAT, Record, Release, Rendered, Verdict};
 pub use site::Site;
 
 use std::time::Duration;
@@ -76,7 +76,6 @@ pub fn run(site: &mut impl Site, record: Record, step: &ServiceStep) -> Result<(
 
 /// Fails if starting the member could erase data. It protects the starts that no operation has prepared, such as a
 /// start by a rollback or by systemd.
-#[doc(hidden)]
 pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: &str) -> Result<(), String> {
     if record.hold.is_some() {
         return Err(format!(
@@ -98,7 +97,6 @@ pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: 
 
 /// Like [`guard`], but for a start by systemd. The stack's `guard.sh` may also refuse the start, unless `is_asked` says
 /// that a step has requested it.
-#[doc(hidden)]
 pub fn guard_restart(site: &mut impl Site, record: &Record, service: &str, is_asked: bool) -> Result<(), String> {
     let Some(release) = &record.current else { return Ok(()) };
     guard(site, record, release, service)?;

@@ -17,17 +17,9 @@ use crate::model::{duration, text};
 use crate::services::report::DETAIL_BYTES_MAX;
 use crate::services::{Member, Recipe, Report, Script, State, StopSignal, Version};
 
-/// Format version of a [`Record`] and of a [`Bundle`] that all agents can use.
-pub const FORMAT: u32 = 1;
-
-/// Format version of the record of a promoted member, whose role differs from its folder's name. An agent of release
-/// 0.1.2 would run the wrong role, so this higher version makes it refuse the record.
-const PROMOTED_FORMAT: u32 = 2;
-
-/// Format version of a record or a bundle that has named secrets, or a feature of format 3 of `stack.toml`. An agent of
-/// release 0.1.3 would ignore them, so this higher version makes it refuse the file.
-#[doc(hidden)]
-pub const NEWEST_FORMAT: u32 = 3;
+/// The newest format version of a [`Record`] and of a [`Bundle`]. Earlier versions only lack optional fields, and are
+/// read too.
+pub const FORMAT: u32 = 3;
 
 /// Number of consecutive failed checks after which a running member is unhealthy.
 const UNHEALTHY_FAILURES: u32 = 2;
@@ -44,7 +36,6 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// Everything that a member runs with: its rendered files, its software and its secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Release {
     /// A hash of the rendered files, the stack, the package, the path of the env file, `named_secrets` and `role`. It
     /// does not cover `settings_version` or the content of the secrets.
@@ -90,7 +81,6 @@ pub struct Release {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) basis: Option<Digest>,
     /// The name of the host's copy of the secrets for this release. The host sets it, not the server.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secrets: Option<String>,
 }
@@ -98,9 +88,8 @@ pub struct Release {
 /// The rendered files of all members of a service. The server stores a bundle as one artifact, which the hosts
 /// download.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Bundle {
-    /// The format version, which is [`FORMAT`] unless older agents would misread the content.
+    /// The format version, at most [`FORMAT`].
     pub format: u32,
     /// The members, ordered by id.
     pub members: Vec<Rendered>,
@@ -108,7 +97,6 @@ pub struct Bundle {
 
 /// The rendered files of one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Rendered {
     /// The name of the member's host.
     pub host: String,
@@ -123,9 +111,8 @@ pub struct Rendered {
 /// The saved state of a member on its host. If the member's process is running, it was started with `current` or has
 /// reloaded it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Record {
-    /// The format version, which is [`FORMAT`] unless older agents would misread the content.
+    /// The format version, at most [`FORMAT`].
     pub format: u32,
     /// The release that was prepared last, with the artifact that it came from.
     pub prepared: Option<(Digest, Release)>,
@@ -173,7 +160,6 @@ pub(super) struct Hold {
 
 /// A change of release that has begun on a member, with what is needed to roll it back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Change {
     /// The ticket that identifies the operation.
     pub ticket: Ticket,
@@ -188,7 +174,6 @@ pub struct Change {
 
 /// The outcome of a member's latest checks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Verdict {
     /// The value of `Record::starts` at the time of the checks. A verdict about an earlier start does not count.
     start: u64,
@@ -201,21 +186,25 @@ pub struct Verdict {
 }
 
 impl Rendered {
-    /// Combines a member's rendered files with the release that describes them. `hash` must compute SHA-256.
+    /// Combines a member's rendered files with the release that describes them.
+    ///
+    /// `uses` is the value of the template variable `uses`, which describes the other services that this one uses.
+    /// `hash` must compute SHA-256.
     #[must_use]
     pub fn new(
-        (host, role): (&str, &str),
+        member: &Member,
         version: &Version,
+        uses: &serde_json::Value,
         files: BTreeMap<String, String>,
-        hash: impl FnOnce(&[u8]) -> Digest,
+        hash: impl Fn(&[u8]) -> Digest,
     ) -> Self {
         let recipe = &version.recipe;
-        let manifest = &version.recipe.stack.manifest;
-        let declared_role = manifest.role(role).ok();
+        let manifest = &recipe.stack.manifest;
+        let declared_role = manifest.role(&member.role).ok();
 
         // The stack's version and the role's options need not be hashed, because the stack's artifact contains them.
         let inputs = serde_json::json!([recipe.stack.artifact, recipe.package, recipe.env_file, files]);
-        let release = Release {
+        let mut release = Release {
             fingerprint: hash(&hashed_bytes(&inputs, recipe)),
             settings_version: version.number,
             stack: recipe.stack.artifact.clone(),
@@ -235,36 +224,13 @@ impl Rendered {
             secrets: None,
         };
 
-        Self {
-            host: host.to_owned(),
-            role: role.to_owned(),
-            release,
-            files,
-        }
-    }
-
-    /// Like [`new`](Self::new), but also sets the fields that a member needs to reload its files or to change its role.
-    /// `uses` is the value of the template variable `uses`, which describes the other services that this one uses.
-    #[must_use]
-    pub fn of(
-        member: &Member,
-        version: &Version,
-        uses: &serde_json::Value,
-        files: BTreeMap<String, String>,
-        hash: impl Fn(&[u8]) -> Digest,
-    ) -> Self {
-        let mut rendered = Self::new((&member.host, &member.role), version, files, &hash);
-        let release = &mut rendered.release;
-        let recipe = &version.recipe;
-
         // A member's folder keeps the name of the role in which it joined, so the two differ after a promotion.
         if member.folder() != member.role {
             release.fingerprint = hash(format!("{} {}", release.fingerprint, member.role).as_bytes());
             release.role = Some(member.role.clone());
-            member.folder().clone_into(&mut rendered.role);
         }
 
-        if recipe.stack.manifest.format >= Some(2) {
+        if manifest.format >= Some(2) {
             let software = (&recipe.stack.artifact, &recipe.package, &recipe.env_file);
             // `member.offset` is the number that templates add to the member's ports.
             let inputs = serde_json::json!([software, recipe.settings(), uses, member.address, member.offset]);
@@ -272,7 +238,12 @@ impl Rendered {
             release.basis = Some(hash(&hashed_bytes(&inputs, recipe)));
         }
 
-        rendered
+        Self {
+            host: member.host.clone(),
+            role: member.folder().to_owned(),
+            release,
+            files,
+        }
     }
 }
 
@@ -287,44 +258,32 @@ fn hashed_bytes(inputs: &serde_json::Value, recipe: &Recipe) -> Vec<u8> {
 }
 
 impl Release {
-    #[doc(hidden)]
+    /// Returns whether the member's role has this optional script.
     #[must_use]
     pub fn has_script(&self, script: Script) -> bool {
         self.scripts.contains(&script)
     }
-
-    fn needs_newest_format(&self) -> bool {
-        self.stop_signal.is_some() || self.user_in_demo || self.shared_scripts || !self.named_secrets.is_empty()
-    }
 }
 
 impl Bundle {
-    /// Returns the lowest format version that an agent must know to use this bundle.
-    #[doc(hidden)]
+    /// Returns the bundle of these members.
+    ///
+    /// It has format version 1 unless it uses a later field. The version is part of the bundle's digest, so another one
+    /// would make an unchanged service count as changed, and the services that use it would ask for a restart.
     #[must_use]
-    pub fn required_format(&self) -> u32 {
-        if self.members.iter().any(|member| member.release.needs_newest_format()) {
-            NEWEST_FORMAT
-        } else {
-            FORMAT
-        }
+    pub fn new(members: Vec<Rendered>) -> Self {
+        let has_later_field = |Rendered { release, .. }: &Rendered| {
+            release.stop_signal.is_some()
+                || release.user_in_demo
+                || release.shared_scripts
+                || !release.named_secrets.is_empty()
+        };
+        let format = if members.iter().any(has_later_field) { FORMAT } else { 1 };
+        Self { format, members }
     }
 }
 
 impl Record {
-    /// Returns the lowest format version that an agent must know to use this record.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn required_format(&self) -> u32 {
-        if self.releases().any(Release::needs_newest_format) {
-            NEWEST_FORMAT
-        } else if self.releases().any(|release| release.role.is_some()) {
-            PROMOTED_FORMAT
-        } else {
-            FORMAT
-        }
-    }
-
     /// Returns the releases that are still in use, so the host must keep their files.
     pub fn releases(&self) -> impl Iterator<Item = &Release> {
         let from = self.change.iter().flat_map(|change| &change.from);
@@ -337,7 +296,6 @@ impl Record {
     }
 
     /// Records that the files of `release` are stored on the host. `config` is the artifact that they came from.
-    #[doc(hidden)]
     pub fn prepare(&mut self, config: &Digest, release: Release) {
         if let Some(current) = &mut self.current
             && current.fingerprint == release.fingerprint

@@ -9,11 +9,22 @@ use serde::{Deserialize, Serialize};
 use super::scale::TimeScale;
 use super::source::Diagnostic;
 
-/// Separates the file's name from the other keys in [`Latency::File`](super::Latency::File). No path contains it.
-const OPTIONS_SEPARATOR: char = '\0';
+/// A file of latencies that a plan names.
+#[derive(Debug, Clone, PartialEq)]
+pub struct LatencyFile {
+    /// The path of the file, from the plan's folder.
+    pub name: String,
+    pub(super) options: FileOptions,
+}
+
+impl LatencyFile {
+    pub(super) fn new(name: String) -> Self {
+        Self { name, options: FileOptions::default() }
+    }
+}
 
 /// The options for reading one file of latencies.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct FileOptions {
     /// The keys `unit` and `round_trip`.
     pub(super) scale: TimeScale,
@@ -26,7 +37,6 @@ pub(super) struct FileOptions {
     /// The treatment of pairs of sites without a time. `None` makes such a pair an error.
     pub(super) gaps: Option<GapPolicy>,
     /// True if the rows of a table are the edges of a graph, instead of measurements between two sites.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) graph: bool,
 }
 
@@ -39,7 +49,7 @@ pub(in crate::plan) enum NameOrNumber {
 }
 
 /// The sites of the file that the plan uses.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(
     untagged,
     expecting = "sites: expected a number such as 100, or names such as [\"Dallas\", \"London\"]"
@@ -52,7 +62,7 @@ pub(super) enum SiteSelection {
 }
 
 /// The treatment of two sites that have no time in either direction.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Deserialize)]
 #[serde(expecting = "gaps: expected \"detour\", \"median\", \"drop\", or a one-way time such as \"80ms\"")]
 #[serde(untagged)]
 pub(super) enum GapPolicy {
@@ -63,7 +73,7 @@ pub(super) enum GapPolicy {
 }
 
 /// A rule for pairs of sites without a time. See [`GapPolicy`].
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum GapRule {
     /// The shortest time through one other site.
@@ -75,26 +85,6 @@ pub(super) enum GapRule {
 }
 
 impl FileOptions {
-    /// Appends these options to the file name, and returns the text to store in `Latency::File`. That public variant
-    /// cannot gain a field, so the options travel with the name until the file is read.
-    pub(super) fn attach(self, name: String) -> String {
-        if self == Self::default() {
-            return name;
-        }
-        format!(
-            "{name}{OPTIONS_SEPARATOR}{}",
-            serde_json::to_string(&self).expect("plain data")
-        )
-    }
-
-    /// Splits the text that [`attach`](Self::attach) returns into the file name and the options.
-    pub(super) fn detach(text: &str) -> (&str, Self) {
-        let attached = text.split_once(OPTIONS_SEPARATOR);
-        attached
-            .and_then(|(name, json)| Some((name, serde_json::from_str(json).ok()?)))
-            .unwrap_or((text, Self::default()))
-    }
-
     /// Refuses the keys that apply only to sites. It is called if the file is a plain list of times.
     pub(super) fn refuse_site_keys(&self) -> Result<(), Diagnostic> {
         let keys = [

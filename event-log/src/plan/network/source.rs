@@ -2,14 +2,13 @@
 //! (a list, a matrix, pairs of sites, nested JSON or a graph), calls the matching reader, and summarises what was read.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::options::{FileOptions, NameOrNumber};
+use super::options::{FileOptions, LatencyFile, NameOrNumber};
 use super::scale::{is_gap, is_numeric};
 use super::sites::too_many_sites;
 use super::{Latency, REGIONS_MAX, json, list, matrix, pairs, paths};
-use crate::plan::ExtendedPlan;
+use crate::plan::Plan;
 use crate::plan::graph::GraphFormat;
 use crate::sheet;
 
@@ -27,16 +26,14 @@ pub(super) struct ParsedLatencies {
     pub(super) warnings: Vec<Diagnostic>,
 }
 
-/// Reads a file of latencies from `folder`. `spec` is the content of a [`Latency::File`]: the file name with its
-/// options attached.
-pub(super) fn read(folder: &Path, spec: &str) -> Result<ParsedLatencies, String> {
-    let (name, options) = FileOptions::detach(spec);
-    let path = folder.join(name);
+/// Reads a file of latencies from `folder`.
+pub(super) fn read(folder: &Path, file: &LatencyFile) -> Result<ParsedLatencies, String> {
+    let path = folder.join(&file.name);
     let text = crate::file::read(&path)
         .map_err(|error| error.to_string())
         .and_then(|bytes| sheet::decode(&bytes));
     text.map_err(|message| (None, message))
-        .and_then(|text| parse_by_layout(&text, &options))
+        .and_then(|text| parse_by_layout(&text, &file.options))
         .map_err(|diagnostic| format_diagnostic(&path, &diagnostic))
 }
 
@@ -55,8 +52,8 @@ pub(in crate::plan) fn format_diagnostic(path: &Path, (line, message): &Diagnost
 pub fn describe_files(path: &Path) -> Vec<String> {
     let plan = crate::file::read_text(path)
         .ok()
-        .and_then(|text| ExtendedPlan::unchecked(&text).ok());
-    let Some(ExtendedPlan { plan, .. }) = plan else {
+        .and_then(|text| Plan::unchecked(&text).ok());
+    let Some(plan) = plan else {
         return Vec::new();
     };
 
@@ -65,17 +62,18 @@ pub fn describe_files(path: &Path) -> Vec<String> {
         .iter()
         .chain(plan.settings.iter().filter_map(|setting| setting.network.as_ref()));
     let folder = path.parent().unwrap_or(Path::new(""));
-    let mut seen = BTreeSet::new();
+    let mut seen = Vec::new();
     let mut lines = Vec::new();
-    for source in networks
-        .flat_map(|network| network.latency.file_specs())
-        .filter(|&source| seen.insert(source))
-    {
+    for source in networks.flat_map(|network| network.latency.files()) {
+        if seen.contains(&source) {
+            continue;
+        }
+        seen.push(source);
+
         let Ok(ParsedLatencies { summary, warnings, .. }) = read(folder, source) else {
             continue;
         };
-        let (file_name, _) = FileOptions::detach(source);
-        let file = folder.join(file_name);
+        let file = folder.join(&source.name);
         lines.push(format_diagnostic(&file, &(None, summary)));
         lines.extend(
             warnings

@@ -25,7 +25,6 @@ const ATTRIBUTE_ADVICE: &str = ". To use one, name it beside the file's name, as
 /// See [`Topology::File`](super::Topology::File).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct EdgeFile {
     /// Name of the file, beside the plan.
     pub file: String,
@@ -52,7 +51,6 @@ pub struct EdgeFile {
 }
 
 /// The delay and the loss of one edge. They replace those of the network on that link, in both directions.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EdgeProperties {

@@ -15,7 +15,7 @@ use serde_json::{Map, Value};
 
 pub use self::file::{EdgeFile, EdgeProperties};
 pub use self::random::RandomGraph;
-use super::ExtendedPlan;
+use super::Plan;
 
 /// The forms of a topology, for messages.
 const EXPECTED: &str = "\"total\", \"grid\", \"line\", \"tree\", \"tree3\", \"tree4\", { random = 5 } or \
@@ -24,7 +24,6 @@ const EXPECTED: &str = "\"total\", \"grid\", \"line\", \"tree\", \"tree3\", \"tr
 /// An undirected graph on the nodes of a cluster of any size.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Topology {
     /// Every node is a neighbour of every other node.
     #[default]
@@ -74,7 +73,6 @@ impl Topology {
     }
 
     /// Returns the edges inside a cluster of `size` that have a delay or a loss of their own, sorted by their ends.
-    #[doc(hidden)]
     #[must_use]
     pub fn edge_properties(&self, size: u32) -> Vec<EdgeProperties> {
         match self {
@@ -85,7 +83,6 @@ impl Topology {
 
     /// Returns the same graph without delays, losses and the keys that say how to read them. This is what a node is
     /// told, and it fits into one control message.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_edge_properties(&self) -> Self {
         match self {
@@ -126,13 +123,12 @@ fn neighbour_lists(size: u32, edges: impl Iterator<Item = (u32, u32)>) -> Vec<Ve
     neighbours
 }
 
-impl ExtendedPlan {
+impl Plan {
     /// Returns a one-line summary of each file of edges that the settings use, and a line for each warning about it.
     /// A plan that was read from a manifest has no warnings.
-    #[doc(hidden)]
     #[must_use]
     pub fn describe_edge_files(&self) -> BTreeSet<String> {
-        let topologies = self.plan.settings.iter().map(|setting| self.topology(&setting.name));
+        let topologies = self.settings.iter().map(|setting| self.topology_of(&setting.name));
         let lines = topologies.flat_map(|topology| match topology {
             Topology::File(file) => file.describe(),
             _ => Vec::new(),

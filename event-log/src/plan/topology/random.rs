@@ -29,7 +29,6 @@ const EXCHANGES_PER_CHORD: usize = 4;
 /// See [`Topology::Random`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct RandomGraph {
     /// The number of neighbours of each node, at least 2. In a cluster that is too small for it, all nodes are
     /// neighbours. If both this number and the cluster's size are odd, one node has one neighbour fewer.

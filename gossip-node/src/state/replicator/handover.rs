@@ -1,8 +1,7 @@
 //! Confirms that the other members hold an agent's last state (its keys and values) before the agent leaves.
 //!
 //! The agent asks each member for the last record of that state, until the member sends it back. Only a member that
-//! holds the state can do so, whereas digests and lists also cover states that did not fit into memory. Agents of
-//! release 0.1.2 respond to this request too.
+//! holds the state can do so, whereas digests and lists also cover states that did not fit into memory.
 //!
 //! A *head* identifies one version of a state. `Have` announces a head, with `is_news` if the receiver should forward
 //! it, and `Want` asks for the records after a version. Versions count within an *epoch*, and a state with a higher
@@ -61,7 +60,7 @@ impl Replicator {
     /// Returns the live members that the handover waits for. Those that are known to ignore state are left out.
     pub(in crate::state) fn unconfirmed<'a>(&'a self, view: NodeView<'a>) -> impl Iterator<Item = SocketAddr> + 'a {
         let members = self.handover.iter().flat_map(|handover| &handover.unconfirmed).copied();
-        members.filter(move |&member| view.replicates(member))
+        members.filter(move |&member| view.is_live(member))
     }
 
     /// Asks `peer` to confirm a state that has stopped changing, so that a later leave need not wait for a response.

@@ -47,9 +47,9 @@ impl NodeView<'_> {
         event_payload_max::<SocketAddr>(self.node.config()) - 1
     }
 
-    /// Returns true for a live member that is not known to ignore state. Members with wire version 1 ignore it.
-    fn replicates(self, member: SocketAddr) -> bool {
-        self.node.member(&member).is_some_and(|known| known.state.is_live()) && !self.node.lacks_extensions(&member)
+    /// Returns true for a live member.
+    fn is_live(self, member: SocketAddr) -> bool {
+        self.node.member(&member).is_some_and(|known| known.state.is_live())
     }
 
     fn own_life(self) -> u32 {
@@ -389,9 +389,8 @@ impl Replicator {
         }
     }
 
-    /// Returns the live members that replicate state, in a random order.
+    /// Returns the live members, in a random order.
     fn random_peers<'a>(&mut self, view: NodeView<'a>) -> impl Iterator<Item = SocketAddr> + use<'a> {
-        let members = view.node.random_members(self.rng.next_u64()).map(|member| member.addr);
-        members.filter(move |member| !view.node.lacks_extensions(member))
+        view.node.random_members(self.rng.next_u64()).map(|member| member.addr)
     }
 }

@@ -2,8 +2,7 @@
 //! next member on the ring of addresses.
 //!
 //! A *state* is the keys and values that one member owns, and a *head* identifies one version of it. Versions count
-//! within an *epoch*. A `Segment` carries a change itself, whereas `Have` only announces the new head. Members that
-//! lack the protocol's extensions run an older release, which does not replicate state.
+//! within an *epoch*. A `Segment` carries a change itself, whereas `Have` only announces the new head.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -95,16 +94,15 @@ impl Replicator {
         }
     }
 
-    /// Returns the next alive member on the ring. Unlike the core's ring, this one skips members that do not replicate
-    /// state.
+    /// Returns the next alive member on the ring.
     fn successor(&mut self, NodeView { node, .. }: NodeView<'_>) -> Option<SocketAddr> {
-        if self.successor.is_none_or(|member| node.lacks_extensions(&member)) {
+        if self.successor.is_none() {
             let alive = node
                 .members()
                 .filter(|member| member.state == MemberState::Alive)
                 .map(|member| member.addr);
-            let replicating = alive.filter(|member| *member != node.local() && !node.lacks_extensions(member));
-            self.successor = replicating.min_by_key(|&member| (member < node.local(), member));
+            let others = alive.filter(|member| *member != node.local());
+            self.successor = others.min_by_key(|&member| (member < node.local(), member));
         }
         self.successor
     }

@@ -52,13 +52,12 @@ fn transfers_that_chase_the_newest_state_are_found() {
 fn run_scenario(seed: u64) {
     let size = 2 + seed as usize % 8;
     let mut world = World::new(seed, size);
-    // Each seed has its own configuration. Some hosts use wire version 1, or have little memory.
+    // Each seed has its own configuration. Some hosts have little memory.
     let rng = &mut world.rng;
     world.config.datagram_max = if rng.random_bool(0.3) { 512 } else { 1200 };
     world.config.tombstone_lifetime = Duration::from_secs(if rng.random_bool(0.3) { 10 } else { 3600 });
     world.config.datagrams_per_second_max = if rng.random_bool(0.1) { 100 } else { 0 };
     for host in &mut world.hosts[1..] {
-        host.is_version_1 = rng.random_bool(0.05);
         host.memory_max = if rng.random_bool(0.1) {
             rng.random_range(0..100_000)
         } else {
@@ -103,7 +102,7 @@ fn has_live_process(world: &World, host: usize) -> bool {
 /// Checks that readers keep up with an owner that rewrites a large value faster than it can be transferred, while one
 /// link is broken. No reader may lag by more than three times the duration of the first value's transfer.
 fn check_progress(world: &mut World) {
-    let can_replicate = |host: &usize| !world.hosts[*host].is_version_1 && world.hosts[*host].memory_max > 1 << 20;
+    let can_replicate = |host: &usize| world.hosts[*host].memory_max > 1 << 20;
     let hosts: Vec<_> = (0..world.hosts.len()).filter(can_replicate).collect();
     if hosts.len() < 2 || world.config.datagrams_per_second_max > 0 {
         return;
@@ -190,7 +189,7 @@ fn perform_random_action(world: &mut World, step: usize) {
     let size = world.hosts.len();
     let host = world.rng.random_range(0..size);
     let other = world.rng.random_range(0..size);
-    let can_write = world.hosts[host].process.is_some() && !world.hosts[host].is_version_1;
+    let can_write = world.hosts[host].process.is_some();
 
     match world.rng.random_range(0..100) {
         0..60 if can_write => write_random_keys(world, host, step),
@@ -207,8 +206,7 @@ fn perform_random_action(world: &mut World, step: usize) {
         70..72 if has_live_process(world, host) => world.input(host, Input::Command(Command::Leave)),
         70..80 => {
             world.loss = [0.0, 0.0, 0.1, 0.3, 0.6][world.rng.random_range(0..5)];
-            // Version 1 can be caught in a loop of `Join` and `Members`, which duplication would make exponential.
-            let duplicates = world.rng.random_bool(0.3) && world.hosts.iter().all(|host| !host.is_version_1);
+            let duplicates = world.rng.random_bool(0.3);
             world.duplication = if duplicates { 0.2 } else { 0.0 };
             world.jitter = MS([0, 5, 100, 700][world.rng.random_range(0..4)]);
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_core::Request;
+use gossip_core::raw::Request;
 use gossip_core::wire::Reader;
 use rand::RngExt as _;
 

@@ -8,7 +8,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use gossip_core::{Command, Config, Event, Input, Instant, Node, Request, Setup};
+use gossip_core::raw::{Command, Input, Request, Setup};
+use gossip_core::{Config, Event, Instant, Node};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng as _, RngExt as _, SeedableRng as _};
 
@@ -28,8 +29,6 @@ pub(super) struct Process {
 /// A machine, whose settings outlast its processes.
 pub(super) struct Host {
     pub(super) process: Option<Process>,
-    /// True if the host uses wire version 1.
-    pub(super) is_version_1: bool,
     /// The memory limit for the states of other members, in bytes.
     pub(super) memory_max: usize,
     /// The host's wall clock at the start of the simulation, in nanoseconds.
@@ -72,7 +71,6 @@ impl World {
     pub(super) fn new(seed: u64, size: usize) -> Self {
         let host = |_| Host {
             process: None,
-            is_version_1: false,
             memory_max: 64 << 20,
             wall_start_ns: 1 << 60,
         };
@@ -101,16 +99,8 @@ impl World {
             life: self.rng.next_u64(),
             ..Setup::zeroed(address(host))
         };
-        let mut node = Node::new(self.now, self.config.clone(), &setup).unwrap();
-        let Host {
-            is_version_1: is_old,
-            memory_max: memory,
-            wall_start_ns: wall,
-            ..
-        } = self.hosts[host];
-        if is_old {
-            node.emulate_version_1();
-        }
+        let node = Node::new(self.now, self.config.clone(), &setup).unwrap();
+        let Host { memory_max: memory, wall_start_ns: wall, .. } = self.hosts[host];
 
         let limits = ReplicationLimits {
             own_bytes_max: 64 << 10,
@@ -169,7 +159,7 @@ impl World {
                     !seen.is_empty()
                 }
             };
-            is_up(reader) && !self.hosts[reader].is_version_1 && self.replica_at(reader, owner).is_some_and(is_wrong)
+            is_up(reader) && self.replica_at(reader, owner).is_some_and(is_wrong)
         })
     }
 

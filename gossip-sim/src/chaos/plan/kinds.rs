@@ -117,7 +117,7 @@ impl ActKind {
 
     /// Returns the act with each node id mapped through `new_id`.
     #[must_use]
-    pub fn renumbered(mut self, new_id: impl Fn(NodeId) -> NodeId) -> Self {
+    pub(crate) fn renumbered(mut self, new_id: impl Fn(NodeId) -> NodeId) -> Self {
         match &mut self {
             Self::Crash { node, .. }
             | Self::Leave { node, .. }
@@ -154,7 +154,7 @@ impl ActKind {
 
     /// Returns the nodes that the checkers do not count as healthy while the act lasts.
     #[must_use]
-    pub fn disturbs(&self) -> Disturbed {
+    pub(crate) fn disturbs(&self) -> Disturbed {
         match self {
             Self::Loss { .. }
             | Self::Delay { .. }

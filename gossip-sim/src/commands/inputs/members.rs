@@ -17,10 +17,6 @@ pub(super) fn print_members(
     out: &mut impl Write,
 ) -> Result<(), ReplayError> {
     let mut node = birth.node_with_keys(keys)?;
-    // An "older" recording comes from an earlier release, which spoke wire version 1.
-    if recording.is_older() {
-        node.emulate_version_1();
-    }
 
     let mut buffer = vec![0; birth.config.datagram_max];
     let mut replayed_until = Duration::ZERO;
@@ -52,6 +48,10 @@ pub(super) fn print_members(
         node.members().count(),
         node.health_score()
     );
+    if recording.is_older() {
+        let caveat = "(as this release sees the inputs: an earlier one recorded them, and may have known others)";
+        let _ = writeln!(out, "{:17}{caveat}", "");
+    }
     for member in node.members() {
         let mut line = format!("{:?} {} i{}", member.state, member.addr, member.incarnation).to_lowercase();
         if !member.metadata.is_empty() {

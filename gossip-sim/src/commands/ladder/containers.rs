@@ -26,7 +26,7 @@ const REAL_CLUSTERS_MIN: usize = 3;
 pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<usize>) -> Result<Comparison, String> {
     let mut plan = plans::load_from_result(result)?;
     let mut log = SpreadTimeReader {
-        limit_ms: plan.events().limit.get().as_secs_f64() * 1e3,
+        limit_ms: plan.events.limit.get().as_secs_f64() * 1e3,
         ..SpreadTimeReader::default()
     };
     let summary = visit(&result.join(RECORDS), &mut log).map_err(|error| error.to_string())?;
@@ -61,7 +61,7 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
         ));
     }
 
-    plan.set_root_seed(seed);
+    plan.seed = seed;
     // The plan now repeats each size and setting `clusters` times, with seeds of their own.
     let plan = plans::comparison_plan(plan, clusters);
     let threads = plans::threads_for(&plan, &plan.runs(), threads)?;

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use gossip_core::{Command, Config, Event, Fanout, Strategy};
+use gossip_core::raw::Command;
+use gossip_core::{Config, Event, Fanout, Strategy};
 use gossip_sim::jobs::Batch;
 use gossip_sim::{Cluster, Latency, Network, NodeId, Observer};
 

@@ -11,7 +11,7 @@ pub(in super::super) const KEEP_GOING_JOB_NAME: &str = "keep going";
 
 /// Checks a job with `keep_going` that has ended. All other jobs pass.
 pub(in super::super) fn check_keep_going(saved: &SavedJob) -> Verdict {
-    let SavedJob { job, stages, tasks } = saved;
+    let SavedJob { job, stages, tasks, .. } = saved;
     if job.name != KEEP_GOING_JOB_NAME || job.state.is_open() {
         return Ok(());
     }

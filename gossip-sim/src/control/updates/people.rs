@@ -37,7 +37,7 @@ impl World {
                 let mut saved = tables.saved_update(id);
                 saved.update.ignore_services = self.ensemble.is_some() && self.context.draw.chance(10);
                 // `later` lists the later updates and patches that share a host with this one.
-                Request::RollBackHosts {
+                Request::RollBack {
                     who,
                     update: Box::new(saved),
                     later: tables.later_updates(id),
@@ -98,9 +98,8 @@ impl World {
         }
 
         let mut release = if is_patch {
-            let mut choice = Choice::default();
-            choice.reboot = draw.pick(&[None, None, Some(RebootRule::Needed), Some(RebootRule::Always)]);
-            Release::of_patch(choice)
+            let reboot = draw.pick(&[None, None, Some(RebootRule::Needed), Some(RebootRule::Always)]);
+            Release::of_patch(Choice { reboot, ..Choice::default() })
         } else {
             Release::new(COMPONENT_NAME, &version, Kind::Apt)
         };

@@ -15,8 +15,7 @@ use std::time::Duration;
 use control::installer::{self, Failure, RECOVERIES_MAX, Record, current, unfinished};
 use control::model::component::{Component, Facts, Health};
 use control::model::patch;
-use control::model::release;
-use control::model::step::{self, MemberRules, Step, Ticket};
+use control::model::step::{MemberRules, Step, Ticket};
 use control::services;
 
 use super::COMPONENT_NAME;
@@ -311,9 +310,6 @@ impl UpdateSite {
             }
         }
 
-        // These levels tell the server which steps and which options of updates the agent supports.
-        facts.steps = step::LEVEL;
-        facts.updates = release::LEVEL;
         facts.components = Some(components);
         facts.report.clone_from(&software.report);
         facts

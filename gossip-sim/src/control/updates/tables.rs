@@ -23,7 +23,7 @@ impl UpdateTables {
     pub(in super::super) fn apply(&mut self, change: Change) {
         match change {
             Change::Update(row) => drop(self.updates.insert(row.id, *row)),
-            Change::UpdateHost(id, row) => drop(self.hosts.entry(id).or_default().insert(row.host.clone(), row)),
+            Change::UpdateHost(id, row) => drop(self.hosts.entry(id).or_default().insert(row.host.clone(), *row)),
             Change::Component(row) => drop(
                 self.components
                     .insert((row.host.clone(), row.component.name.clone()), row),

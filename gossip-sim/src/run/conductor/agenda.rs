@@ -64,7 +64,7 @@ impl Conductor<'_> {
         let weights = [
             join_cost * 0.7,
             join_cost * 0.3,
-            self.extended_plan.extensions.idle.get().as_secs_f64(),
+            self.plan.events.idle.get().as_secs_f64(),
             event_cost,
         ];
 

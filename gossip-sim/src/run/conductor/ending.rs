@@ -41,7 +41,12 @@ impl Conductor<'_> {
     /// Waits until the nodes that slept or were cut off have all events. After the plan's time limit it records a
     /// warning and gives up.
     fn await_catching_up(&mut self) -> Result<(), RunError> {
-        let is_away = |strike: &&Strike| matches!(strike.action, Action::Sleep(_) | Action::Partition(_));
+        let is_away = |strike: &&Strike| {
+            matches!(
+                strike.action,
+                Action::Sleep(_) | Action::Pause(_) | Action::Partition(_)
+            )
+        };
         let away: BTreeSet<&String> = self
             .strikes
             .iter()

@@ -76,15 +76,12 @@ impl Conductor<'_> {
     /// returns `None`.
     fn start_event(&mut self, index: u32) -> Result<Option<(usize, Duration)>, RunError> {
         let Some(origin) = self.choose_origin(index)? else {
-            self.warn(origins::not_started(
-                index,
-                self.extended_plan.origin(&self.key.setting),
-            ));
+            self.warn(origins::not_started(index, self.plan.origin_of(&self.key.setting)));
             return Ok(None);
         };
 
         let start = self.now();
-        let payload_bytes = self.extended_plan.payload_bytes(&self.key.setting);
+        let payload_bytes = self.plan.payload_bytes_of(&self.key.setting);
         match self.nodes.start_event(origin, index, payload_bytes) {
             Ok(id) => {
                 let recorder = self.nodes.recorder_mut();
@@ -155,11 +152,7 @@ impl Conductor<'_> {
     /// preferably one that no fault hits within the event's quiet time. If no node is awake, the run waits for one
     /// until the time limit.
     fn choose_origin(&mut self, index: u32) -> Result<Option<NodeId>, RunError> {
-        if let Some(chosen) = self
-            .extended_plan
-            .origin(&self.key.setting)
-            .map(|name| self.node_id(name))
-        {
+        if let Some(chosen) = self.plan.origin_of(&self.key.setting).map(|name| self.node_id(name)) {
             self.mark_joined_alive();
             let host = self.hosts[chosen as usize];
             return Ok((host.is_living() && host.state != HostState::Joining).then_some(chosen));
@@ -257,7 +250,7 @@ impl Conductor<'_> {
     fn sleepers(&self, place: usize, start: Duration) -> BTreeSet<NodeId> {
         let mut sleepers = BTreeSet::new();
         for strike in &self.strikes {
-            let Action::Sleep(sleep) = strike.action else {
+            let (Action::Sleep(sleep) | Action::Pause(sleep)) = strike.action else {
                 continue;
             };
 

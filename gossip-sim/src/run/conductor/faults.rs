@@ -10,7 +10,7 @@ use std::time::Duration;
 use event_log::plan::schedule::{self, Arrival, Strike, Turn, below, stream};
 use event_log::plan::{Action, Crash, node_name};
 use event_log::record::RecordBody;
-use gossip_core::Command;
+use gossip_core::raw::Command;
 use netem::Endpoint;
 
 use super::agenda::AgendaTask;
@@ -47,8 +47,13 @@ impl Conductor<'_> {
         let now = self.now();
 
         match strike.action {
-            Action::Loss(_) | Action::Delay(_) | Action::DropNext(_) => self.impair(strike, &victims, None),
-            Action::Sleep(sleep) => {
+            Action::Loss(..)
+            | Action::Delay(_)
+            | Action::ExponentialDelay(..)
+            | Action::Bandwidth(_)
+            | Action::DropNext(_)
+            | Action::CutLinks(_) => self.impair(strike, &victims, None),
+            Action::Sleep(sleep) | Action::Pause(sleep) => {
                 self.impair(strike, &victims, Some((HostState::Asleep, now + sleep.duration.get())));
             }
             Action::Partition(partition) => {
@@ -87,7 +92,7 @@ impl Conductor<'_> {
     fn impair(&mut self, strike: &Strike, victims: &[NodeId], outage: Option<(HostState, Duration)>) {
         // This is the fault's model for the network emulator. Its peers are node ids, which become endpoints below.
         let model = self
-            .extended_plan
+            .plan
             .model(self.run, strike, self.hosts.len() as NodeId)
             .expect("it affects datagrams");
         let model = model.map(|&peer| Endpoint(peer.into()));
@@ -110,7 +115,7 @@ impl Conductor<'_> {
 
         // Leaving takes several gossip rounds. With exclusive traffic, news travels only on the application's messages
         // and the rounds are slowed to one a day, so the node needs its original configuration back.
-        let traffic = self.extended_plan.traffic(&self.key.setting);
+        let traffic = self.plan.traffic_of(&self.key.setting);
         if traffic.is_some_and(|traffic| traffic.exclusive) {
             self.reconfigure(id, self.config.clone());
         }
@@ -185,7 +190,7 @@ impl Conductor<'_> {
         let spared: BTreeSet<&str> = self
             .strikes
             .iter()
-            .filter(|strike| schedule::is_exclusive(&strike.action))
+            .filter(|strike| strike.action.outage().is_some())
             .flat_map(|strike| strike.victims.iter().map(String::as_str))
             .collect();
         let hosts = self.hosts.iter().zip(&self.names).enumerate();

@@ -10,7 +10,8 @@ use std::time::Duration;
 use event_log::plan::schedule::{self, node_seed};
 use event_log::plan::{Start, node_name};
 use event_log::record::RecordBody;
-use gossip_core::{Command, Config, MemberTable};
+use gossip_core::Config;
+use gossip_core::raw::{Command, MemberTable};
 
 use super::agenda::RunStage;
 use super::nodes::SimulatedNodes;
@@ -149,7 +150,7 @@ impl Conductor<'_> {
 
     /// Starts the application traffic, if the setting has any.
     pub(super) fn start_traffic(&mut self) {
-        let Some(traffic) = self.extended_plan.traffic(&self.key.setting) else {
+        let Some(traffic) = self.plan.traffic_of(&self.key.setting) else {
             return;
         };
         // If news is to travel on this traffic alone, the nodes get a configuration that all but stops their gossip.
@@ -214,7 +215,7 @@ impl Conductor<'_> {
     /// preloaded node.
     pub(super) fn start_node(&mut self, id: NodeId, members: Option<&MemberTable<SocketAddr>>) {
         let name = node_name(id);
-        let drift_ppm = self.extended_plan.drift_ppm(self.run.seed, self.key, id);
+        let drift_ppm = self.plan.drift_ppm(self.run.seed, self.key, id);
 
         // `self.seed` is for choices that only the simulator makes, whereas real nodes share those of `self.run.seed`.
         let options = StartOptions {

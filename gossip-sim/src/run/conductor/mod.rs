@@ -19,7 +19,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use event_log::plan::schedule::Strike;
-use event_log::plan::{ExtendedPlan, Plan, Run, RunKey, Setting, node_name};
+use event_log::plan::{Plan, Run, RunKey, node_name};
 use event_log::program::NODE_VERSION;
 use event_log::record::RecordBody;
 use gossip_core::Config;
@@ -97,25 +97,12 @@ impl Host {
     }
 }
 
-/// The phase of a run between the formation of its cluster and its first event.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum WarmUp {
-    /// Nothing. This reproduces logs from before schema 1.4.
-    None,
-    /// The run waits until the gossip about the joins has died down, and then leaves the cluster idle for this time.
-    Idle(Duration),
-}
-
 /// The state of one run. The submodules add the methods for its stages.
 pub(super) struct Conductor<'a> {
-    /// The plan together with its extensions, which are the keys that `Plan` has no field for.
-    extended_plan: &'a ExtendedPlan,
     plan: &'a Plan,
     run: &'a Run,
-    warm_up: WarmUp,
     /// The cluster size and the name of the setting, which identify the run.
     key: &'a RunKey,
-    setting: &'a Setting,
     config: Config,
     /// The upper limit of the random wait before each event.
     phase_span: Duration,
@@ -147,40 +134,33 @@ impl<'a> Conductor<'a> {
     /// Prepares a run of a plan. If its nodes run a program, this starts the program, whose standard error goes to the
     /// file `program_log` if one is given.
     pub(super) fn new(
-        extended: &'a ExtendedPlan,
+        plan: &'a Plan,
         run: &'a Run,
-        prelude: WarmUp,
         recorder: Recorder,
         gauge: &'a Gauge,
         program_log: Option<&Path>,
     ) -> Result<Self, RunError> {
-        let plan = &extended.plan;
         let key = &run.key;
-        let setting = plan
-            .setting(&key.setting)
-            .expect("runs are made from the plan's settings");
         let seed = child(run.seed, &format!("run/{}/{}", key.size, key.setting));
 
-        let nodes = if extended.program(&key.setting).is_some() {
+        let nodes = if plan.program_of(&key.setting).is_some() {
             let recorder = recorder.with_node_version(NODE_VERSION);
-            let program = ProgramCluster::start(extended, run, seed, recorder, program_log).map_err(RunError::Plan)?;
+            let program = ProgramCluster::start(plan, run, seed, recorder, program_log).map_err(RunError::Plan)?;
             SimulatedNodes::Program(Box::new(program))
         } else {
             let mut cluster = Cluster::new(seed, recorder);
-            cluster.set_network(network(&plan.network_of(setting)).map_err(RunError::Plan)?);
-            cluster.set_time_per_byte(extended.time_per_byte(&key.setting));
+            let description = plan.network_of(&key.setting);
+            cluster.set_network(network(&description).map_err(RunError::Plan)?);
+            cluster.set_time_per_byte(description.time_per_byte.get());
             SimulatedNodes::Hearsay(Box::new(cluster))
         };
 
         Ok(Self {
-            extended_plan: extended,
             plan,
             run,
-            warm_up: prelude,
             key,
-            setting,
-            config: extended.protocol(&key.setting).config().map_err(RunError::Plan)?,
-            phase_span: extended.phase_span(&key.setting),
+            config: plan.protocol_of(&key.setting).config().map_err(RunError::Plan)?,
+            phase_span: plan.phase_span(&key.setting),
             seed,
             nodes,
             hosts: Vec::new(),
@@ -193,16 +173,6 @@ impl<'a> Conductor<'a> {
             progress_gauge: gauge,
             measured: Measured::default(),
         })
-    }
-
-    /// Makes the run reproduce a log of release 0.1.3. Its nodes speak the protocol of that release, and each event
-    /// waits for a random part of the gossip interval, however long that is.
-    pub(super) fn emulating_0_1_3(mut self) -> Self {
-        if let SimulatedNodes::Hearsay(cluster) = &mut self.nodes {
-            cluster.start_nodes_as_0_1_3();
-        }
-
-        Self { phase_span: self.config.gossip_interval, ..self }
     }
 
     /// Conducts the whole run. If it fails, the records up to the error are still written.
@@ -234,26 +204,24 @@ impl<'a> Conductor<'a> {
     /// Forms the cluster, goes through the warm-up, schedules the faults, and broadcasts all events.
     fn conduct(&mut self) -> Result<(), RunError> {
         self.strikes = self
-            .extended_plan
+            .plan
             .strikes(self.run, &self.names)
             .map_err(|error| RunError::Plan(error.to_string()))?;
 
         self.start_cluster()?;
         self.nodes.recorder_mut().on_formed();
 
-        if let WarmUp::Idle(idle) = self.warm_up {
-            if let Some(warning) = self.plan.network_of(self.setting).warning() {
-                self.warn(warning);
-            }
-            if !self.nodes.is_program() {
-                self.await_end_of_join_gossip()?;
-            }
-            self.start_traffic();
-            self.measure_idle(idle)?;
+        if let Some(warning) = self.plan.network_of(&self.key.setting).warning() {
+            self.warn(warning);
         }
+        if !self.nodes.is_program() {
+            self.await_end_of_join_gossip()?;
+        }
+        self.start_traffic();
+        self.measure_idle(self.plan.events.idle.get())?;
 
         let before = self.nodes.recorder().traffic_reading(self.now());
-        let faults = self.extended_plan.describe_conditions(&self.key.setting);
+        let faults = self.plan.describe_conditions(&self.key.setting);
         self.record(RecordBody::RunStarted { key: self.key.clone(), faults });
         self.record_all_counters();
 

@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use gossip_core::{Command, EventId, Outcome};
+use gossip_core::EventId;
+use gossip_core::raw::{Command, Outcome};
 use netem::{Effect, Endpoint};
 
 use super::RunError;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use event_log::plan::{ExtendedPlan, RunKey};
+use event_log::plan::{Plan, RunKey};
 
 use crate::network::{DrawKey, NetworkSeeds};
 use crate::run::network::network;
@@ -19,13 +19,12 @@ pub(super) struct Links {
 }
 
 impl Links {
-    pub(super) fn new(plan: &ExtendedPlan, key: &RunKey, seed: u64) -> Result<Self, String> {
-        let released = plan.as_released();
-        let setting = released.setting(&key.setting).expect("runs are made from settings");
-        let network = network(&released.network_of(setting))?;
+    pub(super) fn new(plan: &Plan, key: &RunKey, seed: u64) -> Result<Self, String> {
+        let description = plan.network_of(&key.setting);
+        let network = network(&description)?;
 
         let mut by_edge = BTreeMap::new();
-        for edge in plan.topology(&key.setting).edge_properties(key.size) {
+        for edge in plan.topology_of(&key.setting).edge_properties(key.size) {
             let mut of_edge = network.clone();
             if let Some(delay) = edge.delay {
                 of_edge.latency = Latency::Constant(delay.get());
@@ -40,7 +39,7 @@ impl Links {
             network,
             by_edge,
             seeds: NetworkSeeds::new(seed),
-            time_per_byte: plan.time_per_byte(&key.setting),
+            time_per_byte: description.time_per_byte.get(),
         })
     }
 

@@ -12,7 +12,7 @@ mod process;
 use std::path::Path;
 use std::time::Duration;
 
-use event_log::plan::{ExtendedPlan, Run, node_name};
+use event_log::plan::{Plan, Run, node_name};
 use event_log::program::clocked::{INPUT_TIMEOUT, declares_clock};
 use event_log::program::{START_TIMEOUT, describe_bad_line, excerpt, node_id};
 use serde_json::{Value, json};
@@ -33,16 +33,17 @@ impl ProgramCluster {
     /// Starts the program of a run, and tells it the names of all nodes. `seed` is for the network and the faults. The
     /// program's standard error goes to the file `log`, if one is given.
     pub(super) fn start(
-        plan: &ExtendedPlan,
+        plan: &Plan,
         run: &Run,
         seed: u64,
         recorder: Recorder,
         log: Option<&Path>,
     ) -> Result<Self, String> {
-        let words = plan.program(&run.key.setting).expect("the setting runs a program");
+        let words = plan.program_of(&run.key.setting).expect("the setting runs a program");
         let command = words.join(" ");
         let folder = plan
-            .program_folder()
+            .folder
+            .as_deref()
             .ok_or_else(|| format!("the program `{command}` runs in the folder of its plan: name the plan's file"))?;
 
         let describe = |failure: String| format!("the program `{command}` {failure}");

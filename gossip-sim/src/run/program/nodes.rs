@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use event_log::plan::schedule::node_seed;
-use event_log::plan::{ExtendedPlan, Run, Topology, node_name};
+use event_log::plan::{Plan, Run, Topology, node_name};
 use event_log::program::BroadcastValue;
 use event_log::program::clocked::{ClockedInput, ClockedMessage, ClockedOutput, MessageCounts};
 use gossip_core::EventId;
@@ -117,7 +117,7 @@ pub(in crate::run) struct ProgramNodes {
 
 impl ProgramNodes {
     /// Creates the nodes of a run, which are all down. `seed` is for the network and the faults.
-    pub(super) fn new(plan: &ExtendedPlan, run: &Run, seed: u64, recorder: Recorder) -> Result<Self, String> {
+    pub(super) fn new(plan: &Plan, run: &Run, seed: u64, recorder: Recorder) -> Result<Self, String> {
         let key = &run.key;
         let new_node = |node| NodeState {
             is_up: false,
@@ -129,7 +129,7 @@ impl ProgramNodes {
             counts: MessageCounts::default(),
         };
 
-        let topology = plan.topology(&key.setting);
+        let topology = plan.topology_of(&key.setting);
         Ok(Self {
             recorder,
             nodes: (0..key.size).map(new_node).collect(),
@@ -137,7 +137,7 @@ impl ProgramNodes {
             links: Links::new(plan, key, seed)?,
             run_seed: run.seed,
             fault_seed: netem::seed::child(seed, "netem"),
-            payload_bytes: plan.payload_bytes(&key.setting),
+            payload_bytes: plan.payload_bytes_of(&key.setting),
             now: 0,
             queue: EventQueue::new(),
             pending_bytes: 0,

@@ -1,11 +1,10 @@
-//! Tests the parser of env files, whose lines `NAME=value` give a command its secrets. `parse` is here the reading with
-//! the quoting rules of sh. `super::parse` also falls back to the literal reading of release 0.1.1 (commit 5318529).
+//! Tests the parser of env files, whose lines `NAME=value` give a command its secrets.
 
 use std::process::Command;
 
 use base::text::{BAD_UTF_16, HAS_NUL, NOT_UTF_8};
 
-use super::{parse_as_sh as parse, *};
+use super::*;
 
 /// Parses a valid file, and returns the values of its variables.
 fn values(text: &str) -> Vec<String> {
@@ -29,7 +28,7 @@ fn warnings(text: &str) -> Vec<(usize, &'static str)> {
 
 /// Returns a text as other systems save it: with CRLF, with CR, in UTF-16 of both byte orders, and in UTF-8 with a byte
 /// order mark and CRLF.
-pub(super) fn encodings(text: &str) -> [Vec<u8>; 5] {
+fn encodings(text: &str) -> [Vec<u8>; 5] {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf_16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect();
     let with_line_ending = |end| text.replace('\n', end).into_bytes();
@@ -106,19 +105,46 @@ fn quoted_values_follow_sh_and_expand_nothing() {
 }
 
 #[test]
-fn enclosed_values_of_5318529_still_open() {
-    // sh would not read these as one value, so the text between the outer quotes is taken literally, with a warning.
-    for (text, value) in [
-        ("A='it's'\nB='x'", "it's"),
-        ("A=\"C:\\\"", "C:\\"),
-        ("A=\"a \"b c\" d\"", "a \"b c\" d"),
-    ] {
-        assert_eq!(
-            (values(text)[0].as_str(), warnings(text)),
-            (value, vec![(1, INNER_QUOTES)])
-        );
-    }
+fn a_value_that_swallows_the_next_line_gets_a_warning() {
     assert_eq!(warnings("A='it's'\nB='it's'"), [(1, SPANS_LINES)]);
+}
+
+#[test]
+fn a_comment_line_chooses_the_literal_reading() {
+    // Each case has the file's text, its literal values, and its values for sh if sh can read it.
+    for (text, literal, as_sh) in [
+        (r#"A="{"user":"ann"}""#, r#"{"user":"ann"}"#, Some("{user:ann}")),
+        ("A='k7'x'p2'", "k7'x'p2", Some("k7xp2")),
+        (r#"A="q9"zz"#, r#""q9"zz"#, Some("q9zz")),
+        (r#"A="\\files\share""#, r"\\files\share", Some(r"\files\share")),
+        ("A='x7\nB=9k'", "'x7|9k'", Some("x7\nB=9k")),
+        ("A='x7!kq\nB='a'b", "'x7!kq|'a'b", None),
+        (r#"A="Ops" <ops@example.org>"#, r#""Ops" <ops@example.org>"#, None),
+        ("A=\"", "\"", None),
+        ("A='it's'", "it's", None),
+        (r#"A="C:\""#, r"C:\", None),
+        (r#"A="a "b c" d""#, r#"a "b c" d"#, None),
+    ] {
+        let join = |file: EnvFile| Vec::from_iter(file.variables.into_iter().map(|(_, value)| value)).join("|");
+        let read = |bytes: &[u8]| parse(bytes).ok().map(join);
+
+        assert_eq!(read(text.as_bytes()).as_deref(), as_sh, "{text}");
+        let copy = parse_saved_copy(text.as_bytes()).unwrap();
+        assert_eq!(join(copy), as_sh.unwrap_or(literal));
+
+        let first_choice_counts = format!("{text}\n#Hearsay: SH\n# hearsay: literal");
+        assert_eq!(read(first_choice_counts.as_bytes()).as_deref(), as_sh, "{text}");
+        for bytes in encodings(&format!("# hearsay: literal\n{text}\n")) {
+            assert_eq!(read(&bytes).as_deref(), Some(literal), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_saved_copy_keeps_inner_quotes_beside_values_for_sh() {
+    let copy = parse_saved_copy(b"export A=\"a\\$b\"\nB='it's'\n").unwrap();
+    let expected = [("A", "a$b"), ("B", "it's")].map(|(name, value)| (name.to_owned(), value.to_owned()));
+    assert_eq!(copy.variables, expected);
 }
 
 #[test]
@@ -205,12 +231,6 @@ fn any_bytes_give_valid_variables_or_a_line_of_the_file() {
         let lines = 1 + bytes.iter().filter(|byte| b"\r\n".contains(byte)).count();
         let is_valid = |(name, value): &(String, String)| is_variable_name(name) && !value.contains(['\0', '\r']);
 
-        // The reading with the fallback must accept every file that the reading as sh accepts.
-        assert!(
-            super::parse(&bytes).is_ok() || parse(&bytes).is_err(),
-            "{}",
-            bytes.escape_ascii()
-        );
         match parse(&bytes) {
             Ok(file) => assert!(file.variables.iter().all(is_valid), "{}", bytes.escape_ascii()),
             Err(note) => assert!((1..=lines).contains(&note.line), "{}", bytes.escape_ascii()),

@@ -11,12 +11,10 @@
 //! - `compare` writes the output of a dry run.
 //! - `folder` copies a whole folder with the same guarantees.
 //! - `parents` creates the missing folders above the destination.
-//! - `compat` undoes an interrupted change of release 0.1.1, which kept no journal of its steps.
 
 mod attributes;
 mod change;
 mod compare;
-mod compat;
 mod folder;
 mod lock;
 mod parents;
@@ -56,7 +54,7 @@ pub(super) fn put(put: &Put, task: &mut Task<'_>) -> Result<(), TaskStop> {
 pub(super) fn recover_put(put: &Put, order_folder: &Path) -> Result<(), String> {
     match (put.folder, put.file.dry_run) {
         (true, _) => folder::recover(put, order_folder),
-        (false, false) => recover(&put.file, order_folder),
+        (false, false) => recover(&put.file),
         (false, true) => Ok(()),
     }
 }
@@ -86,9 +84,6 @@ fn write_file(
     with_parents: bool,
     task: &mut Task<'_>,
 ) -> Result<(), TaskStop> {
-    // This order keeps a journal, so `compat::undo` must skip it.
-    compat::mark_journalled(task.folder.path());
-
     let target = TargetPath::resolve(&file.to)?;
     let text = file.content.as_deref().unwrap_or_default();
     let wanted = WantedFile {
@@ -151,11 +146,9 @@ fn write_file(
     }
 }
 
-/// Cleans up after a runner that has died: the old file is restored, unless the check had succeeded. `order_folder`
-/// is the folder of that runner's order.
-pub(super) fn recover(file: &File, order_folder: &Path) -> Result<(), String> {
+/// Cleans up after a runner that has died: the old file is restored, unless the check had succeeded.
+pub(super) fn recover(file: &File) -> Result<(), String> {
     let target = TargetPath::resolve(&file.to)?;
-    compat::undo(&target, order_folder)?;
     if TargetLock::is_absent(&target) {
         return Ok(());
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::log_lines::MESSAGE_PREFIX;
-use control::model::action::{ActionView, Exec, File};
+use control::model::action::{Action, Exec, File};
 use control::model::digest::Digest;
 use control::model::options::{HostOptions, Work};
 use control::model::step::Step;
@@ -29,37 +29,37 @@ const REBOOT_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// Actions and options that need an agent on the machine itself are refused.
 pub(crate) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, TaskStop> {
     // `stdout_only` keeps the standard error out of a successful command's log, and `parents` creates missing folders.
-    match work.action.view() {
-        ActionView::Command(_) if work.options.stdout_only => Err(
+    match &work.action {
+        Action::Exec(_) if work.options.stdout_only => Err(
             "`stdout_only` needs an agent on the host itself, and this one is reached by SSH"
                 .to_owned()
                 .into(),
         ),
-        ActionView::Command(exec) => run_command(&RemoteMachine::read(data)?, exec, &work.options, task),
-        ActionView::File(_) if work.options.parents => Err(
+        Action::Exec(exec) => run_command(&RemoteMachine::read(data)?, exec, &work.options, task),
+        Action::File(_) if work.options.parents => Err(
             "`parents` needs an agent on the host itself, and this one is reached by SSH"
                 .to_owned()
                 .into(),
         ),
-        ActionView::File(file) => put_file(
+        Action::File(file) => put_file(
             &RemoteMachine::read(data)?,
             file,
             None,
             work.options.owner.as_deref(),
             task,
         ),
-        ActionView::Step(step @ Step::Put(_), _) if !work.options.names().is_empty() => {
+        Action::Step(step @ Step::Put(_)) if !work.options.names().is_empty() => {
             Err(format!("`{step}` takes no options of `exec`: remove them").into())
         }
-        ActionView::Step(Step::Put(step), _) if !step.folder && !step.parents => put_file(
+        Action::Step(Step::Put(step)) if !step.folder && !step.parents => put_file(
             &RemoteMachine::read(data)?,
             &step.file,
             Some(&step.artifact),
             step.owner.as_deref(),
             task,
         ),
-        ActionView::Reboot => reboot_machine(&RemoteMachine::read(data)?, task),
-        ActionView::Step(step, _) => {
+        Action::Reboot(_) => reboot_machine(&RemoteMachine::read(data)?, task),
+        Action::Step(step) => {
             Err(format!("`{step}` needs an agent on the host itself, and this one is reached by SSH").into())
         }
     }

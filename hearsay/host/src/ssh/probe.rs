@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::RemoteMachine;
 use super::connection::SshConnection;
+use crate::levels;
 use crate::task::{Task, TaskStop};
 
 /// The timeout for the output of `probe.sh`, counted from the login.
@@ -82,33 +83,32 @@ impl MachineProbe {
         self.value("start")
     }
 
-    /// Returns the facts that an agent on the machine itself would report.
-    ///
-    /// The key `steps` is left out, so the server sends no steps (work that needs Hearsay's program on the host). The
-    /// exception is the `put` of one file, which the key `ssh_put` announces.
+    /// Returns the facts that an agent on the machine itself would report, and the key `ssh`, by which the
+    /// server knows that there is none.
     pub(super) fn facts(&self, destination: &str) -> Value {
         let word = |name, index| self.value(name).split_whitespace().nth(index).unwrap_or_default();
         let integer = |name, index| word(name, index).split('.').next()?.parse::<u64>().ok();
         let kib_in_bytes = |name, index| integer(name, index)?.checked_mul(1024);
         let system = Some(self.value("PRETTY_NAME").trim_matches(['"', '\''])).filter(|name| !name.is_empty());
 
-        // `options` is a feature level, which tells the server which options of `exec` this agent supports. The indices
-        // select words: `memory` is the line `MemTotal: SIZE kB`, and `disk` is a row of `df`, which begins with the
-        // device, its size, the used space and the free space.
-        json!({
+        // The indices select words: `memory` is the line `MemTotal: SIZE kB`, and `disk` is a row of `df`, which begins
+        // with the device, its size, the used space and the free space.
+        let mut facts = json!({
             "system": system.unwrap_or("Linux"),
             "kernel": self.value("kernel"),
             "architecture": self.value("architecture"),
             "agent": env!("CARGO_PKG_VERSION"),
-            "options": control::model::options::LEVEL,
             "ssh": destination,
-            "ssh_put": 1,
             "processors": integer("processors", 0),
             "load": word("load", 0).parse::<f64>().ok(),
             "memory_bytes": kib_in_bytes("memory", 1),
             "disk_bytes": kib_in_bytes("disk", 1),
             "disk_free_bytes": kib_in_bytes("disk", 3),
             "uptime_seconds": integer("uptime", 0),
-        })
+        });
+        for (key, level) in levels::of_ssh_host().as_object().into_iter().flatten() {
+            facts[key] = level.clone();
+        }
+        facts
     }
 }

@@ -34,7 +34,7 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use base::atomic::sync_folder;
-use control::installer::{FORMAT_NEWEST, Record, Verdict};
+use control::installer::{FORMAT, Record, Verdict};
 use control::model::release::check_folder_name;
 use serde_json::Value;
 
@@ -183,7 +183,7 @@ fn read_record(path: &Path) -> Result<Option<Record>, String> {
     };
 
     let format = json["format"].as_u64();
-    if format.is_some_and(|format| format > FORMAT_NEWEST.into()) {
+    if format.is_some_and(|format| format > FORMAT.into()) {
         return Err(format!(
             "a newer version of Hearsay wrote {}: upgrade this agent",
             path.display()

@@ -119,10 +119,6 @@ pub(super) fn for_release(release: &Release) -> Result<&'static dyn UpdateKind, 
         release::Kind::Dnf => Ok(&packages::DNF),
         release::Kind::Container => Ok(&container::ContainerKind),
         release::Kind::Driver => Ok(&driver::Driver),
-        other => Err(format!(
-            "this agent cannot install the kind {}: upgrade it",
-            other.name()
-        )),
     }
 }
 
@@ -219,11 +215,11 @@ pub(super) fn short_digest(artifact: &Digest) -> &str {
 /// `details` must serialise as a struct without the fields of `health::CommonDetails`, because the caller adds those
 /// fields.
 pub(super) fn build_findings(previous: Option<String>, is_identical: bool, details: &impl Serialize) -> Findings {
-    let mut findings = Findings::default();
-    findings.previous = previous;
-    findings.is_identical = is_identical;
-    findings.details = serde_json::to_value(details).unwrap_or_default();
-    findings
+    Findings {
+        previous,
+        is_identical,
+        details: serde_json::to_value(details).unwrap_or_default(),
+    }
 }
 
 /// Reads back from a record the details that were given to [`build_findings`].

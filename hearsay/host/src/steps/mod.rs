@@ -154,7 +154,7 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
         // A scan searches for upgrades of packages, and saves the result.
         Step::Scan(scan) => Ok(packages::scan(data, scan)?),
         Step::Service(step) => members::run(step, data, order),
-        _ => Err(format!("this version cannot {step}").into()),
+        Step::Put(_) | Step::Get(_) => Err(format!("only the runner of a task can {step}").into()),
     }
 }
 

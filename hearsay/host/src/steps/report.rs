@@ -6,7 +6,7 @@ use std::path::Path;
 
 use control::installer::{Record, describe};
 use control::model::component::{self, COMPONENTS_MAX, Facts, Health};
-use control::model::{release, step, text};
+use control::model::text;
 
 use super::component::ComponentFolder;
 use super::{lock, notes, packages};
@@ -16,13 +16,12 @@ const REASON_BYTES_MAX: usize = 200;
 
 /// Reads the facts about updates from the agent's data folder.
 pub(crate) fn read_facts(data: &Path) -> Facts {
-    let mut facts = Facts::default();
-    // The levels tell the server which kinds of steps and which options of updates this agent supports.
-    facts.steps = step::LEVEL;
-    facts.updates = release::LEVEL;
-    // The report has the warnings and other results that an update's steps have left for the person who started it.
-    facts.report = notes::read(data);
-    facts.pending = packages::read_pending(data);
+    let mut facts = Facts {
+        // The report has the warnings and other results that an update's steps have left for the person who started it.
+        report: notes::read(data),
+        pending: packages::read_pending(data),
+        ..Facts::default()
+    };
 
     let Ok(all_components) = ComponentFolder::all(data) else {
         return facts;

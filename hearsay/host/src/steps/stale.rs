@@ -84,18 +84,17 @@ impl StaleProcesses {
             .filter(|process| process.pid == 1 || process.unit.as_deref().is_some_and(is_critical));
         let critical = Vec::from_iter(critical.map(name).collect::<BTreeSet<_>>());
 
-        let mut staleness = Staleness::default();
-        staleness.stale = self
+        let stale = self
             .processes
             .iter()
             .map(name)
             .collect::<BTreeSet<_>>()
             .into_iter()
             .collect();
-        staleness.reboot = new_kernel_reason().or_else(requested_reboot_reason).or_else(|| {
+        let reboot = new_kernel_reason().or_else(requested_reboot_reason).or_else(|| {
             (!critical.is_empty()).then(|| format!("replaced files are in use by {}", critical.join(", ")))
         });
-        staleness
+        Staleness { stale, reboot }
     }
 }
 

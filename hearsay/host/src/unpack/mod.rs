@@ -45,13 +45,8 @@ pub(super) struct Unpacked {
 }
 
 /// Unpacks an archive into an empty folder, and syncs the result to disk. After an error, the caller must delete the
-/// folder.
-pub(super) fn unpack(archive: &Path, folder: &Path) -> Result<(), String> {
-    unpack_with(archive, folder, LinkPolicy::Inside).map(drop)
-}
-
-/// Unpacks an archive like [`unpack`], but with a choice of where symbolic links may lead.
-pub(super) fn unpack_with(archive: &Path, folder: &Path, links: LinkPolicy) -> Result<Unpacked, String> {
+/// folder. `links` says where symbolic links may lead.
+pub(super) fn unpack(archive: &Path, folder: &Path, links: LinkPolicy) -> Result<Unpacked, String> {
     let disk = retry_on_intr(|| statvfs(folder));
     let disk = disk.map_err(|error| format!("cannot examine {}: {error}", folder.display()))?;
     let file = File::open(archive).map_err(|error| format!("cannot read {}: {error}", archive.display()))?;

@@ -6,8 +6,6 @@ use std::io::{self, IsTerminal as _};
 use control::model::action::{Action, Exec};
 use control::model::batch::{self, NewBatch};
 use control::model::job::{NewJob, NewStage};
-use control::model::options::{JobOptions, StageOptions};
-use control::model::spec::JobSpec;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -66,20 +64,16 @@ pub(super) async fn print(client: &Client, batch: &NewBatch, list: Option<&str>,
 }
 
 /// Returns a job that needs the same hosts, rights and options as the batch. The dry run asks the server about this
-/// job, because an older server would mistake a dry run of a batch for a real one and start it.
-fn equivalent_job(batch: &NewBatch) -> JobSpec {
+/// job, because the items stay on this machine.
+fn equivalent_job(batch: &NewBatch) -> NewJob {
     let exec = Exec {
         command: batch.command.clone(),
         env_file: batch.env_file.clone(),
     };
-    let stage = vec![NewStage::new(batch.on.clone(), Action::Exec(exec))];
-
-    let mut options = JobOptions::default();
-    let mut stage_options = StageOptions::default();
-    stage_options.host = batch.options.clone();
+    let mut stage = NewStage::new(batch.on.clone(), Action::Exec(exec));
+    stage.options = batch.options.clone();
     // This option, which keeps standard error out of the log of a successful command, is valid only in a batch.
-    stage_options.host.stdout_only = false;
-    options.stages = vec![stage_options];
+    stage.options.stdout_only = false;
 
-    JobSpec::new(NewJob { name: String::new(), exclusive: None, stage }, options)
+    NewJob { stage: vec![stage], ..NewJob::default() }
 }

@@ -18,7 +18,7 @@ pub(super) mod via;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-use control::model::action::{Action, ActionView};
+use control::model::action::Action;
 use control::model::job::{JobId, State};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{sleep, timeout};
@@ -160,8 +160,7 @@ async fn watch_and_report(
 ) -> Result<(), Error> {
     let is_live = !json && !style.group && !style.quiet;
     let live = is_live.then(|| LivePrinter::for_job(job));
-    // `Closed` means that the reader of standard output has closed it, and `Outdated` that the server's release is too
-    // old for the request.
+    // `Closed` means that the reader of standard output has closed it.
     let watched = match watch(client, job, style.quiet, live).await {
         Err(Error::Closed) if style.cancel_on_close => {
             output::warn(format_args!("standard output was closed: cancelling job {}", job.id));
@@ -173,7 +172,6 @@ async fn watch_and_report(
             watch(client, job, true, None).await
         }
         Err(Error::Closed) => finish_after_stdout_closed(client, job, is_submitter).await,
-        Err(error @ Error::Outdated(_)) => return Err(error),
         watched => watched,
     };
 
@@ -206,8 +204,7 @@ async fn watch_and_report(
     }
 }
 
-/// Prints a job as JSON, with the output of its tasks. If the output is too large, the job is printed without it, which
-/// is the format of release 0.1.1.
+/// Prints a job as JSON, with the output of its tasks. If the output is too large, the job is printed without it.
 async fn print_json(client: &Client, id: JobId) -> Result<(), Error> {
     match collect::job_with_output(client, id, &StreamFilter::default()).await {
         Err(Error::Failed(reason)) => {
@@ -274,7 +271,7 @@ async fn finish_after_stdout_closed(client: &Client, job: &Job, is_submitter: bo
 /// Returns whether an action runs a user's command, rather than writing a file, rebooting or running the agent's own
 /// program, as for an update.
 fn is_plain_command(action: &Action) -> bool {
-    matches!(action.view(), ActionView::Command(_))
+    matches!(action, Action::Exec(_))
 }
 
 /// Prints the output that a job has so far, once for each group of hosts on which it is equal.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use base::log_lines;
+use control::model::action::Action;
 use control::model::job::State;
 use control::model::options::HostOptions;
 use control::model::step::Step;
@@ -89,18 +90,14 @@ impl GetArguments {
 
         let mut spec = target.into_job(
             &format!("get {remote}"),
-            Step::Get(step.clone()).to_action(),
+            Action::Step(Step::Get(step.clone())),
             HostOptions::default(),
         )?;
         // Reading harms nothing, so a host without the file does not stop the others.
-        spec.options.keep_going = true;
-        let tolerated_failures = spec.job.stage[0].tolerate as usize;
+        spec.keep_going = true;
+        let tolerated_failures = spec.stage[0].tolerate as usize;
 
-        // Fail early if the server is too old to stream a job's progress or to copy folders, or would refuse the job.
-        submit::check_can_follow(client).await?;
-        if step.is_archive() {
-            submit::check_knows_folders(client).await?;
-        }
+        // Fail early if the server would refuse the job.
         submit::check_job(client, &spec).await?;
 
         let (noun, archive) = if step.is_archive() {

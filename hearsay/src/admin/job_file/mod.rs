@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use control::model::action::Action;
-use control::model::spec::JobSpec;
+use control::model::job::NewJob;
 use control::template::Values;
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -65,7 +65,7 @@ impl JobFileError {
 
 /// Reads a job file, and returns the job and the local files that it copies to hosts. `values` sets its parameters,
 /// each as `NAME=VALUE`.
-pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, LocalFiles), Error> {
+pub(super) fn read(path: &Path, values: &[String]) -> Result<(NewJob, LocalFiles), Error> {
     let file = read_for(Purpose::Submit, path, &parse_values(values)?)?;
     Ok((file.spec, file.local_files))
 }
@@ -74,7 +74,7 @@ pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, LocalFile
 struct JobFile {
     /// The file as JSON, with its placeholders and its names of local files.
     written: Value,
-    spec: JobSpec,
+    spec: NewJob,
     local_files: LocalFiles,
 }
 
@@ -88,7 +88,7 @@ fn read_for(purpose: Purpose, path: &Path, values: &Values) -> Result<JobFile, E
     let folder_options = folder_options
         .into_iter()
         .chain(std::iter::repeat_with(FolderOptions::default));
-    for ((stage, number), options) in spec.job.stage.iter_mut().zip(1..).zip(folder_options) {
+    for ((stage, number), options) in spec.stage.iter_mut().zip(1..).zip(folder_options) {
         let Action::File(file) = &mut stage.action else {
             continue;
         };
@@ -119,7 +119,7 @@ fn parse(
     folder: &Path,
     values: &Values,
     purpose: Purpose,
-) -> Result<(Value, JobSpec, Vec<FolderOptions>), JobFileError> {
+) -> Result<(Value, NewJob, Vec<FolderOptions>), JobFileError> {
     let mut folder_options = Vec::new();
     let mut document = DeTable::parse(text)?;
     parameters::keep_spelling_of_numbers(document.get_mut());
@@ -146,7 +146,7 @@ fn parse(
         }
     }
 
-    let spec = JobSpec::deserialize(Deserializer::from(document))?;
+    let spec = NewJob::deserialize(Deserializer::from(document))?;
     Ok((written, spec, folder_options))
 }
 

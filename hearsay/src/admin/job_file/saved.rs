@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use control::model::spec::JobSpec;
+use control::model::job::NewJob;
 use control::template::{self, JobTemplate, TemplateError, Values, job_file, withheld};
 use serde_json::{Value, json};
 
@@ -100,7 +100,7 @@ impl SavedJobFile {
     }
 
     /// Returns the job with the values of all its parameters inserted, or `None` if some have no value.
-    pub(in crate::admin) fn fixed_job(&self) -> Option<Value> {
+    fn fixed_job(&self) -> Option<Value> {
         let is_complete = parameters::render(&self.file.written, &self.values, Purpose::Submit).is_ok();
         is_complete.then(|| json!(self.file.spec))
     }
@@ -139,7 +139,7 @@ impl SavedJobFile {
 
         // The server will render the job as this program has, so make sure that it gets the same.
         let rendered = parameters::render(&job, &values, self.purpose).ok();
-        let rendered = rendered.and_then(|job| serde_json::from_value::<JobSpec>(job).ok());
+        let rendered = rendered.and_then(|job| serde_json::from_value::<NewJob>(job).ok());
         if rendered.is_some_and(|rendered| json!(rendered) == json!(spec)) {
             return Ok((job, values));
         }

@@ -105,20 +105,13 @@ impl PatchApplyArguments {
             "check": self.check,
             "no_rollback": limits.no_rollback,
             "force": limits.force,
+            "repack": self.repack,
+            "no_needrestart": self.no_needrestart,
+            "reboot": self.reboot,
         });
-        // A server of release 0.1.3 refuses these fields, so they are only sent when they are set.
-        for (field, is_set) in [("repack", self.repack), ("no_needrestart", self.no_needrestart)] {
-            if is_set {
-                body[field] = true.into();
-            }
-        }
         // These flags say how the hosts find their package updates.
         self.sources.add_to(&mut body);
         rollout.add_to_body(&mut body)?;
-        // These fields are sent only if they are used, because a server of an earlier release would refuse them.
-        if let Some(rule) = &self.reboot {
-            body["reboot"] = json!(rule);
-        }
         if let Some(patch) = self.like_patch {
             body["like"] = json!({ "patch": patch });
         }

@@ -118,9 +118,7 @@ impl ScheduleAddArguments {
         } else if let Some(component) = sync {
             body["sync"] = json!({ "component": component });
             apply.rollout.add_to_body(&mut body["sync"])?;
-            if skip_newer {
-                body["sync"]["skip_newer"] = true.into();
-            }
+            body["sync"]["skip_newer"] = skip_newer.into();
         } else {
             body["patch"] = apply.prepare_body(client).await?;
         }
@@ -130,34 +128,13 @@ impl ScheduleAddArguments {
     }
 }
 
-/// Sends the request that saves a job, and returns the response. `body` has the schedule's name and times.
-async fn save_job(client: &Client, path: &str, body: Value, file: &SavedJobFile) -> Result<String, Error> {
+/// Sends the request that saves a job, and returns the response. `request` has the schedule's name and times.
+async fn save_job(client: &Client, path: &str, mut request: Value, file: &SavedJobFile) -> Result<String, Error> {
     let (job, values) = file.job_and_values()?;
-    let mut request = body.clone();
     request["job"] = job;
     if !values.is_empty() {
         request["values"] = json!(values);
     }
 
-    let failure = match client.send_bytes("POST", path, request.to_string().into()).await {
-        Ok(response) => return Ok(response),
-        Err(failure) => failure,
-    };
-
-    // A server of release 0.1.3 refuses parameters as invalid, but takes the job with their values inserted.
-    let may_be_old_server = failure.status == Some(400) && request["job"].get("parameters").is_some();
-    match file.fixed_job().filter(|_| may_be_old_server) {
-        Some(job) if !knows_parameters(client).await? => {
-            let mut request = body;
-            request["job"] = job;
-            client.send("POST", path, &request.to_string()).await
-        }
-        _ => Err(failure.error),
-    }
-}
-
-/// Returns whether the server keeps the parameters of a saved job. The route that exports a job came with them.
-async fn knows_parameters(client: &Client) -> Result<bool, Error> {
-    let document: Value = client.get_json("/api/openapi.json").await?;
-    Ok(document["paths"].get("/api/schedules/{name}/export").is_some())
+    client.send("POST", path, &request.to_string()).await
 }

@@ -144,15 +144,6 @@ fn schedule_path(name: &str) -> Result<String, Error> {
     Ok(format!("{SCHEDULES_PATH}/{}", encode(name)))
 }
 
-/// Fails if the server is of release 0.1.3, which would ignore the values of parameters and run the job without them.
-async fn refuse_old_server(client: &Client, schedule_path: &str) -> Result<(), Error> {
-    let schedule: serde_json::Value = client.get_json(schedule_path).await?;
-    match schedule.get("parameters") {
-        Some(_) => Ok(()),
-        None => Err(Error::Failed(format!("{client} is too old for --param: upgrade it"))),
-    }
-}
-
 impl ScheduleRunArguments {
     async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let Self { name, param, key, detach, style } = self;
@@ -166,7 +157,7 @@ impl ScheduleRunArguments {
                     "--param names a parameter twice: give each one value".to_owned(),
                 ));
             }
-            refuse_old_server(client, &path).await?;
+
             json!({ "values": values }).to_string()
         };
 

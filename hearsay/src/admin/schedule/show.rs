@@ -2,7 +2,7 @@
 //! `update sync` that runs on request or at set times. A *patch* upgrades the hosts' packages, and a *sync* installs
 //! the latest release of a component on the hosts that lack it.
 
-use control::fleet::Event;
+use control::model::event::Event;
 use control::model::job::JobId;
 use control::model::time::Time;
 use serde::Deserialize;

@@ -97,7 +97,6 @@ pub(super) fn parse_roles(words: &[String]) -> Result<Map<String, Value>, Error>
 impl ContentFlags {
     /// Uploads the package, if there is one, and adds the flags to the JSON body of a request.
     pub(super) async fn add_to(self, client: &Client, mut body: Value) -> Result<Value, Error> {
-        // The key is left out without the flag, because an older server refuses it.
         for (variable, name) in secret::parse_references(&self.secret)? {
             body["secrets"][variable] = json!(Some(name).filter(|name| !name.is_empty()));
         }

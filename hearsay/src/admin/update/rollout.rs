@@ -89,10 +89,7 @@ impl RolloutFlags {
         body["skip_absent"] = json!(self.skip_absent);
         body["canary"] = json!(self.canary);
         body["parallel"] = json!(self.parallel);
-        // A server of an earlier release refuses a field that it does not know.
-        if self.services.ignore_services {
-            body["ignore_services"] = true.into();
-        }
+        body["ignore_services"] = json!(self.services.ignore_services);
         Ok(())
     }
 

@@ -144,7 +144,7 @@ struct DeliveryOutcome {
 
 impl WebhookSettings {
     /// Reads the files and the standard input that the arguments refer to, and returns the JSON body of the request. It
-    /// leaves out the settings that were not given, because an older server refuses those that it does not know.
+    /// leaves out the settings that were not given.
     fn into_body(self, url: Option<String>) -> Result<Value, Error> {
         let url = match url {
             Some(url) if url == "-" => {

@@ -152,8 +152,8 @@ fn a_mistyped_program_stops_at_the_failure_limit() {
 fn standard_error_and_warnings_stay_out_of_the_output() {
     let demo = Demo::up("1");
 
-    // The quotes inside this value make the host print a warning.
-    let secrets = demo.0.write("secrets", "A=\"{\"id\":7}\"\n");
+    // The seeming comment in this value makes the host print a warning.
+    let secrets = demo.0.write("secrets", "A=7 # id\n");
     let line = r"seq 30000 >&2; printf 'out{}\377'; echo trouble{} >&2; [ {} != 1 ]";
     let flags = ["--count", "3", "--env-file", &secrets, "--shell", line];
     let run_with = |extra_flags: &[&str]| {

@@ -1,4 +1,4 @@
-//! Tests that the built-in stack `redis` protects the data of its members. Shell scripts stand in for Redis. The
+//! Tests that the hosts protect the data of a service of the stack `redis`. Shell scripts stand in for Redis. The
 //! service is called `q`, with its primary on h1 and its replica on h2.
 //!
 //! A *stack* is a folder of scripts that runs some software, and a *member* is one of its roles on one host.
@@ -27,6 +27,9 @@ kill -0 "$(cat "$AT/$HEARSAY_HOST.pid")" && printf '%s\n' role:master "config_fi
     aof_enabled:1 aof_last_write_status:ok master_link_status:up
 "#;
 
+/// Version 1 of the stack, which release 0.1.2 had built in. Its scripts ask so little of Redis that the stand-ins do.
+const STACK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/samples/redis-stack-1.tar.gz");
+
 /// The primary's storage folder, relative to the test's folder.
 const PRIMARY_STORAGE: &str = "demo/h1/services/q/primary/storage";
 /// The replica's storage folder, relative to the test's folder.
@@ -50,6 +53,7 @@ impl ServiceCluster {
             &format!("AT={0}\nPATH={0}:/usr/bin:/bin\n", cluster.path("")),
         );
 
+        cluster.0.run_ok(&["stack", "add", STACK]);
         cluster.add_redis(["primary=h1", "replica=h2"], 0);
         for storage in [PRIMARY_STORAGE, REPLICA_STORAGE] {
             cluster.write_append_only_file(storage, "a");

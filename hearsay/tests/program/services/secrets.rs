@@ -66,10 +66,6 @@ fn a_member_gets_a_new_value_at_its_next_operation_and_no_output_shows_one() {
         cluster.member_values("detail")[0] == "accepts ***"
     });
 
-    // An agent of release 0.1.3 must refuse this record, because it would start the member without its secret.
-    let record = cluster.read("demo/h1/services/q/own/state/record.json");
-    assert!(record.replace(' ', "").contains(r#""format":3"#), "{record}");
-
     // The member keeps its value, which stays masked, and a rollback returns to it.
     let changed = set_secret(demo, &["db"], b"tiger-bad");
     assert!(

@@ -14,7 +14,6 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::Duration;
 
-use control::model::action::Action;
 use control::model::release::{Kind, Release};
 use control::model::step::{Step, Target, Ticket};
 use serde_json::Value;
@@ -120,9 +119,7 @@ impl StepHost {
 
     /// Starts a step on the host through `hearsay exec`, without waiting for it.
     fn start_step(&self, step: &Step) -> Child {
-        let Action::Exec(exec) = step.to_action() else {
-            unreachable!()
-        };
+        let exec = step.to_exec();
         let mut arguments = vec!["exec", "--on", "h1", "--"];
         arguments.extend(exec.command.iter().map(String::as_str));
         spawn_hearsay(&self.0, &arguments)

@@ -7,7 +7,6 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 
-use control::model::action::Action;
 use control::model::release::{Kind, Release};
 use control::model::step::Step;
 
@@ -53,9 +52,7 @@ impl StepHost {
     /// update.
     fn prepare_with_tools(&self, ticket: u64, release: &Release) -> CommandOutput {
         let step = Step::Prepare(ticket.into(), Box::new(release.clone()));
-        let Action::Exec(exec) = step.to_action() else {
-            unreachable!()
-        };
+        let exec = step.to_exec();
 
         let path = format!("PATH={}:/usr/bin:/bin", self.0.0.path("tools").display());
         let mut arguments = vec!["exec", "--on", "h1", "--env", &path, "--"];

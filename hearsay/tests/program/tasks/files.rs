@@ -395,42 +395,6 @@ fn another_host_undoes_the_change_of_a_dead_one() {
 }
 
 #[test]
-fn a_change_that_5318529_left_half_done_is_undone() {
-    let fixture = AgentFixture::new(209);
-
-    // These are the files that release 0.1.1 (commit 5318529) leaves when it dies during a check. Order 1 has replaced
-    // the file `a`, and order 2 has created the file `b`.
-    for (number, name) in [(1, "a"), (2, "b")] {
-        let action = json!({ "file": { "to": fixture.sandbox.write(name, "new"), "content": "new", "check": "true" } });
-        let order = Order {
-            action: action.to_string(),
-            ..script_order(number, "")
-        };
-        fs::create_dir_all(fixture.sandbox.path(&format!("data/orders/{number}"))).unwrap();
-        fixture.sandbox.write(
-            &format!("data/orders/{number}/order"),
-            &serde_json::to_string(&order).unwrap(),
-        );
-        // This file reserves disk space for the order's result.
-        fixture
-            .sandbox
-            .write(&format!("data/orders/{number}/result.new"), &" ".repeat(4096));
-    }
-    // `.a.1.old` is order 1's backup of `a`, and `absent` records that order 2's file did not exist before.
-    fixture.sandbox.write(".a.1.old", "old");
-    fixture.sandbox.write("data/orders/2/absent", "");
-
-    let _agent = fixture.start_agent();
-    let mut session = fixture.server.accept_session();
-    assert_eq!(
-        [1, 2].map(|number| session.wait_for_report(number).result.reason),
-        ["interrupted"; 2]
-    );
-    assert_eq!(read_text(&fixture.sandbox.path("a")), "old");
-    assert!(!fixture.sandbox.path("b").exists() && !fixture.sandbox.path(".a.1.old").exists());
-}
-
-#[test]
 fn a_mounted_file_and_a_read_only_folder_are_not_damaged() {
     if !require(&[need::MOUNTS]) {
         return;

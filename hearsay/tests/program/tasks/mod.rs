@@ -10,7 +10,6 @@
 
 mod actions;
 mod files;
-mod log_filter;
 mod options;
 mod released;
 mod server;

@@ -124,10 +124,7 @@ fn a_service_that_dies_later_becomes_an_event_and_a_metric() {
     fleet.demo.0.write("h1.fails-1", "");
     until("the tracker", || fleet.demo.run(&["health"]).code == Some(1));
     assert!(get("/metrics").contains(&format!("{metric} 0\n")));
-    assert!(get("/api/events?kinds=all").contains("component.unhealthy"));
-    // Without `kinds=all`, the list has only the kinds of events that `control::model::event::Event` can parse.
-    let released: Vec<control::model::event::Event> = serde_json::from_str(&get("/api/events")).unwrap();
-    assert!(!released.is_empty());
+    assert!(get("/api/events").contains("component.unhealthy"));
     assert_eq!(fleet.versions(), "1", "the tracker never rolls back");
 
     fleet.remove_file("h1.fails-1");

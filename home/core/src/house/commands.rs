@@ -137,7 +137,7 @@ impl House {
         let command = order.into_command(id, CommandState::Sent, by, now.wall);
 
         // `issued` and `at` say when the provider accepted the command, in this module's ticks and on the provider's
-        // clock. A provider older than release 0.1.4 does not say this.
+        // clock.
         let time = IssueTime {
             ticks: issued.map_or(now.ticks, |ticks| ticks.min(now.ticks)),
             provider_time: at,

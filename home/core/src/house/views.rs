@@ -124,8 +124,7 @@ impl House {
             Inquiry::Alarms => json!(self.alarm_statuses(now)),
             Inquiry::Acknowledge { device, point, by } => json!(self.acknowledge_alarm(device, point, by, now)?),
             Inquiry::Heartbeat => json!(self.heartbeat.status()),
-            // This release does not know the request, so the module is older than its sender.
-            Inquiry::Unknown => return Err(Error::OlderRelease { side: "module" }),
+            Inquiry::Unknown => return Err(Error::UnknownInquiry),
         })
     }
 

@@ -64,15 +64,9 @@ pub enum Error {
     VirtualPointInUse { user: String, reason: String },
     #[error("this device is a virtual point: delete it at /api/virtual")]
     DeviceIsVirtual,
-    /// `side`, which is `module` or `provider`, is too old to support a feature.
-    #[error(
-        "the {side} runs an older release, which has only names, rooms, keys, and rules with one condition and one \
-        command: upgrade the {side}"
-    )]
-    OlderRelease { side: &'static str },
-    /// `side`, which is `module` or `provider`, does not understand the settings of level 3.
-    #[error("the {side} runs a release before 0.1.4, which lacks this feature: upgrade the {side}")]
-    BelowLevel3 { side: &'static str },
+    /// The provider has sent an inquiry that only a later release knows.
+    #[error("the module runs an older release, which lacks this feature: upgrade the module")]
+    UnknownInquiry,
 
     #[error("a home may have {CHANNELS_MAX} channels: delete one")]
     TooManyChannels,

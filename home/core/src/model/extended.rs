@@ -1,9 +1,7 @@
 //! Defines the extended settings of a home: scenes, notification channels, the place (the home's location), overrides
 //! for devices and their points (the single values of a device), and advanced rules.
 //!
-//! The module (the process in the household) and its provider (the service for many homes) each announce a level, which
-//! says which settings they understand. The extended settings need level 2. They are a single field of the settings,
-//! which a module or provider of level 1 drops.
+//! The extended settings are level 2 of the format, and are stored and sent as one field of the settings.
 
 use std::collections::BTreeMap;
 
@@ -19,11 +17,11 @@ use super::settings::{Settings, null_as_empty};
 use super::virtual_point::{WithVirtualPoints, virtual_name};
 use super::{Error, Named, check_text, invalid};
 
-/// The level of this release. Release 0.1.2 announces no level, and has level 1.
+/// The level of the settings format, which a module and its provider announce to each other.
 pub const SETTINGS_LEVEL: u32 = 3;
 
-/// The level of release 0.1.3, which introduced the extended settings.
-pub const EXTENDED_LEVEL: u32 = 2;
+/// The level of the format that has the extended settings.
+pub(crate) const EXTENDED_LEVEL: u32 = 2;
 
 /// Longest time that a device may take to confirm a command, in milliseconds.
 pub const CONFIRM_WITHIN_MAX: i64 = 600_000;

@@ -1,9 +1,6 @@
-//! Defines the settings of a home that need level 3, which release 0.1.4 introduced.
+//! Defines the settings of a home that need level 3 of the format.
 //!
-//! The module (the process in the household) and its provider (the service for many homes) each announce a level, which
-//! says which settings they understand. An older side refuses a rule, scene or channel that has an unknown field. All
-//! that is new therefore stays in this one section, which is not sent to such a side, even if the API shows it as a
-//! field of an older object.
+//! They are stored and sent as one section, even where the API shows them as a field of a rule, scene or channel.
 
 use std::collections::BTreeMap;
 

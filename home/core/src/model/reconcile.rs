@@ -1,15 +1,15 @@
 //! Decides between the two copies of a home's settings, and recovers the entries that the losing copy had. One copy is
 //! in the module (the process in the household), and the other at its provider (the service for many homes).
 //!
-//! Each side has a level, which says which settings it understands. A side of level 1 drops the extended settings,
-//! such as the notification channels, and a side of level 1 or 2 drops those of level 3.
+//! A copy that an earlier release has stored lacks the later levels of the format: the extended settings of level 2,
+//! such as the notification channels, and those of level 3.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display, Formatter};
 
 use serde::{Deserialize, Serialize};
 
-use super::extended::{EXTENDED_LEVEL, ExtendedSettings, SETTINGS_LEVEL};
+use super::extended::ExtendedSettings;
 use super::level3::Level3Settings;
 use super::rule::{Rule, Scene};
 use super::settings::{DeviceLabel, Key, OWNER_KEY_NAME, Settings};
@@ -34,8 +34,7 @@ pub struct ReplacedSettings {
 }
 
 /// Returns the settings that both sides should have: the copy with the later edit, with the module's key named `owner`.
-/// `level` is the level of the other side.
-pub fn reconcile(module: &Settings, provider: &Settings, level: u32) -> Settings {
+pub fn reconcile(module: &Settings, provider: &Settings) -> Settings {
     let module_wins = provider.yields_to(module) || (module.version > provider.version && !module.yields_to(provider));
     let (winner, loser) = if module_wins {
         (module, provider)
@@ -53,8 +52,8 @@ pub fn reconcile(module: &Settings, provider: &Settings, level: u32) -> Settings
     // The result needs a new version if it differs from the winning copy, or if that copy won without being the later
     // one.
     let differs_from_winner = (&settings.keys, &settings.rules) != (&winner.keys, &winner.rules)
-        || (level >= EXTENDED_LEVEL && settings.extended != winner.extended)
-        || (level >= SETTINGS_LEVEL && settings.level3 != winner.level3);
+        || settings.extended != winner.extended
+        || settings.level3 != winner.level3;
     if differs_from_winner || (loser.yields_to(winner) && winner.version <= loser.version) {
         settings.version = winner.version.max(loser.version).saturating_add(1);
     }
@@ -70,7 +69,7 @@ impl Settings {
         self.is_blank() && !other.is_blank() && self.owner_hash() != other.owner_hash()
     }
 
-    /// Takes over the settings of `replaced` that this copy cannot have known, because its side has or had a lower
+    /// Takes over the settings of `replaced` that this copy cannot have known, because it was stored at a lower
     /// level.
     fn inherit_later_levels(&mut self, replaced: &Self) {
         // An origin is the version at which a level's settings were first edited. Copies with different origins were
@@ -121,7 +120,7 @@ impl Settings {
         }
     }
 
-    /// Removes the entries of level 3 that belong to something that a side of a lower level has deleted.
+    /// Removes the entries of level 3 that belong to something that a copy of a lower level has deleted.
     fn drop_orphaned_entries(&mut self) {
         let rule_names: BTreeSet<String> = self.all_rules().into_keys().cloned().collect();
         self.level3.rule_titles.retain(|name, _| rule_names.contains(name));
@@ -247,17 +246,11 @@ mod tests {
             let edited = settings("old", 50, Some("d"));
             let blank = settings("new", version, None);
             for (module, provider) in [(&edited, &blank), (&blank, &edited)] {
-                let both = reconcile(module, provider, SETTINGS_LEVEL);
+                let both = reconcile(module, provider);
 
                 assert_eq!((&both.labels, both.owner_hash()), (&edited.labels, module.owner_hash()));
                 assert!(both.version > provider.version);
-                assert_eq!(
-                    [
-                        &reconcile(&both, provider, SETTINGS_LEVEL),
-                        &reconcile(&both, &both, SETTINGS_LEVEL)
-                    ],
-                    [&both; 2]
-                );
+                assert_eq!([&reconcile(&both, provider), &reconcile(&both, &both)], [&both; 2]);
             }
         }
     }
@@ -273,7 +266,7 @@ mod tests {
 
         assert_eq!(module.version, 60);
         for emptied in [module, settings("old", 60, None)] {
-            assert_eq!(reconcile(&emptied, &provider, SETTINGS_LEVEL), emptied);
+            assert_eq!(reconcile(&emptied, &provider), emptied);
         }
     }
 
@@ -307,10 +300,17 @@ mod tests {
         settings
     }
 
+    fn at_level_2(settings: &Settings) -> Settings {
+        Settings {
+            level3: Level3Settings::default(),
+            ..settings.clone()
+        }
+    }
+
     #[test]
-    fn the_settings_of_level_3_outlast_edits_at_a_side_of_level_2() {
+    fn the_settings_of_level_3_outlast_edits_to_a_stored_copy_of_level_2() {
         let module = settings_of_all_levels();
-        let mut provider = module.clone().for_level(EXTENDED_LEVEL);
+        let mut provider = at_level_2(&module);
         let sent = provider.to_json().unwrap();
         assert!(
             ["title", "any", "level3"].iter().all(|word| !sent.contains(word)),
@@ -326,17 +326,14 @@ mod tests {
         };
         provider.edit(70, edit).unwrap();
 
-        let both = reconcile(&module, &provider, EXTENDED_LEVEL);
+        let both = reconcile(&module, &provider);
         assert_eq!(
             Vec::from_iter(both.all_rules().into_keys()),
             ["three", "three-2", "two"]
         );
         assert_eq!(Vec::from_iter(both.level3.rule_titles.values()), ["Drei", "Zwei"]);
         assert_eq!(both.level3.virtual_points, module.level3.virtual_points);
-        assert_eq!(
-            reconcile(&both, &both.clone().for_level(EXTENDED_LEVEL), EXTENDED_LEVEL),
-            both
-        );
+        assert_eq!(reconcile(&both, &both), both);
     }
 
     #[test]

@@ -1,15 +1,15 @@
 //! The settings that the owner of a home edits: the names and rooms of devices, rules and access keys.
 //!
 //! The module (the process in the household) and its provider each have a copy, which their databases store as JSON.
-//! Settings that release 0.1.2 does not know, such as scenes and notification channels, are grouped in the field
-//! `extended`, and those that release 0.1.3 does not know in `level3`. A *point* is one value of a device.
+//! The format has three *levels*. Those of level 2, such as scenes and notification channels, are grouped in the
+//! field `extended`, and those of level 3 in `level3`. A *point* is one value of a device.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::command::{Command, sending_rule};
-use super::extended::{EXTENDED_LEVEL, ExtendedSettings, FieldPatch, PointOverridesPatch, SETTINGS_LEVEL, patch_text};
+use super::extended::{EXTENDED_LEVEL, ExtendedSettings, FieldPatch, PointOverridesPatch, patch_text};
 use super::level3::{Level3Settings, set_title};
 use super::rule::{PointDescriptions, Rule};
 use super::virtual_point::WithVirtualPoints;
@@ -31,7 +31,7 @@ pub struct Settings {
     pub version: i64,
     /// The names and rooms that the owner has given to devices, by device id.
     pub labels: BTreeMap<String, DeviceLabel>,
-    /// The basic rules by name, which are the rules that release 0.1.2 understands. All other rules are in `extended`
+    /// The basic rules by name, which are those of level 1. All other rules are in `extended`
     /// or `level3`, and no name occurs twice.
     pub rules: BTreeMap<String, Rule>,
     /// The access keys, by the hash of their secret.
@@ -250,17 +250,6 @@ impl Settings {
             .or_else(|| self.level3.rules.remove(name))
             .map(drop)
             .ok_or(Error::NoRule)
-    }
-
-    /// Returns the part of the settings to send to a module or provider with the given protocol level.
-    pub fn for_level(mut self, level: u32) -> Self {
-        if level < SETTINGS_LEVEL {
-            self.level3 = Level3Settings::default();
-        }
-        if level < EXTENDED_LEVEL {
-            self.extended = ExtendedSettings::default();
-        }
-        self
     }
 
     /// Sets the fields of a command that follow from the settings: `by_title` and `confirm_by`.

@@ -48,11 +48,6 @@ impl Inquiry {
             Role::Owner
         }
     }
-
-    /// Returns whether only a module that has level 3 of the settings understands this inquiry.
-    pub fn needs_level3(&self) -> bool {
-        matches!(self, Self::Alarms | Self::Acknowledge { .. } | Self::Heartbeat)
-    }
 }
 
 #[derive(Debug, Serialize)]

@@ -34,11 +34,7 @@ pub struct Session {
     pub server: &'static str,
     /// Whether module and provider are in contact, or `None` for a module without a provider.
     pub uplink: Option<bool>,
-    /// Names the other side, `module` or `provider`, while its release is too old for the extended settings, such as
-    /// scenes and notification channels.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub outdated: Option<&'static str>,
-    /// The highest level of the settings that both module and provider understand.
+    /// The level of the settings format.
     pub level: u32,
     /// True at a module whose provider has suspended the home. The module then revokes keys itself.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

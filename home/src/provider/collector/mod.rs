@@ -6,7 +6,7 @@
 //! working while a home is suspended.
 //!
 //! The *registry* is the role that keeps descriptions and settings, and the *commander* keeps values and commands. A
-//! *shard* is the history store of one region. A module's *level* says which kinds of settings it understands.
+//! *shard* is the history store of one region.
 
 pub(super) mod embedded;
 pub(super) mod external;
@@ -33,7 +33,9 @@ use super::shares::{self, FairShareOptions, Quotas};
 use crate::clock;
 use crate::mutex::lock;
 use crate::problem::Problem;
-use crate::uplink::{DownMessage, LiveAck, LiveMessage, READING_TIME_MAX, ReadingsBatch, UplinkTopic, decode, encode};
+use crate::uplink::{
+    DownMessage, LiveAck, LiveMessage, READING_TIME_MAX, ReadingsBatch, UplinkTopic, check_level, decode, encode,
+};
 
 /// An instruction for the task that owns an MQTT connection.
 pub(super) enum ConnectionAction {
@@ -227,6 +229,12 @@ impl Collector {
             tally.record_status(live.program.take(), live.backlog.take());
         });
 
+        check_level("module", live.level).map_err(|refusal| {
+            let detail = format_args!("refused the home {}: {refusal}", home.name);
+            self.context.limits.count_exceeded_limit("older_release", detail);
+            Problem::new(409, "older release", refusal.to_string())
+        })?;
+
         // A module lists its revocations from when it learns of a suspension until it learns of its end.
         if home.is_suspended || !live.revoked.is_empty() {
             down.settings = suspension::exchange_revocations(database, &mut home, &live).await?;
@@ -240,13 +248,7 @@ impl Collector {
             });
         }
 
-        if home.level != live.level {
-            home.level = live.level;
-            database.set_level(&home).await?;
-        }
-
-        let has_settings = live.settings.is_some();
-        if live.changes_points() || has_settings {
+        if live.changes_points() || live.settings.is_some() {
             // The registry needs no values or commands, and the commander needs no descriptions or settings.
             let values = mem::take(&mut live.values);
             let commands = mem::take(&mut live.commands);
@@ -266,16 +268,7 @@ impl Collector {
         // message that must have been applied before this one. `resend` asks for all points and values again.
         down.resend = home.marker.position_of(&live, live.catalog) == MessagePosition::Gap;
         if home.version > live.version {
-            down.settings = database
-                .settings(&home.name)
-                .await?
-                .map(|settings| settings.for_level(live.level));
-        }
-        // A module of release 0.1.2 would adopt unedited settings merely because their version is later. They are
-        // withheld, and reporting version 0 makes the module offer its own settings first.
-        if live.version > 0 && !has_settings && matches!(&down.settings, Some(settings) if settings.is_blank()) {
-            down.settings = None;
-            home.version = 0;
+            down.settings = database.settings(&home.name).await?;
         }
 
         // `boot` identifies one run of the module, and `n` is the message's number within that run.

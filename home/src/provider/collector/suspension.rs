@@ -3,7 +3,6 @@
 //!
 //! A *live message* is the module's regular report, which it repeats until the provider responds with `seen`.
 
-use home_core::model::extended::SETTINGS_LEVEL;
 use home_core::model::settings::Settings;
 
 use crate::problem::Problem;
@@ -11,7 +10,7 @@ use crate::provider::database::{Database, Home};
 use crate::uplink::LiveMessage;
 
 /// Revokes the keys that a live message lists as revoked, and updates the version in `home`. Returns the settings for
-/// the module if it lacks one of the provider's revocations. A module of any release takes them over from those.
+/// the module if it lacks one of the provider's revocations.
 ///
 /// This fails if the settings change meanwhile. The module then repeats its message.
 pub(super) async fn exchange_revocations(
@@ -32,8 +31,6 @@ pub(super) async fn exchange_revocations(
         home.version = settings.version;
     }
 
-    // An older module does not list its revocations, so only its version tells whether it has the provider's.
     let has_unlisted = settings.revoked.iter().any(|hash| !live.revoked.contains(hash));
-    let is_lacking = has_unlisted && (live.level >= SETTINGS_LEVEL || settings.version > live.version);
-    Ok(is_lacking.then(|| settings.for_level(live.level)))
+    Ok(has_unlisted.then_some(settings))
 }

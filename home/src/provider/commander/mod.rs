@@ -185,8 +185,6 @@ async fn get_session(caller: Caller) -> RestResult {
     let presence = caller.presence().await?;
     let uplink = Some(presence.is_some());
     let writable = presence.as_ref().is_none_or(|presence| presence.writable);
-    // `outdated` names the side, module or provider, whose release is too old for settings such as scenes.
-    let outdated = caller.require_current_module().is_err().then_some("module");
     json_response(Ok(Session {
         name: caller.key.name,
         role: caller.key.role,
@@ -195,8 +193,7 @@ async fn get_session(caller: Caller) -> RestResult {
         writable,
         server: "provider",
         uplink,
-        outdated,
-        level: caller.home.level.min(model::extended::SETTINGS_LEVEL),
+        level: model::extended::SETTINGS_LEVEL,
         // A suspended home gets no session at its provider.
         suspended: false,
     }))

@@ -10,7 +10,7 @@ use server_base::secret;
 use tracing::warn;
 
 use super::notes::{KINDS, Move, MovePhase};
-use super::{Database, Home, level_note_name, replaced_note_name, upsert_note};
+use super::{Database, Home, replaced_note_name, upsert_note};
 use crate::problem::Problem;
 use crate::provider::place::DataPlace;
 use crate::provider::sql::{SqlRow, Statement, VacuumPolicy, cells};
@@ -53,9 +53,9 @@ impl Database {
     pub(in crate::provider) async fn delete_home(&self, home: &Home) -> Result<(), Problem> {
         let sql = "DELETE FROM home_homes WHERE name = ?1 AND id = ?2 AND password_hash = '' RETURNING name";
         let delete = Statement::Required(sql, cells![&home.name, &home.id]);
-        // These notes hold the provider's settings that the household's own have overwritten, and the protocol level of
-        // the process in the household.
-        let [replaced, level] = [replaced_note_name(home), level_note_name(home)].map(|name| delete_note(&name));
+        // These notes hold the provider's settings that the household's own have overwritten, and the level of the
+        // module's settings, which releases up to 0.1.4 have stored.
+        let [replaced, level] = [replaced_note_name(home), format!("level/{}", home.id)].map(|name| delete_note(&name));
         let mut statements = vec![
             delete,
             replaced,

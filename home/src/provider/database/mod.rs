@@ -1,8 +1,8 @@
 //! Queries of the database that all processes of a provider share, which holds secrets, homes and commands. A
 //! home's *module* is the process that runs in the household.
 //!
-//! Besides secrets, the table `home_secrets` holds *notes*: small records under names such as `level/ID`, where ID is a
-//! home's id.
+//! Besides secrets, the table `home_secrets` holds *notes*: small records under names such as `replaced/ID`, where ID
+//! is a home's id.
 //!
 //! A *point* is one value of a device, and a *key* is an API key. A `Statement::Required` makes its transaction fail
 //! unless it returns a row, whereas a `Statement::One` need not return any.
@@ -18,7 +18,6 @@ use serde::de::DeserializeOwned;
 use super::catalog::{Catalog, LiveMarker};
 use super::sql::{Sql, SqlError, SqlRow, Statement, cells};
 use crate::problem::Problem;
-use crate::uplink::first_level;
 
 /// A home's record, without its settings and the descriptions of its points.
 #[derive(Debug, Clone)]
@@ -34,8 +33,6 @@ pub(super) struct Home {
     pub(super) version: i64,
     /// The last message of its module that has been applied to its catalogue of points.
     pub(super) marker: LiveMarker,
-    /// The protocol level that its module last announced, which says what kinds of settings the module understands.
-    pub(super) level: u32,
     pub(super) is_suspended: bool,
 }
 
@@ -53,12 +50,11 @@ impl Home {
 }
 
 /// Expands to a query for the columns of [`Home`], followed by `$rest`. The first column that `$rest` adds has the
-/// index 9.
+/// index 8.
 macro_rules! homes {
     ($rest:literal) => {
         concat!(
             "SELECT name, id, region, password_hash, version, catalog_boot, catalog_n,
-            (SELECT secret FROM home_secrets AS notes WHERE notes.name = 'level/' || home_homes.id),
             (SELECT secret FROM home_secrets AS notes WHERE notes.name = 'suspended/' || home_homes.id)",
             $rest
         )
@@ -118,7 +114,7 @@ impl Database {
         let sql = homes!(", settings FROM home_keys JOIN home_homes ON name = home WHERE hash = ?1");
         let rows = self.0.read(sql, cells![hash]).await?;
         rows.first()
-            .map(|row| Ok((home_from_row(row), self.parse_json(row, 9)?)))
+            .map(|row| Ok((home_from_row(row), self.parse_json(row, 8)?)))
             .transpose()
     }
 
@@ -138,7 +134,7 @@ impl Database {
             .read(homes!(", catalog FROM home_homes WHERE name = ?1"), cells![name])
             .await?;
         match rows.first() {
-            Some(row) => Ok((home_from_row(row).marker, self.parse_json(row, 9)?)),
+            Some(row) => Ok((home_from_row(row).marker, self.parse_json(row, 8)?)),
             None => Ok(Default::default()),
         }
     }
@@ -169,13 +165,6 @@ impl Database {
             }
         };
         Ok(holder == module)
-    }
-
-    pub(super) async fn set_level(&self, home: &Home) -> Result<(), Problem> {
-        self.0
-            .write(vec![upsert_note(&level_note_name(home), &home.level.to_string())])
-            .await
-            .map(drop)
     }
 
     pub(super) async fn set_suspended(&self, home: &Home, is_suspended: bool) -> Result<(), Problem> {
@@ -292,11 +281,6 @@ fn claim_note_name(home: &Home) -> String {
     format!("module/{}", home.password_hash)
 }
 
-/// Returns the name of the note that holds the protocol level of the home's module.
-fn level_note_name(home: &Home) -> String {
-    format!("level/{}", home.id)
-}
-
 /// Returns the name of the note that holds the home's replaced settings.
 fn replaced_note_name(home: &Home) -> String {
     format!("replaced/{}", home.id)
@@ -310,11 +294,6 @@ fn upsert_note(name: &str, text: &str) -> Statement {
 
 /// Reads a home from a row of a `homes!` query.
 fn home_from_row(row: &SqlRow) -> Home {
-    // A module that has announced no protocol level has the first one.
-    let level = row
-        .maybe_text(7)
-        .and_then(|level| level.parse().ok())
-        .unwrap_or_else(first_level);
     Home {
         name: row.text(0),
         id: row.text(1),
@@ -322,7 +301,6 @@ fn home_from_row(row: &SqlRow) -> Home {
         password_hash: row.text(3),
         version: row.int(4),
         marker: LiveMarker { boot_id: row.text(5), sequence: row.int(6) },
-        level,
-        is_suspended: row.maybe_text(8).is_some(),
+        is_suspended: row.maybe_text(7).is_some(),
     }
 }

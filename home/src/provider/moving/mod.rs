@@ -140,11 +140,6 @@ async fn check_move(context: &ProviderContext, home: &Home, request: &MoveReques
         return Err(Problem::new(409, "region retired", detail));
     };
 
-    if context.bus.has_old_collector(&home.name).await? {
-        let detail = "a collector of an earlier release runs, and could lose readings after a move: upgrade it first";
-        return Err(Problem::new(409, "upgrade needed", detail));
-    }
-
     if !request.partial {
         deletion::require_undivided_history(context, home).await?;
     }
@@ -267,8 +262,6 @@ async fn prepare_target(context: &ProviderContext, home: &Home, state: Move, ove
     }
 
     target.keeper.erase(&home.id).await?;
-    // A collector of release 0.1.2 does not pause during a move. The module sends again any readings that such a
-    // collector saves beyond this cursor.
     let cursor = source.store.cursor(&home.id).await?.unwrap_or_else(initial_cursor);
     target.store.set_cursor(&home.id, &cursor).await?;
     Ok(vec![put_note(

@@ -82,7 +82,6 @@ impl Scene {
             password_hash: "hash".to_owned(),
             version: 0,
             marker: LiveMarker::default(),
-            level: 3,
             is_suspended: false,
         };
         let database = &self.context.database;

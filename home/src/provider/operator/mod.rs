@@ -175,10 +175,9 @@ async fn create_home(operator: Operator, Body(NewHome { name, region }): Body<Ne
         id,
         region,
         password_hash: secret::hash(&password),
-        // The home has no settings or live messages yet. Its protocol level is 1 until its module announces another.
+        // The home has no settings or live messages yet.
         version: 0,
         marker: LiveMarker::default(),
-        level: 1,
         is_suspended: false,
     };
     if !operator.context.database.add_home(&home).await? {

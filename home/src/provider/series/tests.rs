@@ -45,7 +45,6 @@ fn home(name: &str) -> Home {
         password_hash: "hash".to_owned(),
         version: 0,
         marker: LiveMarker::default(),
-        level: 1,
         is_suspended: false,
     }
 }

@@ -73,7 +73,7 @@ fn the_provider_opens_whole_and_exports_what_its_release_did() {
 
     let (status, export) = provider.operator.send_text("GET", "/api/homes/sample/export", "");
     assert_eq!(status, 200, "{export}");
-    assert_export_kept(&export, sample.shift);
+    assert_export_kept(&export, &RELEASE_0_1_3.read("provider/export.jsonl"), sample.shift);
 }
 
 /// Starts a module on `folder`, and asserts that it gives the stored responses, sends its queued alarm and runs its
@@ -102,13 +102,13 @@ fn assert_module_whole(sample: &ReleaseSample, folder: TempDir) -> Module {
     module
 }
 
-/// Asserts that an export contains each record of the export that the release made.
-fn assert_export_kept(export: &str, shift: Shift) {
+/// Asserts that an export contains each record of the export that a release made.
+pub(super) fn assert_export_kept(export: &str, stored_export: &str, shift: Shift) {
     let parse = |line: &str| serde_json::from_str::<Value>(line).unwrap();
     let subject = |record: &Value| format!("{} {} {}", record["type"], record["device"], record["point"]);
     let records: Vec<Value> = export.lines().map(parse).collect();
 
-    for mut stored in RELEASE_0_1_3.read("provider/export.jsonl").lines().map(parse) {
+    for mut stored in stored_export.lines().map(parse) {
         let stored_subject = subject(&stored);
         let current = records.iter().find(|record| subject(record) == stored_subject);
         let current = current.unwrap_or_else(|| panic!("the export lacks {stored_subject}:\n{export}"));

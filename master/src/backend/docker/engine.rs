@@ -51,6 +51,9 @@ pub struct Spec<'a> {
     pub user: u32,
     /// The Linux capabilities that the container keeps. All others are dropped.
     pub capabilities: &'a [&'a str],
+    /// The working directory. A container that has one runs a user's application beside the node, so it also gets a
+    /// writable `/tmp`.
+    pub workdir: Option<&'a str>,
 }
 
 /// Connects to the engine that `DOCKER_HOST` or the current Docker context names, and checks that it answers.
@@ -116,17 +119,6 @@ fn filter_query(instance: &Instance, more: &[(&str, &str)]) -> String {
 /// # Errors
 /// [`BackendError`] if the request to the engine fails.
 pub async fn create(engine: &Engine, instance: &Instance, spec: Spec<'_>) -> Result<(), BackendError> {
-    create_with_workdir(engine, instance, spec, None).await
-}
-
-/// Does the same as [`create`], with an optional working directory. A container that is given a `workdir` runs a user's
-/// application beside the node, so it also gets a writable `/tmp`.
-pub(super) async fn create_with_workdir(
-    engine: &Engine,
-    instance: &Instance,
-    spec: Spec<'_>,
-    workdir: Option<&str>,
-) -> Result<(), BackendError> {
     let mut body = json!({
         "Image": spec.image,
         "Hostname": spec.name,
@@ -152,7 +144,7 @@ pub(super) async fn create_with_workdir(
         },
     });
 
-    if let Some(workdir) = workdir {
+    if let Some(workdir) = spec.workdir {
         body["WorkingDir"] = workdir.into();
         body["HostConfig"]["Tmpfs"] = json!({ "/tmp": "mode=1777" });
     }
@@ -200,7 +192,7 @@ pub async fn kill(engine: &Engine, container: &str, signal: &str) -> Result<(), 
 ///
 /// # Errors
 /// [`BackendError`] if a request to the engine fails.
-pub async fn await_end(engine: &Engine, container: &str, limit: Duration) -> Result<(), BackendError> {
+pub(crate) async fn await_end(engine: &Engine, container: &str, limit: Duration) -> Result<(), BackendError> {
     let deadline = tokio::time::Instant::now() + limit;
     while exit_code(engine, container).await?.is_none() {
         if tokio::time::Instant::now() >= deadline {
@@ -215,7 +207,7 @@ pub async fn await_end(engine: &Engine, container: &str, limit: Duration) -> Res
 ///
 /// # Errors
 /// [`BackendError`] if the request to the engine fails.
-pub async fn exit_code(engine: &Engine, container: &str) -> Result<Option<i64>, BackendError> {
+pub(crate) async fn exit_code(engine: &Engine, container: &str) -> Result<Option<i64>, BackendError> {
     let fail = |why| BackendError::new(format!("look at container {container}"), why);
     let details = engine
         .call("GET", &format!("/containers/{container}/json"), &Value::Null)
@@ -279,7 +271,7 @@ pub(super) async fn resize_terminal(engine: &Engine, container: &str, rows: u16,
 ///
 /// # Errors
 /// [`BackendError`] if the output cannot be fetched or the file cannot be written.
-pub async fn save_log(engine: &Engine, container: &str, path: &Path) -> Result<(), BackendError> {
+pub(crate) async fn save_log(engine: &Engine, container: &str, path: &Path) -> Result<(), BackendError> {
     let request = format!("/containers/{container}/logs?stdout=1&stderr=1");
     let copy = async {
         let has_terminal = false;
@@ -313,17 +305,7 @@ pub async fn remove(engine: &Engine, container: &str) -> Result<(), BackendError
 ///
 /// # Errors
 /// [`BackendError`] if the request to the engine fails, for example because the subnet or the parent is in use.
-pub async fn create_network(
-    engine: &Engine,
-    instance: &Instance,
-    subnet: Subnet,
-    parent: &str,
-) -> Result<(), BackendError> {
-    create_network_in_mode(engine, instance, subnet, parent, "bridge").await
-}
-
-/// Does the same as [`create_network`], with the given macvlan mode (`bridge` or `vepa`).
-pub(super) async fn create_network_in_mode(
+pub(crate) async fn create_network(
     engine: &Engine,
     instance: &Instance,
     subnet: Subnet,
@@ -348,7 +330,7 @@ pub(super) async fn create_network_in_mode(
 }
 
 /// Removes images of the instance that a newer build has replaced.
-pub async fn prune_images(engine: &Engine, instance: &Instance) {
+pub(crate) async fn prune_images(engine: &Engine, instance: &Instance) {
     let path = format!("/images/prune?{}", filter_query(instance, &[("dangling", "true")]));
     if let Err(error) = engine.call("POST", &path, &Value::Null).await {
         tracing::warn!(%error, "cannot remove replaced images");
@@ -398,6 +380,6 @@ pub async fn sweep(instance: &Instance, found: &mut Leftovers) -> Result<(), Bac
 
 /// Returns the name of the master's container.
 #[must_use]
-pub fn master_name(instance: &Instance) -> String {
+pub(crate) fn master_name(instance: &Instance) -> String {
     format!("{}-master", instance.as_str())
 }

@@ -30,17 +30,6 @@ use crate::signals::Signals;
 /// Path of the reflector's socket in the master's container.
 pub(crate) const REFLECTOR_SOCKET: &str = "/reflector.sock";
 
-/// The parts of a plan that [`Launch`] has no field for.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct LaunchAdditions {
-    /// True if all frames between the nodes must pass through a reflector.
-    pub(crate) reflector: bool,
-    /// The image that the nodes' image is based on, if the plan names one.
-    pub(crate) image: Option<String>,
-    /// The files that are read when the plan is loaded. They are mounted into the master's container.
-    pub(crate) files: Vec<PathBuf>,
-}
-
 /// The parameters for the master's container, its network and the images.
 #[derive(Debug, Clone)]
 pub struct Launch {
@@ -62,6 +51,12 @@ pub struct Launch {
     pub scratch: PathBuf,
     /// The number of nodes in the plan's largest cluster.
     pub size_max: u32,
+    /// True if all frames between the nodes must pass through a reflector.
+    pub uses_reflector: bool,
+    /// The image that the nodes' image is based on, if the plan names one.
+    pub image: Option<String>,
+    /// The files that are read when the plan is loaded. They are mounted into the master's container.
+    pub files: Vec<PathBuf>,
     /// Arguments for the master in the container.
     pub arguments: Vec<String>,
     /// Environment of the master in the container.
@@ -72,7 +67,7 @@ pub struct Launch {
 ///
 /// # Errors
 /// If a requirement is missing. The error names the requirement.
-pub async fn feasible(parent: Option<&str>) -> Result<(), BackendError> {
+pub(crate) async fn feasible(parent: Option<&str>) -> Result<(), BackendError> {
     let engine = engine::connect().await?;
     engine::check_macvlan(&engine).await?;
 
@@ -110,18 +105,8 @@ pub enum Ending {
 /// # Errors
 /// [`BackendError`] if a request to the engine fails after the preparation, or if the cleanup fails.
 pub async fn run(launch: &Launch, signals: &mut Signals, notify: &dyn Fn(&str)) -> Result<Ending, BackendError> {
-    run_with(launch, &LaunchAdditions::default(), signals, notify).await
-}
-
-/// Does the same as `run`, with the additional parts of a plan.
-pub(crate) async fn run_with(
-    launch: &Launch,
-    additions: &LaunchAdditions,
-    signals: &mut Signals,
-    notify: &dyn Fn(&str),
-) -> Result<Ending, BackendError> {
     let prepared = tokio::select! {
-        prepared = prepare(launch, additions, notify) => prepared.map_err(Ending::Unprepared),
+        prepared = prepare(launch, notify) => prepared.map_err(Ending::Unprepared),
         name = signals.next() => Err(Ending::Interrupted(name)),
     };
 
@@ -139,11 +124,7 @@ pub(crate) async fn run_with(
 
 /// Creates the network, the images and the master's container, without starting the container. Returns the engine, and
 /// the reflector's server if the plan needs one. The reflector runs until that server is dropped.
-async fn prepare(
-    launch: &Launch,
-    additions: &LaunchAdditions,
-    notify: &dyn Fn(&str),
-) -> Result<(Engine, Option<ReflectorServer>), BackendError> {
+async fn prepare(launch: &Launch, notify: &dyn Fn(&str)) -> Result<(Engine, Option<ReflectorServer>), BackendError> {
     feasible(launch.parent.as_deref()).await?;
     let engine = engine::connect().await?;
 
@@ -170,7 +151,7 @@ async fn prepare(
 
     let socket = launch.scratch.join("reflector.sock");
     let mut reflector = None;
-    if additions.reflector {
+    if launch.uses_reflector {
         // The seed does not matter here, because the master sends a new one before each run.
         let seed = 0;
         let started = Reflector::start_behind(&parent, &launch.instance.interface(PARENT_PEER), seed).await?;
@@ -182,10 +163,10 @@ async fn prepare(
 
     // In VEPA mode all frames leave through the parent and reach the reflector. In bridge mode they go directly from
     // node to node.
-    let mode = if additions.reflector { "vepa" } else { "bridge" };
-    engine::create_network_in_mode(&engine, &launch.instance, launch.subnet, &parent, mode).await?;
+    let mode = if launch.uses_reflector { "vepa" } else { "bridge" };
+    engine::create_network(&engine, &launch.instance, launch.subnet, &parent, mode).await?;
 
-    image::build_node(&engine, launch, additions.image.as_deref()).await?;
+    image::build_node(&engine, launch, launch.image.as_deref()).await?;
     image::build_master(&engine, launch).await?;
     engine::prune_images(&engine, &launch.instance).await;
 
@@ -208,17 +189,18 @@ async fn prepare(
         // The result folder belongs to the user who started the experiment, so the master must be able to write into
         // another user's folders, and to hand its files over to that user.
         capabilities: &["CHOWN", "DAC_OVERRIDE"],
+        workdir: None,
     };
 
     // Files inside the result folder get no read-only mount: the plan may be the copy in a result that is being
     // resumed, and that result must stay writable.
-    let files: BTreeSet<&PathBuf> = additions.files.iter().chain([&launch.plan]).collect();
+    let files: BTreeSet<&PathBuf> = launch.files.iter().chain([&launch.plan]).collect();
     for file in files {
         if !file.starts_with(&launch.out) {
             spec.binds.push(bind_same_path(file, ":ro"));
         }
     }
-    if additions.reflector {
+    if launch.uses_reflector {
         spec.binds.push(format!("{}:{REFLECTOR_SOCKET}", socket.display()));
     }
 

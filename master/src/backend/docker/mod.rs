@@ -1,7 +1,7 @@
 //! Runs the nodes of an experiment as Docker containers on a macvlan network.
 //!
 //! The host cannot reach macvlan containers through their parent interface. The master therefore runs in a container on
-//! the same network, which [`host`] starts. From there, [`Containers`] starts the nodes through the API of the
+//! the same network, which [`host`] starts. From there, `Containers` starts the nodes through the API of the
 //! container engine. Their names begin with the *instance*, the name that keeps the masters on one machine apart.
 
 mod api;
@@ -24,7 +24,7 @@ pub use self::engine::sweep;
 use super::{Backend, BackendError, CONTROL_PORT, Instance, NodeSpec, Subnet};
 
 /// The name of one end of the veth pair that is created if no parent interface is given.
-pub const PARENT: &str = "hsp0";
+pub(crate) const PARENT: &str = "hsp0";
 /// The name of the other end of that veth pair.
 pub(crate) const PARENT_PEER: &str = "hsp1";
 
@@ -45,7 +45,7 @@ const PLAN_FOLDER: &str = "/plan";
 
 /// The nodes' containers, managed from the master's container.
 #[derive(Debug)]
-pub struct Containers {
+pub(crate) struct Containers {
     engine: Engine,
     instance: Instance,
     subnet: Subnet,
@@ -65,7 +65,7 @@ impl Containers {
     ///
     /// # Errors
     /// Fails if no engine answers.
-    pub async fn connect(instance: &Instance, subnet: Subnet, logs: PathBuf) -> Result<Self, BackendError> {
+    pub(crate) async fn connect(instance: &Instance, subnet: Subnet, logs: PathBuf) -> Result<Self, BackendError> {
         Ok(Self {
             engine: engine::connect().await?,
             instance: instance.clone(),
@@ -89,7 +89,7 @@ impl Containers {
     ///
     /// # Errors
     /// Fails if the nodes' user cannot be made the owner of the folder.
-    pub fn with_folder(mut self, folder: Option<PathBuf>) -> Result<Self, BackendError> {
+    pub(crate) fn with_folder(mut self, folder: Option<PathBuf>) -> Result<Self, BackendError> {
         if let Some(folder) = &folder {
             let user = self.application_user.unwrap_or(NOBODY_UID);
             std::os::unix::fs::chown(folder, Some(user), Some(user))
@@ -136,9 +136,9 @@ impl Containers {
                 tty: false,
                 user: self.application_user.unwrap_or(NOBODY_UID),
                 capabilities: &[],
+                workdir: self.application_user.map(|_| PLAN_FOLDER),
             };
-            let workdir = self.application_user.map(|_| PLAN_FOLDER);
-            engine::create_with_workdir(&self.engine, &self.instance, spec, workdir).await?;
+            engine::create(&self.engine, &self.instance, spec).await?;
         }
 
         engine::start(&self.engine, &container).await

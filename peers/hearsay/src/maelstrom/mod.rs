@@ -20,8 +20,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use event_log::clock::{boot_id, now_ns};
-use event_log::control::Report;
-use event_log::control::complete::{NodeOrder, NodeReport};
+use event_log::control::{Order, Report};
 use event_log::lines::LineError;
 use event_log::plan::Topology;
 use event_log::program::clocked::counted_len;
@@ -45,7 +44,7 @@ use crate::clock::CoreClock;
 use crate::faults::Faults;
 use crate::flags::Flags;
 use crate::laboratory::{Laboratory, owned_names};
-use crate::link::{self, LinkEvent};
+use crate::link::{self, Message};
 use crate::node::{NodeError, now};
 use crate::obey::OrderVerifier;
 use crate::records::Reports;
@@ -70,8 +69,8 @@ struct MaelstromAdapter {
     laboratory: Laboratory,
     counters: Counters,
     reports: Reports,
-    /// The channel for the reports that `Report` has no variant for.
-    extended_reports: mpsc::Sender<NodeReport>,
+    /// The channel for the reports that outlast a lost connection.
+    lasting_reports: mpsc::Sender<Report>,
     /// Addresses of all nodes, by index. Empty until the master has sent them.
     nodes: Vec<SocketAddr>,
     /// The conversation with the program. `None` until the master has sent the list of nodes.
@@ -146,8 +145,9 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
         pid: std::process::id(),
         boot_id: boot_id(),
         life,
+        takes_all_orders: true,
     };
-    let (link_events, extended_reports) = link::connect_extended(master, hello);
+    let (link_events, lasting_reports) = link::connect(master, hello);
 
     let adapter = MaelstromAdapter {
         command,
@@ -156,7 +156,7 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
         laboratory,
         counters: Counters::new(),
         reports: Reports::default(),
-        extended_reports,
+        lasting_reports,
         nodes: Vec::new(),
         session: None,
         clocked_setup: None,
@@ -173,7 +173,7 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
 /// Runs the event loop until the master stops or rejects the node, or has been absent for `orphan_timeout`.
 async fn run_event_loop(
     mut adapter: MaelstromAdapter,
-    mut link_events: mpsc::Receiver<LinkEvent>,
+    mut link_events: mpsc::Receiver<Message>,
     mut timer: Timer,
     master: SocketAddr,
     orphan_timeout: Duration,
@@ -205,8 +205,8 @@ async fn run_event_loop(
             Some(line) = async { Some(adapter.process.as_mut()?.exchange(input).await) } => adapter.on_line(line).await,
             _ = adapter.socket.readable(), if takes_datagrams => {}
             Some(message) = link_events.recv() => match message {
-                LinkEvent::Order(NodeOrder::Stop) => return Ok(()),
-                LinkEvent::Order(NodeOrder::Reject { reason }) => return Err(NodeError::Rejected(reason)),
+                Message::Order(Order::Stop) => return Ok(()),
+                Message::Order(Order::Reject { reason }) => return Err(NodeError::Rejected(reason)),
                 message => {
                     orphan_deadline = now() + orphan_timeout;
                     adapter.on_message(message);
@@ -384,11 +384,11 @@ impl MaelstromAdapter {
     }
 
     /// Handles a message from the connection to the master.
-    fn on_message(&mut self, message: LinkEvent) {
+    fn on_message(&mut self, message: Message) {
         match message {
-            LinkEvent::Connected(reports) => self.reports.connected(reports),
-            LinkEvent::Lost => self.reports.lost(),
-            LinkEvent::Order(order) => self.on_order(order),
+            Message::Connected(reports) => self.reports.connected(reports),
+            Message::Lost => self.reports.lost(),
+            Message::Order(order) => self.on_order(order),
         }
     }
 
@@ -421,19 +421,19 @@ impl MaelstromAdapter {
         self.laboratory.lock().start_fault(now(), fault, model);
     }
 
-    fn on_order(&mut self, order: NodeOrder) {
+    fn on_order(&mut self, order: Order) {
         let time = self.session_time();
         let has_session = self.session.is_some();
         let ready_session = self.session.as_mut().filter(|session| session.is_ready());
 
         match (order, ready_session) {
-            (NodeOrder::Init { nodes, topology, refuses_declared_sizes }, _) if !has_session => {
+            (Order::Init { nodes, topology, refuses_declared_sizes }, _) if !has_session => {
                 self.start_session(nodes, topology, refuses_declared_sizes);
             }
-            (NodeOrder::EmulateNetwork { nodes, network }, _) => {
+            (Order::EmulateNetwork { nodes, network }, _) => {
                 self.laboratory.lock().emulate_network(now(), network, &nodes);
             }
-            (NodeOrder::StartEvent { index, payload_bytes }, Some(session)) => {
+            (Order::StartEvent { index, payload_bytes }, Some(session)) => {
                 let payload_bytes = session.broadcast(time, index, payload_bytes);
                 let event = EventKey::new(self.address, index.into());
                 self.laboratory
@@ -441,17 +441,17 @@ impl MaelstromAdapter {
                     .records
                     .record(now_ns(), RecordBody::EventStarted { event, index, payload_bytes });
             }
-            (NodeOrder::Impair { fault, impairment }, _) => self.laboratory.lock().impair(now(), fault, impairment),
-            (NodeOrder::LoseInBursts { fault, loss, burst }, _) => {
+            (Order::Impair { fault, impairment }, _) => self.laboratory.lock().impair(now(), fault, impairment),
+            (Order::LoseInBursts { fault, loss, burst }, _) => {
                 self.laboratory.lock().lose_in_bursts(now(), fault, loss, burst);
             }
-            (NodeOrder::StartFault { fault, model }, _) => self.start_fault(fault, &model),
-            (NodeOrder::Heal, _) => self.laboratory.lock().heal(now()),
-            (NodeOrder::Collect { acknowledged }, _) => {
+            (Order::StartFault { fault, model }, _) => self.start_fault(fault, &model),
+            (Order::Heal, _) => self.laboratory.lock().heal(now()),
+            (Order::Collect { acknowledged }, _) => {
                 self.laboratory.lock().records.acknowledge(acknowledged);
                 self.collecting_since = Some(time.running);
             }
-            (NodeOrder::View { list }, ready_session) => {
+            (Order::View { list }, ready_session) => {
                 let members = if ready_session.is_some() {
                     self.nodes.clone()
                 } else {
@@ -463,9 +463,9 @@ impl MaelstromAdapter {
                     members: if list { members } else { Vec::new() },
                 });
             }
-            (NodeOrder::Backlog, _) => {
+            (Order::Backlog, _) => {
                 // The master asks how many membership updates are still being gossiped. A program has none.
-                let _ = self.extended_reports.try_send(NodeReport::Backlog { updates: 0 });
+                let _ = self.lasting_reports.try_send(Report::Backlog { updates: 0 });
             }
             (other, _) => self.fail(format!("cannot carry out {other:?}")),
         }

@@ -5,7 +5,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use crate::played::{Agent, InProcessMember};
-use gossip_core::{Command, Input, Key, Keyring, Setup};
+use gossip_core::raw::{Command, Input, Setup};
+use gossip_core::{Key, Keyring};
 use rustix::process::Signal;
 
 fn key(id: u8) -> Key {

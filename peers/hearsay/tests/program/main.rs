@@ -1,4 +1,4 @@
-//! Tests the programs `hearsay-node` and `gossip-node` by running them as processes.
+//! Tests the program `hearsay-node` by running it as a process.
 //!
 //! These tests mostly wait, so they share one executable and run in parallel. Each module has its own loopback
 //! addresses.

@@ -6,7 +6,8 @@ use std::net::{SocketAddr, UdpSocket};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use gossip_core::{Config, Input, Node, Setup};
+use gossip_core::raw::{Input, Setup};
+use gossip_core::{Config, Node};
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::{TIMEOUT, until_seen};
 

@@ -14,19 +14,19 @@ use std::process::Command;
 
 use self::samples::{EARLY_LABS, assert_contains, run, unpack};
 use crate::played::{Agent, InProcessMember};
-use gossip_core::{Setup, Snapshot};
+use gossip_core::Snapshot;
+use gossip_core::raw::Setup;
 use rustix::process::Signal;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_hearsay-node");
-const DEPRECATED_PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-node");
 
 fn address(last: u8) -> SocketAddr {
     ([127, 83, 41, last], 17431).into()
 }
 
 /// Returns a command that runs in `folder` and writes to the file `log` there.
-fn node_command(program: &str, folder: &Path, arguments: &str) -> Command {
-    let mut command = Command::new(program);
+fn node_command(folder: &Path, arguments: &str) -> Command {
+    let mut command = Command::new(PROGRAM);
     command
         .args(arguments.split(' '))
         .current_dir(folder)
@@ -35,8 +35,8 @@ fn node_command(program: &str, folder: &Path, arguments: &str) -> Command {
     command
 }
 
-/// Runs a node until a new member at `peer` knows it, and stops it. Returns its metadata and its log.
-fn join_and_stop(command: &mut Command, peer: &Setup<'_, SocketAddr>, node: SocketAddr) -> (Vec<u8>, String) {
+/// Runs a node until a new member at `peer` knows it, and stops it. Returns its log.
+fn join_and_stop(command: &mut Command, peer: &Setup<'_, SocketAddr>, node: SocketAddr) -> String {
     let mut member = InProcessMember::new(peer);
     // `Agent` wraps the child process, and kills it when it is dropped.
     let mut agent = Agent(command.spawn().unwrap());
@@ -46,15 +46,13 @@ fn join_and_stop(command: &mut Command, peer: &Setup<'_, SocketAddr>, node: Sock
 
     agent.signal(Signal::TERM);
     assert!(agent.0.wait().unwrap().success());
-    let log = fs::read_to_string(command.get_current_dir().unwrap().join("log")).unwrap();
-    (member.node.member(&node).unwrap().metadata.to_vec(), log)
+    fs::read_to_string(command.get_current_dir().unwrap().join("log")).unwrap()
 }
 
 #[test]
 fn flags_are_still_offered() {
     // The empty lists say that no released command has been removed.
-    samples::assert_surface(PROGRAM, &[]);
-    samples::assert_surface(DEPRECATED_PROGRAM, &[]);
+    samples::assert_documented_is_offered(PROGRAM, &[]);
 }
 
 #[test]
@@ -62,32 +60,30 @@ fn a_node_rejoins_from_a_released_snapshot_with_a_released_key_file() {
     // Each sample's snapshot was written at addresses with this third byte and this port.
     for (lab, (network, port)) in EARLY_LABS.into_iter().zip([(41, 17431), (41, 17431), (42, 28431)]) {
         let address = |last| SocketAddr::from(([127, 83, network, last], port));
-        for (program, flag) in [(PROGRAM, "--data ."), (DEPRECATED_PROGRAM, "--snapshot snapshot")] {
-            let copy = unpack(lab);
-            let folder = copy.path().join("node");
-            let bytes = fs::read(folder.join("snapshot")).unwrap();
-            let snapshot = Snapshot::<SocketAddr>::parse(&bytes).unwrap();
-            let mut members: Vec<_> = snapshot.members().collect();
-            members.sort();
-            assert_eq!((snapshot.local, members), (address(2), vec![address(1), address(3)]));
-            assert!(snapshot.seeds().eq([address(1)]));
+        let copy = unpack(lab);
+        let folder = copy.path().join("node");
+        let bytes = fs::read(folder.join("snapshot")).unwrap();
+        let snapshot = Snapshot::<SocketAddr>::parse(&bytes).unwrap();
+        let mut members: Vec<_> = snapshot.members().collect();
+        members.sort();
+        assert_eq!((snapshot.local, members), (address(2), vec![address(1), address(3)]));
+        assert!(snapshot.seeds().eq([address(1)]));
 
-            let keyring = gossip_node::keyring_file::read(&folder.join("keys")).unwrap();
-            let peer = Setup {
-                keyring: Some(&keyring),
-                life: 1,
-                ..Setup::zeroed(address(3))
-            };
-            let arguments = format!("--bind {} --keyring keys {flag}", address(2));
-            let (_, log) = join_and_stop(&mut node_command(program, &folder, &arguments), &peer, address(2));
-            assert_contains(&log, "restored from a snapshot members=2");
-            assert!(!log.contains("no snapshot"), "{log}");
-            assert_ne!(
-                fs::read(folder.join("snapshot")).unwrap(),
-                bytes,
-                "the node saves a new one"
-            );
-        }
+        let keyring = gossip_node::keyring_file::read(&folder.join("keys")).unwrap();
+        let peer = Setup {
+            keyring: Some(&keyring),
+            life: 1,
+            ..Setup::zeroed(address(3))
+        };
+        let arguments = format!("--bind {} --keyring keys --data .", address(2));
+        let log = join_and_stop(&mut node_command(&folder, &arguments), &peer, address(2));
+        assert_contains(&log, "restored from a snapshot members=2");
+        assert!(!log.contains("no snapshot"), "{log}");
+        assert_ne!(
+            fs::read(folder.join("snapshot")).unwrap(),
+            bytes,
+            "the node saves a new one"
+        );
     }
 }
 
@@ -109,15 +105,15 @@ fn each_unusable_snapshot_or_recording_is_set_aside() {
         for name in ["snapshot", "inputs"] {
             fs::write(folder.path().join(name), bytes).unwrap();
         }
-        let (_, log) = join_and_stop(
-            &mut node_command(PROGRAM, folder.path(), &arguments),
+        let log = join_and_stop(
+            &mut node_command(folder.path(), &arguments),
             &Setup::zeroed(address(12)),
             address(11),
         );
         assert_contains(&log, "set aside as ./snapshot.unreadable-");
     }
-    let (_, log) = join_and_stop(
-        &mut node_command(PROGRAM, folder.path(), &arguments),
+    let log = join_and_stop(
+        &mut node_command(folder.path(), &arguments),
         &Setup::zeroed(address(12)),
         address(11),
     );
@@ -136,65 +132,37 @@ fn each_unusable_snapshot_or_recording_is_set_aside() {
 #[test]
 fn a_snapshot_that_cannot_be_set_aside_stays() {
     let folder = tempfile::tempdir().unwrap();
-    // With the suffix, the name is too long for the file system.
-    let name = "s".repeat(243);
-    fs::write(folder.path().join(&name), "garbage").unwrap();
-    let arguments = format!("--bind {} --join {} --snapshot {name}", address(21), address(22));
-    let (_, log) = join_and_stop(
-        &mut node_command(DEPRECATED_PROGRAM, folder.path(), &arguments),
+    // With the suffix, the snapshot's path is longer than the 4,095 bytes that Linux allows.
+    let mut data = folder.path().to_owned();
+    while data.as_os_str().len() < 4_076 {
+        data.push("data");
+    }
+    let snapshot = data.join("snapshot");
+    fs::create_dir_all(&data).unwrap();
+    fs::write(&snapshot, "garbage").unwrap();
+
+    let arguments = format!(
+        "--bind {} --join {} --data {}",
+        address(21),
+        address(22),
+        data.display()
+    );
+    let log = join_and_stop(
+        &mut node_command(folder.path(), &arguments),
         &Setup::zeroed(address(22)),
         address(21),
     );
     assert_contains(&log, "cannot be set aside");
-    assert_eq!(fs::read(folder.path().join(name)).unwrap(), b"garbage");
+    assert_eq!(fs::read(&snapshot).unwrap(), b"garbage");
 }
 
 #[test]
 fn an_unreadable_key_file_stays_and_stops_the_node() {
     let copy = unpack("ac33f68");
     fs::write(copy.path().join("node/keys"), "garbage").unwrap();
-    for (program, code) in [(PROGRAM, 1), (DEPRECATED_PROGRAM, 2)] {
-        let text = run(
-            program,
-            &copy,
-            &format!("--bind {} --keyring node/keys", address(31)),
-            code,
-        );
-        assert_contains(&text, "node/keys");
-        assert_eq!(fs::read(copy.path().join("node/keys")).unwrap(), b"garbage");
-    }
-}
-
-#[test]
-fn gossip_node_prefers_flags_to_the_environment_and_that_to_its_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = format!(
-        "bind = '{}'\njoin = ['{}']\nmetadata = 'file'\nsnapshot = 'state.bin'\nsnapshot_interval = '1s'\n\
-         log = 'gossip_node=info'\n[protocol]\npreset = 'local'\nseen_max = 4096\nself_doubt = true\n",
-        address(41),
-        address(42)
-    );
-    fs::write(folder.path().join("node.toml"), file).unwrap();
-
-    for (flag, variable, expected) in [
-        ("", None, "file"),
-        ("", Some("-x"), "-x"),
-        (" --metadata=y", Some("x"), "y"),
-    ] {
-        let mut command = node_command(DEPRECATED_PROGRAM, folder.path(), &format!("--config node.toml{flag}"));
-        command.envs(variable.map(|value| ("HEARSAY_METADATA", value)));
-        let (metadata, log) = join_and_stop(&mut command, &Setup::zeroed(address(42)), address(41));
-        assert_eq!(metadata, expected.as_bytes());
-        assert_contains(&log, "node.toml:10: self_doubt = true is retired");
-        assert_contains(&log, "hearsay_node::node: left");
-        assert!(folder.path().join("state.bin").is_file());
-    }
-
-    let removed = r#"--config node.toml --protocol {"strategy":"sqrt-tree"}"#;
-    assert_contains(
-        &run(DEPRECATED_PROGRAM, &folder, removed, 2),
-        "\"sqrt-tree\" was removed",
-    );
+    let arguments = format!("--bind {} --keyring node/keys", address(31));
+    assert_contains(&run(PROGRAM, &copy, &arguments, 1), "node/keys");
+    assert_eq!(fs::read(copy.path().join("node/keys")).unwrap(), b"garbage");
 }
 
 #[test]

@@ -5,7 +5,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
 use crate::played::{Agent, InProcessMember};
-use gossip_core::{MemberState, Node, Setup, Snapshot};
+use gossip_core::raw::Setup;
+use gossip_core::{MemberState, Node, Snapshot};
 use rustix::process::Signal;
 
 /// Returns the state and the incarnation in which `node` knows the member `addr`.

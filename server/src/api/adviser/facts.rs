@@ -11,10 +11,11 @@ use std::path::Path;
 use std::sync::{Arc, PoisonError};
 
 use control::engine::SavedJob;
-use control::fleet::{Event, HostComponent};
+use control::fleet::HostComponent;
 use control::model::account::Role;
-use control::model::action::{Action, ActionView};
+use control::model::action::Action;
 use control::model::component::Health;
+use control::model::event::Event;
 use control::model::host::Host;
 use control::model::job::{JobId, State, Task};
 use control::services::{self, Member, Report, Service, Wanted};
@@ -27,7 +28,7 @@ use crate::api::{App, internal_error, refusal_to_problem};
 use crate::clock::wall_time;
 use crate::logs::TaskLog;
 use crate::store::readers::ReadKind;
-use crate::store::{EventFilter, EventKinds, Store, unknown_job};
+use crate::store::{EventFilter, Store, unknown_job};
 
 /// The number of recent events that the model gets.
 const RECENT_EVENTS_MAX: u64 = 30;
@@ -49,10 +50,7 @@ pub(super) async fn gather(
     };
 
     let name = account.name.clone();
-    let filter = EventFilter {
-        kinds: Some(EventKinds::All),
-        ..EventFilter::default()
-    };
+    let filter = EventFilter { ..EventFilter::default() };
     let read = move |store: &Store| {
         Ok((
             store.hosts()?,
@@ -181,14 +179,14 @@ fn describe_event(Event { at, what, job, host, detail, .. }: &Event) -> String {
 async fn job_sections(app: &Arc<App>, account: &Account, id: JobId) -> Result<Vec<PromptSection>, Problem> {
     let visibility = app.check_job(account, id, Role::Viewer).await?;
     let mut saved = app
-        .read(move |store| store.job(id))
+        .read(move |store| store.job_without_options(id))
         .await?
         .ok_or_else(|| refusal_to_problem(unknown_job(id)))?;
     saved
         .tasks
         .sort_by_key(|task| (task.state != State::Failed, task.state != State::Running));
 
-    let SavedJob { job, stages, tasks } = &saved;
+    let SavedJob { job, stages, tasks, .. } = &saved;
     let summary = format!(
         "{:?}: {} {}",
         job.name,
@@ -221,11 +219,11 @@ async fn job_sections(app: &Arc<App>, account: &Account, id: JobId) -> Result<Ve
 
 /// Describes an action without the content of files.
 fn describe_action(action: &Action) -> String {
-    match action.view() {
-        ActionView::Step(step, _) => step.to_string(),
-        ActionView::Command(exec) => format!("{:?}", exec.command),
-        ActionView::File(file) => format!("write the file {}", file.to),
-        ActionView::Reboot => "reboot".to_owned(),
+    match &action {
+        Action::Step(step) => step.to_string(),
+        Action::Exec(exec) => format!("{:?}", exec.command),
+        Action::File(file) => format!("write the file {}", file.to),
+        Action::Reboot(_) => "reboot".to_owned(),
     }
 }
 

@@ -12,10 +12,10 @@ mod reply;
 
 use std::sync::Arc;
 
-use control::engine::Call;
+use control::engine::Request;
 use control::model::account::Role;
 use control::model::job::JobId;
-use control::model::spec::JobSpec;
+use control::model::job::NewJob;
 use control::model::text;
 use gossip_node::http::Problem;
 use serde_json::{Value, json};
@@ -120,16 +120,16 @@ impl Adviser {
 
 /// Dry-runs a proposed job as this account. Returns the reason if the job is refused, and `None` if it is acceptable.
 async fn refusal_reason(app: &Arc<App>, account: &Account, job: &Value) -> Result<Option<String>, Problem> {
-    let JobSpec { mut job, options, .. } = match serde_path_to_error::deserialize(job) {
-        Ok(spec) => spec,
+    let mut job: NewJob = match serde_path_to_error::deserialize(job) {
+        Ok(job) => job,
         Err(error) => return Ok(Some(format!("it is no valid job: {error}"))),
     };
 
-    // `admit_job` restricts the job to the hosts that the account may operate, and `Call::Plan` is the dry run. The
+    // `admit_job` restricts the job to the hosts that the account may operate, and `Request::Plan` is the dry run. The
     // driver is the thread that owns the server's state machine.
     let plan = async {
         app.admit_job(account, &mut job).await?;
-        app.ask_driver(|reply| DriverMessage::Call(Call::Plan(job, options), reply))
+        app.ask_driver(|reply| DriverMessage::Request(Request::Plan(job), reply))
             .await
     };
     match plan.await {

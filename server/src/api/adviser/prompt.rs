@@ -174,7 +174,7 @@ fn reply_schema() -> Value {
 
 #[cfg(test)]
 mod tests {
-    use control::model::spec::JobSpec;
+    use control::model::job::NewJob;
 
     use super::*;
 
@@ -182,9 +182,8 @@ mod tests {
     fn the_shape_in_the_instructions_is_that_of_a_job() {
         let mut shape: Value = serde_json::from_str(INSTRUCTIONS.lines().next_back().unwrap()).unwrap();
         assert_eq!(
-            serde_json::from_value::<JobSpec>(shape["job"].take())
+            serde_json::from_value::<NewJob>(shape["job"].take())
                 .unwrap()
-                .job
                 .stage
                 .len(),
             1

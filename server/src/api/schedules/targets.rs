@@ -85,13 +85,13 @@ impl Inventory {
     /// Returns why a job could not get the named secrets to which it refers.
     fn obstacle_of_secrets(&self, account: &Account, work: &ScheduledWork) -> Option<String> {
         let ScheduledWork::Job(spec) = work else { return None };
-        if spec.options.stages.iter().all(|stage| stage.host.secrets.is_empty()) {
+        if spec.stage.iter().all(|stage| stage.options.secrets.is_empty()) {
             return None;
         }
 
         let stages = self.select(account, work).ok()?;
         let clusters = Vec::from_iter(stages.iter().map(|hosts| self.clusters_of(hosts)));
-        secrets::obstacle(&spec.options, &clusters, &self.secrets)
+        secrets::obstacle(spec, &clusters, &self.secrets)
     }
 
     /// Returns all hosts that the work can select with its own values and its choices.

@@ -7,10 +7,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use control::fleet::Event;
 use control::model::duration;
-use control::model::job::{JobId, NewStage, Stage, State};
-use control::model::spec::JobSpec;
+use control::model::event::Event;
+use control::model::job::{JobId, NewJob};
 use control::model::time::Time;
 use control::template::{JobTemplate, Parameter, Values};
 use gossip_node::http::Problem;
@@ -275,29 +274,26 @@ fn work_json(work: &SavedWork, visibility: Visibility) -> Result<Value, Problem>
 
 /// Returns the JSON view of a saved job. Because the job has not been submitted, each stage shows its choice of hosts
 /// instead of a state and tasks.
-fn saved_job_json(JobSpec { job, options, .. }: JobSpec, visibility: Visibility) -> Value {
+fn saved_job_json(job: NewJob, visibility: Visibility) -> Value {
     let stages = job.stage.into_iter().enumerate().map(|(index, stage)| {
-        let NewStage { on, parallel, tolerate, wait, timeout, action } = stage;
+        let on = stage.on.clone();
         // `StageView` needs the stage of a submitted job. The placeholders `job` and `state` are removed below.
-        let stage = Stage {
-            job: 0,
-            number: index as u32 + 1,
-            state: State::Pending,
-            action,
-            parallel,
-            tolerate,
-            wait,
-            timeout,
-        };
+        let mut stage = stage.into_stage(0);
+        stage.number = index as u32 + 1;
+        let parallel_percent = stage.parallel_percent;
+        // A percentage becomes a number only when a run has chosen its hosts.
+        if parallel_percent.is_some() {
+            stage.parallel = 0;
+        }
 
-        let mut view = json!(StageView::new(stage, &options, visibility));
+        let mut view = json!(StageView::new(stage, visibility));
         if let Some(fields) = view.as_object_mut() {
             fields.retain(|key, _| key != "job" && key != "state");
         }
         view["on"] = json!(on);
-        view["parallel_percent"] = json!(options.stage(index).parallel_percent);
+        view["parallel_percent"] = json!(parallel_percent);
         view
     });
 
-    json!({ "name": job.name, "keep_going": options.keep_going, "stages": Vec::from_iter(stages) })
+    json!({ "name": job.name, "keep_going": job.keep_going, "stages": Vec::from_iter(stages) })
 }

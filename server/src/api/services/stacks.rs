@@ -177,11 +177,10 @@ pub(super) async fn add(
     let Manifest { name, version, .. } = &manifest;
     let existing = find_same_version().await?;
     // An added stack may hide the built-in stack of the same version, because users may have given that version to
-    // their adapted copy before the built-in stack reached it. This cannot have happened with the versions of the
-    // first release that had stacks.
+    // their adapted copy before the built-in stack reached it.
     let hides_builtin = existing
         .as_ref()
-        .is_some_and(|view| view.builtin && view.artifact != artifact && !builtin::is_original(&view.artifact));
+        .is_some_and(|view| view.builtin && view.artifact != artifact);
     if hides_builtin {
         warnings.push(format!(
             "this hides the built-in {name} {version}, but its services keep their files"

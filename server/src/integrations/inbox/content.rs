@@ -2,7 +2,7 @@
 //! /api/jobs` or `{"cancel":7}`, with an optional idempotency `key`.
 
 use control::model::job::JobId;
-use control::model::spec::JobSpec;
+use control::model::job::NewJob;
 use gossip_node::http::Problem;
 use serde_json::{Map, Value};
 
@@ -21,7 +21,7 @@ pub(crate) enum MessageFormat {
 /// The action that a message requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum InboxRequest {
-    Submit(JobSpec),
+    Submit(NewJob),
     Cancel(JobId),
 }
 

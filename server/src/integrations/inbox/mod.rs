@@ -13,7 +13,7 @@ use std::time::Duration;
 use control::engine::{self, Request, Submission};
 use control::model::account::Role;
 use control::model::job::JobId;
-use control::model::spec::JobSpec;
+use control::model::job::NewJob;
 use control::model::text;
 use control::model::time::Time;
 use gossip_node::http::Problem;
@@ -244,11 +244,11 @@ impl Inbox {
     /// Submits a job. `key` is its idempotency key and the hash of its request.
     async fn submit(
         &self,
-        spec: &JobSpec,
+        spec: &NewJob,
         key: (String, String),
         position: Option<&SourcePosition>,
     ) -> Result<JobId, Problem> {
-        let JobSpec { mut job, options, .. } = spec.clone();
+        let mut job = spec.clone();
         // This checks that the account may start jobs, and restricts the job to the hosts that it may operate.
         self.app.admit_job(&self.operator_account().await?, &mut job).await?;
 
@@ -259,7 +259,7 @@ impl Inbox {
             key: Some(key),
             former: None,
         };
-        let request = Box::new((submission, options));
+        let request = Box::new(submission);
         let answer = self
             .ask_driver(|reply| driver::inbox::InboxDriverMessage::Submit(request, position.cloned(), reply))
             .await?;

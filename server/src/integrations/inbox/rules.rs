@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use control::model::duration;
 use control::model::job::JobId;
-use control::model::spec::JobSpec;
+use control::model::job::NewJob;
 use control::model::time::Time;
 use gossip_node::http::Problem;
 
@@ -55,7 +55,7 @@ pub(super) enum MessageDecision<'a> {
     /// Another message with this key has started this job.
     Repeat(JobId),
     /// Submit this job. The string is the hash of its request.
-    Submit(&'a JobSpec, String),
+    Submit(&'a NewJob, String),
     Cancel(JobId),
 }
 

@@ -38,7 +38,6 @@ struct ClientLink {
 
 /// The position at which a [`Client`] begins to read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Start {
     /// The oldest messages that the brokers have.
     Oldest,
@@ -48,7 +47,6 @@ pub enum Start {
 
 /// A message from the server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Received {
     /// A message from the topic `status`.
     Status(Status),
@@ -76,7 +74,7 @@ impl From<TransientError> for Error {
 }
 
 impl Client {
-    /// Returns a client for a URL in the form of [`Options::kafka`](crate::Options::kafka). It does not connect yet.
+    /// Returns a client for a URL in the form of [`Config::kafka`](crate::Config::kafka). It does not connect yet.
     ///
     /// # Errors
     /// The URL is wrong, or its `ca` cannot be read.

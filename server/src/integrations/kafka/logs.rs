@@ -34,7 +34,6 @@ const JOB_POSITION_PREFIX: &str = "logs of ";
 
 /// A piece of a task's output.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Log {
     /// The job.
     pub job: JobId,

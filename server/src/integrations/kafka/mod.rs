@@ -1,7 +1,7 @@
 //! Kafka as a source of jobs. The server reads jobs from the topics `tasks` and `admin_commands`, and writes their
 //! status and output to the topics `status` and `logs`.
 //!
-//! The server does this when [`Options::kafka`](crate::Options::kafka) is set. A program uses a [`Client`] to send jobs
+//! The server does this when [`Config::kafka`](crate::Config::kafka) is set. A program uses a [`Client`] to send jobs
 //! and read their results.
 //!
 //! ```text

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::fleet::Event;
+use control::model::event::Event;
 use gossip_node::http::Problem;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;

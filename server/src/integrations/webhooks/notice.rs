@@ -6,8 +6,8 @@
 //! A *batch* runs a job for each of many items. An *update* installs a version of a component on hosts, and a *patch*
 //! upgrades their system packages.
 
-use control::fleet::Event;
-use control::model::action::ActionView;
+use control::model::action::Action;
+use control::model::event::Event;
 use control::model::event_detail::{ComponentSubject, MemberSubject};
 use control::model::job::{JobId, State};
 use control::model::step::Step;
@@ -134,7 +134,8 @@ pub(super) fn build(store: &Store, kind: WebhookEventKind, event: &Event) -> Res
 
 /// Returns whether a job does a part of an update, a patch or a service's change, such as a restore or a reboot.
 fn is_part_of_change(store: &Store, job: JobId) -> Result<bool> {
-    let first_step = store.first_action(job)?.and_then(|action| action.view().into_step());
+    let first_action = store.first_action(job)?;
+    let first_step = first_action.as_ref().and_then(Action::step);
     // These are the only steps that users submit as jobs of their own.
     let is_requested = matches!(first_step, None | Some(Step::Put(_) | Step::Get(_) | Step::Scan(_)));
 
@@ -152,9 +153,9 @@ fn describe_job(store: &Store, id: JobId, state: State) -> Result<(String, Value
     // such a name, since its name comes from a job file or from the API.
     let schedule = store.schedule_of_job(id)?.map(|schedule| schedule.name);
     let is_chosen_name = schedule.is_some()
-        || store.first_action(id)?.is_some_and(|action| match action.view() {
-            ActionView::Command(exec) => !is_generated_name(&job.name, &exec.command),
-            ActionView::File(_) | ActionView::Reboot | ActionView::Step(..) => true,
+        || store.first_action(id)?.is_some_and(|action| match &action {
+            Action::Exec(exec) => !is_generated_name(&job.name, &exec.command),
+            Action::File(_) | Action::Reboot(_) | Action::Step(_) => true,
         });
     let name = Some(job.name).filter(|name| is_chosen_name && !name.is_empty());
 
@@ -241,12 +242,14 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let store = Store::open(&DatabaseLocation::new(None, data.path()).unwrap()).unwrap();
         let text = |what: &str, detail: &str| {
-            let mut event = Event::default();
-            event.what = what.to_owned();
-            event.detail = detail.to_owned();
-            event.who = "olga".to_owned();
-            event.job = Some(7);
-            event.host = Some("h1".to_owned());
+            let event = Event {
+                what: what.to_owned(),
+                detail: detail.to_owned(),
+                who: "olga".to_owned(),
+                job: Some(7),
+                host: Some("h1".to_owned()),
+                ..Event::default()
+            };
             let notice = build(&store, kind_of(&event)?, &event).unwrap()?;
             // With `false`, the body has all fields, and not only the text.
             assert!(!notice.body(false).contains("secret"));

@@ -308,7 +308,7 @@ mod tests {
     use super::*;
 
     #[test]
-    #[ignore = "needs .ci/postgres"]
+    #[ignore = "needs checks/lib/postgres"]
     fn a_reader_cannot_write_and_leaves_its_session_as_it_was() {
         let url = std::env::var("HEARSAY_TEST_DATABASE")
             .unwrap()

@@ -9,7 +9,7 @@ mod runs;
 
 pub(crate) use runs::RunOrigin;
 
-use control::fleet::Event;
+use control::model::event::Event;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -19,14 +19,9 @@ use super::database::{Database, Result, SqlRow, StoreError, params};
 use super::rows::{self, EVENT_COLUMNS, read_json, sql_int, to_json, upsert};
 use crate::schedules::{SCHEDULE_RETRIED, SCHEDULE_SKIPPED, SCHEDULE_STARTED, SavedWork, Schedule};
 
-/// The version of the JSON format of a schedule and of its work.
-const FORMAT_VERSION: u32 = 1;
-
-/// The version of work that has an option which readers of version 1 refuse.
-const FORMAT_WITH_MAINTENANCE: u32 = 2;
-
-/// The version of a job with parameters, and of a schedule that catches up or names who has requested its claimed run.
-const FORMAT_WITH_PARAMETERS: u32 = 3;
+/// The version of the JSON format in which a schedule and its work are written. Versions 1 and 2 only lack optional
+/// fields, and are read too.
+const FORMAT_VERSION: u32 = 3;
 
 /// A stored value with the version of its format.
 #[derive(Serialize, Deserialize)]
@@ -80,10 +75,7 @@ pub(super) fn write(database: &Database, schedule: &Schedule, change: &ScheduleC
 }
 
 fn write_schedule(database: &Database, schedule: &Schedule) -> Result<()> {
-    let content = to_json(&Versioned {
-        format: format_of_schedule(schedule),
-        value: schedule,
-    });
+    let content = to_json(&Versioned { format: FORMAT_VERSION, value: schedule });
     // The number that is passed to `upsert` says how many of the leading columns form the primary key.
     upsert(
         database,
@@ -95,7 +87,7 @@ fn write_schedule(database: &Database, schedule: &Schedule) -> Result<()> {
 }
 
 fn write_work(database: &Database, name: &str, work: &SavedWork) -> Result<()> {
-    let encrypted = database.encrypt_json(&Versioned { format: format_of(work), value: work })?;
+    let encrypted = database.encrypt_json(&Versioned { format: FORMAT_VERSION, value: work })?;
     upsert(database, "schedule_work", 1, "name, work", params![name, encrypted])?;
 
     database.execute("DELETE FROM schedule_artifact WHERE name = ?1", params![name])?;
@@ -118,28 +110,9 @@ pub(super) fn sees_schedule_event(account: &str) -> String {
     )
 }
 
-/// Returns the oldest format that has all options of this work.
-fn format_of(work: &SavedWork) -> u32 {
-    match work {
-        SavedWork::Template(_) => FORMAT_WITH_PARAMETERS,
-        SavedWork::Fixed(work) if work.has_maintenance_options() => FORMAT_WITH_MAINTENANCE,
-        SavedWork::Fixed(_) => FORMAT_VERSION,
-    }
-}
-
-/// Returns the oldest format that has all fields which this schedule uses.
-fn format_of_schedule(schedule: &Schedule) -> u32 {
-    let names_requester = schedule.progress.claim().is_some_and(|claim| claim.request.is_some());
-    if schedule.takes_parameters || schedule.catch_up.is_some() || names_requester {
-        FORMAT_WITH_PARAMETERS
-    } else {
-        FORMAT_VERSION
-    }
-}
-
 /// Checks the format of a stored value, and deserialises it.
 fn decode_versioned<T: DeserializeOwned>(Versioned { format, value }: Versioned<serde_json::Value>) -> Result<T> {
-    if !(FORMAT_VERSION..=FORMAT_WITH_PARAMETERS).contains(&format) {
+    if !(1..=FORMAT_VERSION).contains(&format) {
         return Err(StoreError::Other(format!(
             "a schedule has the format {format}: install the version that wrote it"
         )));
@@ -216,7 +189,7 @@ mod tests {
 
     fn reopen<T: Serialize + DeserializeOwned>(stored: &Value) -> Result<Value> {
         let value: T = decode_versioned(serde_json::from_value(stored.clone()).unwrap())?;
-        Ok(json!(Versioned { format: FORMAT_VERSION, value }))
+        Ok(json!({ "format": stored["format"], "value": value }))
     }
 
     #[test]
@@ -243,9 +216,9 @@ mod tests {
         let schedule: Schedule = decode_versioned(serde_json::from_value(stored_schedule.clone()).unwrap()).unwrap();
         let work: SavedWork = decode_versioned(serde_json::from_value(stored_work.clone()).unwrap()).unwrap();
 
-        let format = format_of_schedule(&schedule);
+        let format = FORMAT_VERSION;
         assert_eq!(json!(Versioned { format, value: &schedule }), stored_schedule);
-        assert_eq!(json!(Versioned { format: format_of(&work), value: &work }), stored_work);
+        assert_eq!(json!(Versioned { format, value: &work }), stored_work);
         assert_eq!(
             json!(work.sample().unwrap())["job"]["stage"][0]["exec"]["command"],
             json!(["systemctl", "restart", "redis"])
@@ -253,14 +226,9 @@ mod tests {
     }
 
     #[test]
-    fn work_has_format_2_only_with_the_options_of_maintenance() {
-        let read = |text| serde_json::from_str::<Vec<Value>>(text).unwrap();
-        let mut rows = read(include_str!("schedule-1.json")).split_off(1);
-        rows.extend(read(include_str!("schedule-2.json")));
-
-        for stored in rows {
-            let work: SavedWork = decode_versioned(serde_json::from_value(stored.clone()).unwrap()).unwrap();
-            assert_eq!(json!(Versioned { format: format_of(&work), value: &work }), stored);
+    fn format_2_opens_whole() {
+        for stored in serde_json::from_str::<Vec<Value>>(include_str!("schedule-2.json")).unwrap() {
+            assert_eq!(reopen::<SavedWork>(&stored).unwrap(), stored);
         }
     }
 }

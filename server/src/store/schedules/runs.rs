@@ -1,7 +1,7 @@
 //! Finds the runs of a schedule and their retries. Each has an event that links its job to the schedule, and that names
 //! the account that asked for it.
 
-use control::fleet::Event;
+use control::model::event::Event;
 use control::model::job::JobId;
 use control::model::time::Time;
 use serde::Serialize;

@@ -18,7 +18,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 use server::kafka::{Client, Received, Start};
-use server::{Options, Source};
+use server::{Config, Source};
 use tempfile::TempDir;
 use test_support::{until_async, until_seen_async};
 use tokio_rustls::TlsAcceptor;
@@ -51,18 +51,17 @@ impl MockKafka {
         format!("kafka://{}", self.address())
     }
 
-    fn options(&self) -> Options {
-        let mut options = Options::default();
+    fn config(&self, data: &Path) -> Config {
         // The jobs from this source have the rights of the account `ci`, an operator of one cluster.
-        options.kafka = Some(Source::new(self.url(), "ci".to_owned()));
-        options
+        let kafka = Some(Source::new(self.url(), "ci".to_owned()));
+        Config { kafka, ..crate::support::config(data) }
     }
 
     /// Starts a server that uses this Kafka, and waits until the source is healthy. Also returns the server's data
     /// folder.
     async fn start_server(&self) -> (InboxServer, TempDir) {
         let data = tempfile::tempdir().unwrap();
-        let site = InboxServer::new(data.path(), self.options()).await;
+        let site = InboxServer::new(self.config(data.path())).await;
         site.until_source_is("kafka", "healthy").await;
         (site, data)
     }
@@ -158,7 +157,7 @@ async fn exactly_the_committed_jobs_run_also_across_restarts() {
     assert_eq!(site.job_count().await, 3);
 
     let site = site
-        .restart(data.path(), kafka.options(), || {
+        .restart(kafka.config(data.path()), || {
             kafka.append_tasks([commit(2), abort(3)]);
         })
         .await;
@@ -172,7 +171,7 @@ async fn exactly_the_committed_jobs_run_also_across_restarts() {
             log.batches.clear();
         });
     };
-    let site = site.restart(data.path(), kafka.options(), expire).await;
+    let site = site.restart(kafka.config(data.path()), expire).await;
     kafka.append_tasks([job_batch("last")]);
     assert_eq!(kafka.answers_up_to("last").await, "c1 c2 plain c3 behind c4 last");
     assert_eq!(site.until_source_is("kafka", "healthy").await["loss"], Value::Null);
@@ -315,7 +314,7 @@ async fn the_brokers_time_tells_the_age_and_earlier_positions_hold() {
                 .for_each(|batch| batch.attributes = LOG_APPEND_TIME);
         });
     };
-    let site = site.restart(data.path(), kafka.options(), use_broker_time).await;
+    let site = site.restart(kafka.config(data.path()), use_broker_time).await;
     kafka.append_tasks([job_batch("next")]);
     assert_eq!(kafka.answers_up_to("next").await, "a refused:old next");
 
@@ -345,7 +344,7 @@ async fn a_new_leader_a_quota_and_a_new_topic_lose_nothing() {
             job_batch("b2"),
         ]);
     };
-    let site = site.restart(data.path(), kafka.options(), replace_topic).await;
+    let site = site.restart(kafka.config(data.path()), replace_topic).await;
     assert_eq!(kafka.answers_up_to("b2").await, "a1 a2 b1 b2");
     let loss = &site.until_source_is("kafka", "healthy").await["loss"];
     assert_eq!(
@@ -377,7 +376,7 @@ async fn the_lagging_watermark_of_a_new_leader_is_no_loss() {
     assert_eq!(kafka.answers_up_to("c").await, "a b c");
     assert_eq!(site.until_source_is("kafka", "healthy").await["loss"], Value::Null);
 
-    let site = site.restart(data.path(), kafka.options(), lag).await;
+    let site = site.restart(kafka.config(data.path()), lag).await;
     kafka.append_tasks([job_batch("d")]);
     assert_eq!(kafka.answers_up_to("d").await, "a b c d");
     assert_eq!(site.until_source_is("kafka", "healthy").await["loss"], Value::Null);

@@ -252,7 +252,7 @@ impl UnpackedArchive {
             // The hint in the error is that `--outside-links` allows links that lead out of the archive.
             LinkPolicy::InsideWithHint
         };
-        unpack::unpack_with(&archive, &content, links)?;
+        unpack::unpack(&archive, &content, links)?;
         Ok(unpacked)
     }
 

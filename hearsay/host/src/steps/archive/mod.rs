@@ -30,7 +30,7 @@ use serde::{Deserialize, Serialize};
 use super::cannot;
 use super::component::{create_folder, delete, list_names};
 use super::kind::{Footprint, StepContext, UpdateKind, build_findings, changed_error, read_details, short_digest};
-use crate::unpack::{LinkPolicy, Unpacked, unpack_with};
+use crate::unpack::{LinkPolicy, Unpacked, unpack};
 pub(super) use plain::PlainArchive;
 
 /// The kind of update that installs an archive with its hooks.
@@ -155,7 +155,7 @@ fn download_and_unpack(
     } else {
         LinkPolicy::InsideWithHint
     };
-    let unpacked = unpack_with(&file, partial, links);
+    let unpacked = unpack(&file, partial, links);
 
     // `link_to_top` is the first symbolic link that would lead outside if the archive's top folder were stripped.
     let moved = unpacked.and_then(|Unpacked { link_to_top, owners }| {

@@ -28,7 +28,7 @@ use std::path::{Path, PathBuf};
 
 use control::model::digest::Digest;
 use control::model::text;
-use control::services::member::{FORMAT, NEWEST_FORMAT, Record, Release, Verdict};
+use control::services::member::{FORMAT, Record, Release, Verdict};
 use serde_json::Value;
 
 use crate::steps::component::{create_folder, delete, list_names};
@@ -196,7 +196,7 @@ impl MemberFolder {
         };
 
         let format = json["format"].as_u64();
-        if format.is_some_and(|format| format > NEWEST_FORMAT.into()) {
+        if format.is_some_and(|format| format > FORMAT.into()) {
             return Err(format!(
                 "a newer version of Hearsay wrote {}: upgrade this agent",
                 path.display()
@@ -209,7 +209,7 @@ impl MemberFolder {
     pub(super) fn write_record(&self, record: &Record) -> Result<(), String> {
         let path = self.state_file(RECORD_FILE);
         let mut record = record.clone();
-        record.format = record.required_format();
+        record.format = FORMAT;
         reserved::write(&path, &record).map_err(cannot("write", &path))
     }
 

@@ -175,8 +175,6 @@ pub(super) fn check_health(path: &Path) -> Result<(), Failure> {
     let record = folder.record()?;
     let old_verdict = folder.verdict();
     let mut site = MemberSite::new(folder.clone(), None)?;
-    // A systemd unit that an earlier version of the agent has written may not run `guard_start` yet.
-    site.add_start_guard();
 
     let verdict = member::track(&mut site, &record, &old_verdict);
     if let Some(release) = record.current.as_ref().filter(|_| site.has_passed_check()) {

@@ -13,7 +13,7 @@ use std::path::{Component, Path};
 use control::installer::CANCELLED;
 use control::model::digest::Digest;
 use control::model::step::service::ServiceStep;
-use control::services::member::{Bundle, NEWEST_FORMAT, Release, Rendered, Site as _};
+use control::services::member::{Bundle, FORMAT, Release, Rendered, Site as _};
 use control::services::stack::SHARED_SCRIPTS;
 
 use super::folder::MemberFolder;
@@ -22,7 +22,7 @@ use super::{leftovers, redis, secrets};
 use crate::steps::cannot;
 use crate::steps::component::{create_folder, delete, list_names};
 use crate::transfer;
-use crate::unpack::unpack;
+use crate::unpack::{LinkPolicy, unpack};
 
 /// Prepares all members that the service has on this host. `data` is the agent's data folder, and `order` is the folder
 /// of the server's order for this step.
@@ -116,7 +116,7 @@ fn read_bundle(shared: &MemberFolder, artifact: &Digest) -> Result<Bundle, Strin
 
     let bundle = serde_json::from_slice::<Bundle>(&content)
         .ok()
-        .filter(|bundle| bundle.format <= NEWEST_FORMAT);
+        .filter(|bundle| bundle.format <= FORMAT);
     bundle.ok_or_else(|| "this version cannot read the service's files: upgrade this agent".to_owned())
 }
 
@@ -126,7 +126,9 @@ fn store_archive(shared: &MemberFolder, artifact: &Digest, what: &str, is_stack:
         let file = shared.archives().join("download");
         log(&format!("downloading {what}"));
         transfer::fetch(shared.data(), artifact, &file, &mut log)?;
-        let unpacked = unpack(&file, folder).map_err(|error| format!("{what}: {error}"));
+        let unpacked = unpack(&file, folder, LinkPolicy::Inside)
+            .map(drop)
+            .map_err(|error| format!("{what}: {error}"));
         delete(&file).and(unpacked)?;
         if is_stack {
             make_readable(folder).map_err(cannot("change modes in", folder))

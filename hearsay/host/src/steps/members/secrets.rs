@@ -34,13 +34,16 @@ const NAMED_SUFFIX: &str = "-named";
 /// The values of named secrets, by variable.
 type NamedValues = BTreeMap<String, String>;
 
+/// `env_file::parse` for the file of a new release, and `env_file::parse_saved_copy` for what a member runs with.
+type Parser = fn(&[u8]) -> Result<EnvFile, Diagnostic>;
+
 /// Returns the folder with the member's copies of env files.
 fn copies_folder(folder: &MemberFolder) -> PathBuf {
     folder.state_file("secrets")
 }
 
-/// Reads an env file. Returns its parsed content and its bytes.
-fn read_env_file(path: &Path) -> Result<(EnvFile, Vec<u8>), String> {
+/// Reads an env file or a copy of one. Returns its parsed content and its bytes.
+fn read_env_file(path: &Path, parse: Parser) -> Result<(EnvFile, Vec<u8>), String> {
     let shown = path.display();
     let unreadable = |error| format!("cannot read the secrets in {shown}: {error}");
     let metadata = fs::metadata(path).map_err(unreadable)?;
@@ -51,7 +54,7 @@ fn read_env_file(path: &Path) -> Result<(EnvFile, Vec<u8>), String> {
     }
 
     let bytes = fs::read(path).map_err(unreadable)?;
-    let parsed = env_file::parse(&bytes).map_err(|Diagnostic { line, text }| format!("{shown}:{line}: {text}"))?;
+    let parsed = parse(&bytes).map_err(|Diagnostic { line, text }| format!("{shown}:{line}: {text}"))?;
     Ok((parsed, bytes))
 }
 
@@ -77,7 +80,7 @@ pub(super) fn read(folder: &MemberFolder, release: &Release) -> Result<Vec<(Stri
         return Ok(Vec::new());
     };
 
-    let (EnvFile { mut variables, .. }, _) = read_env_file(&path)?;
+    let (EnvFile { mut variables, .. }, _) = read_env_file(&path, env_file::parse_saved_copy)?;
     if let Some(copy) = &release.secrets {
         variables.extend(read_named(folder, copy)?);
     }
@@ -136,9 +139,13 @@ fn save_copy(folder: &MemberFolder, name: &str, bytes: &[u8]) -> Result<(), Stri
 fn copy_secrets(
     folder: &MemberFolder,
     env_file: Option<&Path>,
+    parse: Parser,
     named: &NamedValues,
 ) -> Result<(String, Vec<Diagnostic>), String> {
-    let (file, bytes) = env_file.map(read_env_file).transpose()?.unwrap_or_default();
+    let (file, bytes) = env_file
+        .map(|path| read_env_file(path, parse))
+        .transpose()?
+        .unwrap_or_default();
 
     // Without named secrets the name is the same as in earlier releases, because another name restarts the member.
     let named_json = (!named.is_empty()).then(|| serde_json::json!(named).to_string());
@@ -162,7 +169,7 @@ pub(super) fn copy_for_release(
     if let Some(current) = record.current.as_mut().filter(|current| current.secrets.is_none()) {
         // Errors are ignored, because the env file with which the current release was started may be gone.
         current.secrets = source_path(folder, current)
-            .and_then(|path| copy_secrets(folder, Some(&path), &NamedValues::new()).ok())
+            .and_then(|path| copy_secrets(folder, Some(&path), env_file::parse_saved_copy, &NamedValues::new()).ok())
             .map(|(name, _)| name);
     }
 
@@ -170,7 +177,12 @@ pub(super) fn copy_for_release(
         return Ok(Vec::new());
     }
     let env_file = release.env_file.as_deref();
-    let (name, warnings) = copy_secrets(folder, env_file.map(Path::new), &receive_named(release)?)?;
+    let (name, warnings) = copy_secrets(
+        folder,
+        env_file.map(Path::new),
+        env_file::parse,
+        &receive_named(release)?,
+    )?;
     release.secrets = Some(name);
 
     let path = env_file.unwrap_or_default();
@@ -186,7 +198,7 @@ pub(super) fn copy_for_legacy_release(folder: &MemberFolder, release: &Release) 
     let Some(path) = release.env_file.as_ref().filter(|_| release.secrets.is_none()) else {
         return Ok(());
     };
-    let (_, bytes) = read_env_file(Path::new(path))?;
+    let (_, bytes) = read_env_file(Path::new(path), env_file::parse_saved_copy)?;
     save_copy(folder, LEGACY_COPY_NAME, &bytes)
 }
 

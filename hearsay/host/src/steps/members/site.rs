@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use control::model::step::service::ServiceStep;
 use control::services::Script;
-use control::services::member::{self, Record, Release, Site as _, Verdict};
+use control::services::member::{self, Record, Release, Verdict};
 
 use super::detached::ScriptEnd;
 use super::folder::MemberFolder;
@@ -137,15 +137,6 @@ impl MemberSite {
     fn save_redis_position(&self, has_stopped: bool) {
         let queries_server = true;
         let _ = RedisState::read(&self.folder, queries_server).and_then(|redis| redis.save_position(has_stopped));
-    }
-
-    /// Adds the guard, a check that runs before each start, to a systemd unit that an earlier version of the agent has
-    /// written without one.
-    pub(super) fn add_start_guard(&mut self) {
-        self.shell.set_time_limit(COMMAND_TIMEOUT);
-        if let Err(error) = unit::add_guard(&mut self.shell, &self.folder) {
-            self.say(&format!("warning: {error}"));
-        }
     }
 
     /// Returns why `run.sh` is not running, or `None` if it is running.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use control::host::FACTS as FACTS_INTERVAL;
 use control::services::member::Verdict;
-use control::services::{Facts, LEVEL, MEMBERS_PER_HOST_MAX, Report, State, stack};
+use control::services::{Facts, MEMBERS_PER_HOST_MAX, Report, State};
 use tokio::process::Child;
 use tracing::{info, warn};
 
@@ -19,21 +19,11 @@ use super::CHECK_VERB;
 use super::folder::MemberFolder;
 use crate::steps::tracker::spawn_step;
 
-/// Reads the facts about services from the agent's data folder: what this agent supports, and the state of each member.
+/// Reads the facts about services from the agent's data folder: the state of each member.
 pub(crate) fn read_facts(data: &Path) -> Facts {
-    let mut facts = Facts::default();
-    // The agent announces its level of support for service steps and for stacks, and that it can compare the data of
-    // members and change a service's membership.
-    facts.stacks = LEVEL;
-    facts.compares = true;
-    facts.membership = true;
-    facts.stack_format = stack::FORMAT;
-    facts.services = MemberFolder::all(data)
-        .iter()
-        .take(MEMBERS_PER_HOST_MAX)
-        .map(read_report)
-        .collect();
-    facts
+    let folders = MemberFolder::all(data);
+    let services = folders.iter().take(MEMBERS_PER_HOST_MAX).map(read_report).collect();
+    Facts { services }
 }
 
 /// Returns a member's entry in the facts. A member whose record is unreadable is reported as inconsistent.

@@ -130,24 +130,6 @@ fn write_guard(folder: &MemberFolder) -> Result<(), String> {
     write_synced(&drop_in_folder(folder).join(GUARD_FILE), 0o644, &content)
 }
 
-/// Adds the guard to an existing unit that needs it and does not have it.
-pub(super) fn add_guard(shell: &mut Shell, folder: &MemberFolder) -> Result<(), String> {
-    let is_needed = folder
-        .record()?
-        .current
-        .is_some_and(|release| needs_guard(folder, &release));
-    if !is_needed
-        || !is_available(folder)
-        || !unit_path(folder).exists()
-        || drop_in_folder(folder).join(GUARD_FILE).exists()
-    {
-        return Ok(());
-    }
-
-    write_guard(folder)?;
-    systemctl(shell, &["daemon-reload"]).map(drop)
-}
-
 /// Quotes a value of an `EnvironmentFile`.
 fn quote(value: &str) -> String {
     let escape = |character: char| {

@@ -41,7 +41,8 @@ pub(super) struct PackageChange {
     /// True if the package is installed beside its other versions, as kernels are with RPM.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_beside: bool,
-    /// This field is unused. It is still written, because an agent of release 0.1.2 cannot read a record without it.
+    /// This field is unused. It is still written, because an agent of release 0.1.4 cannot read a record without it.
+    #[serde(default)]
     round: u32,
 }
 
@@ -223,12 +224,13 @@ impl Package {
 
     /// Describes the upgrade from the version `old` to this version.
     pub(super) fn upgrade_from(&self, old: Option<&str>) -> Upgrade {
-        let mut upgrade = Upgrade::default();
-        upgrade.name = self.name.clone();
-        upgrade.architecture = self.architecture.clone();
-        upgrade.old = old.map(str::to_owned);
-        upgrade.new = self.version.clone();
-        upgrade
+        Upgrade {
+            name: self.name.clone(),
+            architecture: self.architecture.clone(),
+            old: old.map(str::to_owned),
+            new: self.version.clone(),
+            ..Upgrade::default()
+        }
     }
 }
 

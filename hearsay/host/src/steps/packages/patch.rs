@@ -65,8 +65,10 @@ pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
     };
     let database = manager.database_path(context)?;
     let modified = modification_time(&database);
-    let mut pending = Pending::default();
-    pending.packages = manager.pending_upgrades(context)?;
+    let mut pending = Pending {
+        packages: manager.pending_upgrades(context)?,
+        ..Pending::default()
+    };
     match mark_missing_old_files(*manager, context, &mut pending.packages) {
         Ok(()) => pending.old_files_checked = true,
         Err(error) => context.shell.log(&format!("cannot look for the old files: {error}")),
@@ -184,9 +186,10 @@ impl Packages {
                 .any(|offered| offered.security && offered.name == new.name);
             upgrade
         };
-        let mut plan = Plan::default();
-        plan.system = os_release();
-        plan.packages = changes.iter().map(upgrade).collect();
+        let plan = Plan {
+            system: os_release(),
+            packages: changes.iter().map(upgrade).collect(),
+        };
         context.notes.update(|report| report.plan = Some(plan))?;
 
         let previous_version = Some("packages".to_owned());

@@ -8,8 +8,9 @@ mod track;
 
 use std::time::Duration;
 
+use control::model::job::NewJob;
 use control::model::job::{JobId, State};
-use control::model::spec::JobSpec;
+use control::model::spec::Parallel;
 use serde_json::{Value, json};
 use server::kafka::{Client, Received, Sent, Start, Status};
 use tokio::sync::watch;
@@ -73,7 +74,7 @@ impl ViaFlag {
     /// Submits a job with the idempotency key `key`, and follows it to its end unless `detach` is true.
     pub(in crate::admin) async fn submit(
         &self,
-        spec: &JobSpec,
+        spec: &NewJob,
         key: String,
         detach: bool,
         json: bool,
@@ -88,11 +89,12 @@ impl ViaFlag {
 
         let client = self.connect(Start::Now).await?;
         let (cancel, is_interrupted) = watch::channel(false);
-        // A single command of the user that runs on all hosts at once (`parallel` is 0, and no percentage replaces it)
-        // may be endless, so it is cancelled when nobody reads its output.
-        let is_command =
-            matches!(&spec.job.stage[..], [stage] if stage.parallel == 0 && is_plain_command(&stage.action));
-        let needs_reader = is_command && spec.options.stage(0).parallel_percent.is_none();
+        // A single command of the user that runs on all hosts at once may be endless, so it is cancelled when nobody
+        // reads its output.
+        let needs_reader = match &spec.stage[..] {
+            [stage] => stage.parallel == Parallel::Hosts(0) && is_plain_command(&stage.action),
+            _ => false,
+        };
         let cancel_triggers = (!detach).then_some(CancelTriggers { is_interrupted, needs_reader });
         let work = submit_and_follow(client, &message, &key, cancel_triggers, json);
         if detach {

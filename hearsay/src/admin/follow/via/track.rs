@@ -140,23 +140,26 @@ mod tests {
     use super::*;
 
     fn status(event: u64, what: &str, state: State) -> Received {
-        let mut status = Status::default();
-        status.event = event;
-        status.job = Some(7);
-        status.what = what.to_owned();
-        status.state = Some(state);
-        status.host = what.starts_with("task").then(|| "h1".to_owned());
+        let status = Status {
+            event,
+            job: Some(7),
+            what: what.to_owned(),
+            state: Some(state),
+            host: what.starts_with("task").then(|| "h1".to_owned()),
+            ..Status::default()
+        };
         Received::Status(status)
     }
 
     fn log(job: JobId, offset: u64, data: &str) -> Received {
-        let mut log = Log::default();
-        log.job = job;
-        log.stage = 1;
-        log.host = "h1".to_owned();
-        log.offset = offset;
-        log.data = data.into();
-        log.last = data.is_empty();
+        let log = Log {
+            job,
+            stage: 1,
+            host: "h1".to_owned(),
+            offset,
+            data: data.into(),
+            last: data.is_empty(),
+        };
         Received::Log(log)
     }
 

@@ -234,8 +234,8 @@ impl Rule {
 
     /// Returns the lowest level of the settings format that can express the rule, apart from its title.
     ///
-    /// Release 0.1.2 has level 1, whose *basic* rules have one comparison, one command and no options.
-    pub fn level(&self) -> u32 {
+    /// Level 1 has the *basic* rules, with one comparison, one command and no options.
+    pub(crate) fn level(&self) -> u32 {
         let needs_level3 = self.when.len() != 1
             || self.conditions().any(Condition::is_derived)
             || self.then.iter().any(|action| matches!(action, Action::Step { .. }))

@@ -102,10 +102,12 @@ impl Chart {
                 break;
             }
 
-            // A summary cannot tell what the minimum or maximum would be without a discarded reading.
+            // A summary includes the discarded readings, so their hour is read again. Once its readings are deleted,
+            // the summary is all there is, and serves unless it would show a discarded value as an extreme.
+            let has_readings = hour.first_at >= oldest;
             let is_spoilt = self.discarded.iter().any(|run| {
                 let is_extreme = run.value == hour.totals.min || run.value == hour.totals.max;
-                is_extreme && run.times.start <= hour.last_at && hour.first_at < run.times.end
+                (has_readings || is_extreme) && run.times.start <= hour.last_at && hour.first_at < run.times.end
             });
 
             // An hour whose readings have all been deleted counts as a whole, even if it does not fit one bucket.
@@ -148,5 +150,34 @@ fn push_range(ranges: &mut Vec<Range<i64>>, next: Range<i64>) {
         _ if next.is_empty() => {}
         Some(last) if next.start <= last.end => last.end = last.end.max(next.end),
         _ => ranges.push(next),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_discarded_reading_between_the_extremes_of_its_hour_is_not_in_the_mean() {
+        let readings = [(1_000, 10.0), (2_000, 12.0), (3_000, 20.0)];
+        let mut summaries = Summaries::default();
+        for (at, number) in readings {
+            summaries.add(at, number);
+        }
+
+        let discarded = DiscardedRun { times: 2_000..2_001, value: 12.0 };
+        let mut chart = Chart::new(0..HOUR, HOUR).without(vec![discarded]);
+        let oldest = Some(1_000);
+        let ranges = chart.add_summaries(&summaries, oldest);
+        for range in chart.readable_parts(ranges) {
+            for (at, number) in readings.into_iter().filter(|(at, _)| range.contains(at)) {
+                chart.add(at, Totals::from_reading(number));
+            }
+        }
+
+        assert_eq!(
+            chart.finish(),
+            History::Buckets { buckets: vec![(0, 10.0, 15.0, 20.0)] }
+        );
     }
 }

@@ -253,7 +253,7 @@ impl RedisState {
             }
             Some(_) => "has data, which the empty primary would erase",
             None if is_follower || !local_extent.has_data => return Ok(()),
-            None => "has data of its own, and the primary's agent is absent or too old to compare it",
+            None => "has data of its own, and the primary's agent is absent, and cannot compare it",
         };
 
         if !step.manner.force {

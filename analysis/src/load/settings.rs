@@ -1,0 +1,86 @@
+//! Answers what a report needs to know about the settings of an experiment's plan: what their nodes ran, and whether
+//! the theoretical model covers them.
+
+use event_log::plan::{Action, Plan, Setting};
+
+use super::Experiment;
+
+impl Experiment {
+    /// Returns the plan of the experiment.
+    #[must_use]
+    pub fn plan(&self) -> &Plan {
+        &self.manifest.plan
+    }
+
+    /// Describes the program that the nodes of a setting ran. Returns `None` if they ran Hearsay.
+    pub(crate) fn describe_program(&self, setting: &str) -> Option<String> {
+        match (self.plan().program_of(setting), &self.manifest.node_program) {
+            (Some(command), _) => Some(format!(
+                "{}, topology {}",
+                command.join(" "),
+                self.plan().topology_of(setting)
+            )),
+            (None, Some(program)) => Some(program.name.clone()),
+            (None, None) => self.is_serf.then(|| "Serf".to_owned()),
+        }
+    }
+
+    /// Returns true if the nodes of a setting record the states of members. Hearsay's nodes do, and a program that
+    /// speaks Maelstrom's protocol never does. Any other node program counts if the log has such a record.
+    pub(crate) fn has_membership(&self, setting: &str) -> bool {
+        self.plan().program_of(setting).is_none()
+            && (self.has_member_changes || self.describe_program(setting).is_none())
+    }
+
+    /// Returns true if any setting has a pause.
+    pub(crate) fn has_pauses(&self) -> bool {
+        self.actions().any(|action| matches!(action, Action::Pause(_)))
+    }
+
+    /// Returns the word for the state of a node that is not awake, which depends on the plan's faults.
+    pub(crate) fn unawake_word(&self) -> &'static str {
+        if !self.has_pauses() {
+            "asleep"
+        } else if self.actions().any(|action| matches!(action, Action::Sleep(_))) {
+            "asleep or paused"
+        } else {
+            "paused"
+        }
+    }
+
+    /// Returns the actions of the faults of all settings.
+    fn actions(&self) -> impl Iterator<Item = Action> {
+        let faults = self.plan().settings.iter().flat_map(|setting| &setting.faults);
+        faults.map(|fault| fault.action)
+    }
+
+    /// Returns the plan with the protocol of `setting` in place of its own, as the theoretical model needs it.
+    ///
+    /// # Errors
+    /// Names the feature of the setting that the model cannot simulate.
+    pub(crate) fn plan_for_model(&self, setting: &Setting) -> Result<Plan, String> {
+        let plan = self.plan();
+        let name = &setting.name;
+        let mut fault_texts = setting.faults.iter().zip(plan.describe_faults(name));
+
+        if let Some(program) = self.describe_program(name) {
+            Err(format!("the program {program}"))
+        } else if plan.traffic_of(name).is_some() {
+            Err("application traffic".to_owned())
+        } else if let Some((_, text)) = fault_texts.find(|(fault, _)| !fault.is_simple()) {
+            Err(format!("the fault \"{text}\""))
+        } else {
+            Ok(Plan {
+                protocol: plan.protocol_of(name).clone(),
+                ..plan.clone()
+            })
+        }
+    }
+
+    /// Returns the seed of the cluster of run `index`.
+    pub(crate) fn cluster_seed(&self, index: u32) -> u64 {
+        self.planned_runs
+            .get(index as usize)
+            .map_or(self.manifest.seed, |run| run.seed)
+    }
+}

@@ -1,0 +1,361 @@
+//! Defines the faults of a plan: what happens, to which nodes, and when.
+//!
+//! The description of a fault goes into the records of a run, so its wording is a stored format.
+
+use std::fmt;
+use std::time::Duration;
+
+use netem::spec::{Delay, Direction, DropNext, Loss, Sleep, Span};
+use netem::{Bandwidth, Burst};
+use serde::{Deserialize, Serialize};
+
+use super::{OutageKind, round_for_display};
+
+/// One fault with its nodes and its time.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Fault {
+    /// The effect of the fault.
+    pub action: Action,
+    /// The nodes that suffer the fault.
+    pub nodes: Nodes,
+    /// If set, the fault affects only the links between its nodes and these peers.
+    pub peers: Option<Nodes>,
+    /// The start of the fault, measured from the start of the run's first event.
+    pub at: Span,
+    /// The time after which a loss, a delay or a bandwidth limit ends. Without it, they last until the end of the run.
+    pub duration: Option<Span>,
+    /// The repetitions of the fault.
+    pub repeat: Option<Repeat>,
+    /// The place of the fault. `None` means [`Plan::place`](super::Plan::place).
+    pub place: Option<Place>,
+}
+
+/// The effect of a fault.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Action {
+    /// Datagrams are lost: in bursts if their mean length is given, and otherwise independently.
+    Loss(Loss, Option<Burst>),
+    /// Datagrams are delayed.
+    Delay(Delay),
+    /// Datagrams in this direction are delayed by an exponentially distributed time with this mean.
+    ExponentialDelay(Span, Direction),
+    /// The rate of the node's link is limited.
+    Bandwidth(Bandwidth),
+    /// The next datagrams are dropped.
+    DropNext(DropNext),
+    /// The node sends and receives nothing for a while.
+    Sleep(Sleep),
+    /// The node is stopped for a while, and its datagrams queue.
+    Pause(Sleep),
+    /// The chosen nodes and all others cannot reach each other for a while.
+    Partition(Partition),
+    /// A partition with [`Fault::peers`]. It cuts only the links to these peers, and so makes no node unreachable.
+    CutLinks(Partition),
+    /// The node leaves gracefully and exits.
+    Leave,
+    /// The node is killed.
+    Crash(Crash),
+    /// Nodes join, leave and crash at random.
+    Churn(Churn),
+}
+
+/// The nodes that suffer a fault.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Nodes {
+    /// All nodes.
+    #[default]
+    All,
+    /// This many nodes, drawn from the seed. For a fault that makes nodes unreachable, the draw excludes the nodes that
+    /// have another such fault in the same setting.
+    Random(u32),
+    /// The nodes with these names.
+    Named(Vec<String>),
+    /// This fraction of the nodes, drawn as for `Random`.
+    Share(f64),
+}
+
+/// The parameters of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Partition {
+    /// The duration of the partition.
+    pub duration: Span,
+    /// The only direction that is cut, seen from the fault's nodes. `None` means both.
+    pub direction: Option<Direction>,
+}
+
+/// A crash. `crash = {}` is permanent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Crash {
+    /// Time after which the node is started again at its old address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restart: Option<Span>,
+    /// True if the node restarts with the state that it had at the crash, false if it restarts with none.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub snapshot: bool,
+}
+
+/// Nodes join, leave and crash, each as an independent Poisson process. The nodes are drawn from those without
+/// another fault.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Churn {
+    /// New nodes per second, on average.
+    #[serde(default)]
+    pub joins: f64,
+    /// Graceful leaves per second, on average.
+    #[serde(default)]
+    pub leaves: f64,
+    /// Crashes per second, on average.
+    #[serde(default)]
+    pub crashes: f64,
+    /// The duration of the churn.
+    pub duration: Span,
+}
+
+/// The repetitions of a fault, which all affect the same nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "{ every = \"10s\", count = 3 }")]
+pub struct Repeat {
+    /// The time from the start of one occurrence to the start of the next.
+    pub every: Span,
+    /// The number of occurrences, including the first.
+    pub count: u32,
+}
+
+/// The part of the system that carries out a fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Place {
+    /// The node itself, on an order from the master, which runs the experiment.
+    #[default]
+    Node,
+    /// The reflector, a component outside the nodes through which all their datagrams pass.
+    Network,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Node => "node",
+            Self::Network => "network",
+        })
+    }
+}
+
+impl std::str::FromStr for Place {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let found = [Self::Node, Self::Network]
+            .into_iter()
+            .find(|place| place.to_string().eq_ignore_ascii_case(text));
+        found.ok_or_else(|| format!("{text:?} is not a place of faults: expected node or network"))
+    }
+}
+
+/// The kind of packets between nodes to which the reflector applies faults.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Judge {
+    /// Only UDP datagrams. Other packets pass unchanged, and are counted.
+    #[default]
+    Udp,
+    /// All IP packets, such as those of TCP.
+    Ip,
+}
+
+impl Fault {
+    /// Creates a fault that affects all nodes from the first event on.
+    #[must_use]
+    pub fn new(action: Action) -> Self {
+        Self {
+            action,
+            nodes: Nodes::All,
+            peers: None,
+            at: Span::default(),
+            duration: None,
+            repeat: None,
+            place: None,
+        }
+    }
+
+    /// Returns the start times of all occurrences of the fault.
+    pub fn beginnings(&self) -> impl DoubleEndedIterator<Item = Duration> + use<> {
+        let first = self.at.get();
+        let (every, count) = self
+            .repeat
+            .map_or((Duration::ZERO, 1), |repeat| (repeat.every.get(), repeat.count));
+        (0..count).map(move |number| first + every * number)
+    }
+
+    /// Returns true if the fault happens once, to all links of a fixed number of nodes, and has neither an optional end
+    /// nor an action with a queue, a single direction of a partition, or exponential times.
+    #[must_use]
+    pub fn is_simple(&self) -> bool {
+        let has_simple_action = match self.action {
+            Action::ExponentialDelay(..) | Action::Bandwidth(_) | Action::Pause(_) | Action::CutLinks(_) => false,
+            Action::Partition(partition) => partition.direction.is_none(),
+            Action::Loss(..)
+            | Action::Delay(_)
+            | Action::DropNext(_)
+            | Action::Sleep(_)
+            | Action::Leave
+            | Action::Crash(_)
+            | Action::Churn(_) => true,
+        };
+        let has_share = matches!(self.nodes, Nodes::Share(_));
+
+        has_simple_action && !has_share && self.peers.is_none() && self.duration.is_none() && self.repeat.is_none()
+    }
+
+    /// Describes the links that the fault affects, as in ` from n002`. The text is empty for the default.
+    fn describe_links(&self) -> String {
+        let is_partition = matches!(self.action, Action::Partition(_));
+        match (self.action.direction(), &self.peers) {
+            (Some(Direction::Out), Some(peers)) => format!(" to {peers}"),
+            (Some(Direction::In), Some(peers)) => format!(" from {peers}"),
+            (None, Some(peers)) => format!(" to and from {peers}"),
+            (Some(Direction::In), None) => ", incoming".to_owned(),
+            (Some(Direction::Out), None) if is_partition => ", outgoing".to_owned(),
+            (Some(Direction::Out) | None, None) => String::new(),
+        }
+    }
+}
+
+impl fmt::Display for Fault {
+    /// Formats the fault as in reports: `loss 10 % for 3s at 25 % of the nodes after 1s`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.action)?;
+        if let Some(duration) = self.duration {
+            write!(f, " for {duration}")?;
+        }
+
+        match (self.action, &self.nodes) {
+            (_, nodes) if !self.is_simple() => write!(f, " at {nodes}{}", self.describe_links())?,
+            // A churn has no fixed nodes.
+            (Action::Churn(_), _) => {}
+            (_, Nodes::All) => f.write_str(" at all nodes")?,
+            (_, nodes) => write!(f, " of {nodes}")?,
+        }
+
+        if !self.at.get().is_zero() {
+            write!(f, " after {}", self.at)?;
+        }
+        if let Some(Repeat { every, count }) = self.repeat {
+            write!(f, ", {count} times, every {every}")?;
+        }
+        Ok(())
+    }
+}
+
+impl Action {
+    /// Returns how long the action makes its nodes unreachable, which is `Duration::MAX` if they never return. Returns
+    /// `None` for an action that causes no such *outage*. A node suffers at most one outage at a time.
+    #[must_use]
+    pub fn outage(&self) -> Option<Duration> {
+        match self {
+            Self::Sleep(sleep) | Self::Pause(sleep) => Some(sleep.duration.get()),
+            Self::Partition(partition) => Some(partition.duration.get()),
+            Self::Crash(crash) => Some(crash.restart.map_or(Duration::MAX, Span::get)),
+            Self::Leave => Some(Duration::MAX),
+            Self::Loss(..)
+            | Self::Delay(_)
+            | Self::ExponentialDelay(..)
+            | Self::Bandwidth(_)
+            | Self::DropNext(_)
+            | Self::CutLinks(_)
+            | Self::Churn(_) => None,
+        }
+    }
+
+    /// Returns the direction of the affected datagrams, or `None` if the action affects both.
+    fn direction(&self) -> Option<Direction> {
+        match *self {
+            Self::Loss(Loss { direction, .. }, _)
+            | Self::Delay(Delay { direction, .. })
+            | Self::ExponentialDelay(_, direction)
+            | Self::Bandwidth(Bandwidth { direction, .. })
+            | Self::DropNext(DropNext { direction, .. }) => Some(direction),
+            Self::Partition(partition) | Self::CutLinks(partition) => partition.direction,
+            Self::Sleep(_) | Self::Pause(_) | Self::Leave | Self::Crash(_) | Self::Churn(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Loss(loss, _) => write!(f, "loss {} %", round_for_display(loss.probability.value() * 100.0)),
+            Self::Delay(delay) if delay.jitter.get().is_zero() => write!(f, "delay {}", delay.mean),
+            Self::Delay(delay) => write!(f, "delay {} ± {}", delay.mean, delay.jitter),
+            Self::ExponentialDelay(mean, _) => write!(f, "exponential delay {mean}"),
+            Self::Bandwidth(Bandwidth { rate, queue, .. }) => write!(f, "bandwidth {rate} with a queue of {queue}"),
+            Self::DropNext(next) => write!(f, "drop the next {} datagrams", next.count),
+            Self::Sleep(sleep) => write!(f, "{} {}", OutageKind::Sleep, sleep.duration),
+            Self::Pause(pause) => write!(f, "{} {}", OutageKind::Pause, pause.duration),
+            Self::Partition(partition) | Self::CutLinks(partition) => write!(f, "partition for {}", partition.duration),
+            Self::Leave => write!(f, "{}", OutageKind::Leave),
+            Self::Crash(crash) => crash.fmt(f),
+            Self::Churn(churn) => churn.fmt(f),
+        }
+    }
+}
+
+impl fmt::Display for Crash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", OutageKind::Crash)?;
+        match self.restart {
+            None => Ok(()),
+            Some(after) if self.snapshot => write!(f, " and restart from a snapshot {after} later"),
+            Some(after) => write!(f, " and restart {after} later"),
+        }
+    }
+}
+
+impl fmt::Display for Churn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} for {}", OutageKind::Churn, self.duration)?;
+
+        let kinds = [
+            (self.joins, "joins"),
+            (self.leaves, "leaves"),
+            (self.crashes, "crashes"),
+        ];
+        let rates: Vec<String> = kinds
+            .iter()
+            .filter(|(rate, _)| *rate > 0.0)
+            .map(|(rate, kind)| format!("{rate} {kind}/s"))
+            .collect();
+        if !rates.is_empty() {
+            write!(f, ": {}", rates.join(", "))?;
+        }
+        Ok(())
+    }
+}
+
+impl Nodes {
+    /// Returns the number of nodes to draw in a cluster of `size`, or `None` if the nodes are not drawn. A share is
+    /// rounded to the nearest number, but is at least one node.
+    pub(super) fn drawn_count(&self, size: u32) -> Option<u32> {
+        match *self {
+            Self::Random(count) => Some(count),
+            Self::Share(share) => Some(((share * f64::from(size)).round() as u32).max(1)),
+            Self::All | Self::Named(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for Nodes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::All => f.write_str("all nodes"),
+            Self::Random(1) => f.write_str("1 node"),
+            Self::Random(count) => write!(f, "{count} nodes"),
+            Self::Named(names) => f.write_str(&names.join(", ")),
+            Self::Share(share) => write!(f, "{} % of the nodes", round_for_display(share * 100.0)),
+        }
+    }
+}

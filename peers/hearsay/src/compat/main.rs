@@ -1,5 +1,0 @@
-//! `gossip-node`, the deprecated predecessor of `hearsay-node`.
-
-fn main() -> std::process::ExitCode {
-    hearsay_node::compat::run()
-}
