@@ -13,8 +13,8 @@ from lib.harness import equal, expect, run
 FILES = ["/proc/sys/**", "/sys/module/*/parameters/*", "/sys/kernel/mm/**", "/etc/hosts", "/etc/resolv.conf"]
 NAMES = ["/sys/module/*", "/sys/fs/cgroup/*/*/", "/sys/class/net/*", "/var/lib/kubelet", "/var/lib/cni", "/etc/cni"]
 LISTS = ["iptables-save", "ip6tables-save", "ip route show table all", "ip rule", "findmnt -rno TARGET,VFS-OPTIONS"]
-# A counter, an action, and what Docker and other checks create in the meantime.
-TRANSIENT = re.compile(r"ns_last_pid|stat_refresh|\bveth|\bbr-[0-9a-f]{12}|/docker/|/run/netns|hsc-|^#")
+# A counter, an action, the regions that the kernel's memory monitor watches, and what Docker and other checks create.
+TRANSIENT = re.compile(r"ns_last_pid|stat_refresh|/damon/|\bveth|\bbr-[0-9a-f]{12}|/docker/|/run/netns|hsc-|^#")
 
 
 def settings() -> Iterator[str]:
