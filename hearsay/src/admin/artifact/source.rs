@@ -51,15 +51,9 @@ pub(super) struct Spool {
 }
 
 impl OpenedInput {
-    /// Opens a path, or standard input for `-`. If a file named `-` exists, it takes precedence, for compatibility with
-    /// release 0.1.1.
+    /// Opens a path, or standard input for `-`.
     pub(in crate::admin) fn new(path: &Path) -> Result<Self, Error> {
-        let is_dash = path == Path::new("-");
-        if is_dash && path.exists() {
-            crate::output::warn("warning: reading the file named `-`. For standard input, write /dev/stdin");
-        }
-
-        let (name, file) = if is_dash && !path.exists() {
+        let (name, file) = if path == "-" {
             let stdin = io::stdin().as_fd().try_clone_to_owned().map(File::from);
             ("standard input".to_owned(), stdin)
         } else {

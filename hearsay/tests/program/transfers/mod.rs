@@ -16,6 +16,7 @@ use std::path::Path;
 use self::shared::SharedDemo;
 use crate::following::{spawn_hearsay, wait_for_output};
 use crate::jobs::Demo;
+use crate::support::hearsay;
 
 /// Returns `length` bytes that are not text. They repeat every 251 bytes, a prime, so that consecutive chunks of a
 /// transfer differ.
@@ -62,6 +63,17 @@ fn artifacts_are_added_listed_and_removed() {
     let mut add = spawn_hearsay(&demo, &["artifact", "add", "-"]);
     add.stdin.take().unwrap().write_all(b"abc").unwrap();
     assert_eq!(wait_for_output(add).stdout, format!("{ABC_SHA256}\n"));
+
+    // A file named `-` does not take the place of standard input.
+    write_file(&demo, "here/-", b"another content", 0o600);
+    let added = hearsay(&["artifact", "add", "-"])
+        .env("HEARSAY_LOGIN", demo.0.path("login.toml"))
+        .current_dir(demo.0.path("here"))
+        .stdin(fs::File::open(demo.0.write("abc", "abc")).unwrap())
+        .output()
+        .unwrap();
+    assert_eq!(String::from_utf8_lossy(&added.stdout), format!("{ABC_SHA256}\n"));
+
     assert_eq!(
         demo.run_ok(&["artifact", "add", &demo.0.write("abc", "abc")]),
         format!("{ABC_SHA256}\n")
