@@ -12,9 +12,6 @@ pub(crate) enum Error {
     /// The request was refused, failed, or got no answer.
     #[error("{0}")]
     Failed(String),
-    /// The agent or server runs an older release, which does not know the request.
-    #[error("{0}")]
-    Outdated(String),
     /// The arguments or the configuration are wrong.
     #[error("{0}")]
     Usage(String),
@@ -57,7 +54,7 @@ impl Error {
 
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Failed(_) | Self::Outdated(_) | Self::Lost(_) | Self::Reported => 1.into(),
+            Self::Failed(_) | Self::Lost(_) | Self::Reported => 1.into(),
             Self::Usage(_) => 2.into(),
             Self::NoAgent(_) | Self::NoServer(..) => 3.into(),
             #[cfg(feature = "kafka")]

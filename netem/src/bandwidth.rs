@@ -51,8 +51,6 @@ impl Bandwidth {
 #[serde(try_from = "String", into = "String")]
 pub struct Rate(u64);
 
-impl Rate {}
-
 impl core::str::FromStr for Rate {
     type Err = String;
 

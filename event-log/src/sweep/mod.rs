@@ -108,7 +108,7 @@ pub fn differences(found: &Manifest, wanted: &Manifest) -> Vec<String> {
 /// path of the values.
 fn collect_differing_keys(path: &str, found: &Value, wanted: &Value, keys: &mut Vec<String>) {
     let is_short = |value: &Value| value.to_string().len() <= 40;
-    // The path begins with `.plan.` or `.`, which is not part of the key in the plan file.
+    // The path begins with `.plan.` or `.extensions.`, which is not part of the key in the plan file.
     let key = path.splitn(3, '.').nth(2).unwrap_or(path);
 
     match (found, wanted) {

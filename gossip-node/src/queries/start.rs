@@ -265,7 +265,6 @@ impl Driver {
             }
         }
 
-        // `origin` is set later, to the member whose answer was returned last.
         Ok(Answers { answers: receiver, members })
     }
 

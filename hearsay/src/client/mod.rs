@@ -134,7 +134,7 @@ impl Client {
         self.send_with_headers(method, path, body, &[ACCEPT_JSON]).await
     }
 
-    /// Sends a POST request that asks for the details of its result. An older agent returns an empty body.
+    /// Sends a POST request that asks for the details of its result.
     pub(crate) async fn send_for_details(&self, path: &str, body: &str) -> Result<String, Error> {
         self.send_with_headers("POST", path, body, &[ACCEPT_JSON, ("prefer", "return=representation")])
             .await

@@ -54,11 +54,11 @@ pub(super) async fn to_error(client: &Client, request: &str, status: StatusCode,
             "{request}: {client} has no such route. Check the path of the address: a proxy must strip its sub-path"
         )),
         // The API's error for an unknown route points to its OpenAPI description.
-        (_, 404, Some(reason)) if reason.contains("/api/openapi.json") => Error::Outdated(format!(
+        (_, 404, Some(reason)) if reason.contains("/api/openapi.json") => Error::Failed(format!(
             "{client} runs an older release: upgrade it ({request} is unknown there)"
         )),
         (_, 400, Some(reason)) if reason.contains("unknown field `") => {
-            Error::Outdated(format!("{client} runs an older release: upgrade it ({reason})"))
+            Error::Failed(format!("{client} runs an older release: upgrade it ({reason})"))
         }
         (_, _, reason) => Error::Failed(reason.unwrap_or_else(describe_foreign)),
     }

@@ -28,12 +28,12 @@ impl<B: Backend> Conductor<B> {
             return Ok(());
         }
 
-        let has_old_nodes = self
+        let has_basic_nodes = self
             .fleet
             .iter()
             .any(|node| node.link.as_ref().is_some_and(|link| !link.takes_all_orders()));
         let total_steps = 1;
-        if has_old_nodes {
+        if has_basic_nodes {
             self.display.phase(
                 &format!("waiting {idle}, since these nodes cannot say when their join news ends"),
                 total_steps,

@@ -50,13 +50,12 @@ pub(super) async fn gather(
     };
 
     let name = account.name.clone();
-    let filter = EventFilter { ..EventFilter::default() };
     let read = move |store: &Store| {
         Ok((
             store.hosts()?,
             store.components()?,
             store.services()?,
-            store.events(&filter, RECENT_EVENTS_MAX, &name)?,
+            store.events(&EventFilter::default(), RECENT_EVENTS_MAX, &name)?,
         ))
     };
     // Reads of lists have their own share of the database connections.
