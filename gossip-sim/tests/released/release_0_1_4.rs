@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use test_support::{need, require};
+
 use super::PROGRAM;
 use super::released::{assert_contains, run, unpack};
 
@@ -32,6 +34,10 @@ fn loss_and_a_restart_give_the_same_records() {
 
 #[test]
 fn a_clocked_program_gives_the_same_records_on_each_topology() {
+    if !require(&[need::PYTHON]) {
+        return;
+    }
+
     assert_same_records(
         "results/clocked --programs programs",
         "bac337e3cea6c04c3ad3b9b6f59f69722565ccb7a8ff79a8f8f77032d0e1bcf4",
@@ -40,6 +46,10 @@ fn a_clocked_program_gives_the_same_records_on_each_topology() {
 
 #[test]
 fn a_sweep_over_the_argument_of_a_program_gives_the_same_records() {
+    if !require(&[need::PYTHON]) {
+        return;
+    }
+
     assert_same_records(
         "results/threshold --programs programs",
         "338dcc88dd9126cda6ed24ac1cc6008229726c5aa92b8e64234528ff4977b8a6",
