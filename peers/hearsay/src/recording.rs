@@ -261,6 +261,8 @@ fn create_numbered(folder: &Path, name: &str) -> io::Result<(File, PathBuf)> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::{Mutex, MutexGuard, PoisonError};
+
     use gossip_core::Config;
     use gossip_core::raw::{Command, Input, Setup};
     use gossip_core::recording::Reader;
@@ -274,6 +276,13 @@ mod tests {
 
     fn addr() -> SocketAddr {
         "127.0.0.1:7400".parse().unwrap()
+    }
+
+    /// Keeps the other tests from recording. A process has only one panic hook, so a test could replace the hook of
+    /// another, and its panic would write the recordings of all.
+    fn take_turn() -> MutexGuard<'static, ()> {
+        static TURN: Mutex<()> = Mutex::new(());
+        TURN.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the instrumentation of a node that has just started and records into `path`.
@@ -303,6 +312,7 @@ mod tests {
     #[test]
     fn every_life_in_a_folder_gets_a_file_of_its_own_that_others_cannot_read() {
         use std::os::unix::fs::PermissionsExt;
+        let _turn = take_turn();
         let folder = tempfile::tempdir().unwrap();
 
         for life in 1..=3 {
@@ -318,6 +328,7 @@ mod tests {
 
     #[test]
     fn data_that_waited_long_enough_are_in_the_file_and_the_rest_after_the_end() {
+        let _turn = take_turn();
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         let mut laboratory = start_recording(&path, 1 << 20).unwrap();
@@ -351,6 +362,7 @@ mod tests {
 
     #[test]
     fn a_recording_at_its_bound_ends_and_the_node_goes_on() {
+        let _turn = take_turn();
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         let mut laboratory = start_recording(&path, 2_000).unwrap();
@@ -368,6 +380,7 @@ mod tests {
 
     #[test]
     fn a_panic_writes_the_data_that_wait() {
+        let _turn = take_turn();
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         let mut laboratory = start_recording(&path, 1 << 20).unwrap();
