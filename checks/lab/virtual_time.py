@@ -56,6 +56,8 @@ def compare_with_simulator(scene: Scene, backend: str, further_keys: str = "") -
     }
     (scene.folder / "map.json").write_text(json.dumps(latencies))
 
+    # The default fan-out forwards along rings whose order depends on the addresses, and these differ between backends.
+    # A fixed fan-out draws its receivers at random, so the backends have the same links to choose from.
     plan = write_plan(
         scene,
         further_keys
@@ -67,7 +69,7 @@ def compare_with_simulator(scene: Scene, backend: str, further_keys: str = "") -
         network = { latency = { file = "map.json", unit = "ms", round_trip = false } }
         setting = [
             { name = "flood", program = ["python3", "eager.py"] },
-            { name = "Hearsay", protocol = { preset = "wan" } },
+            { name = "Hearsay", protocol = { preset = "wan", fanout = 4 } },
         ]
         """,
     )
