@@ -37,6 +37,9 @@ pub(crate) enum Error {
     /// A long message may or may not have been delivered.
     #[error("{0}")]
     Unconfirmed(String),
+    /// Nothing has failed, but a part of the work or of its output is missing.
+    #[error("{0}")]
+    Incomplete(String),
     /// The command has failed, and has already printed why.
     #[error("")]
     Reported,
@@ -60,6 +63,7 @@ impl Error {
             #[cfg(feature = "kafka")]
             Self::Unanswered(_) => 3.into(),
             Self::Unconfirmed(_) => 4.into(),
+            Self::Incomplete(_) => 4.into(),
             Self::Closed => ExitCode::SUCCESS,
         }
     }
