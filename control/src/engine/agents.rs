@@ -15,6 +15,9 @@ use crate::model::version::is_newer;
 /// The oldest release whose agents get work. Older agents may still connect, so that their hosts can be listed.
 const OLDEST_AGENT: &str = "0.1.4";
 
+/// The first release whose agents know all that this server can order.
+const CURRENT_AGENT: &str = "0.2.0";
+
 /// The keys of a host's facts that describe its agent.
 #[derive(Default, Deserialize)]
 struct AgentFacts {
@@ -25,10 +28,10 @@ struct AgentFacts {
 }
 
 impl AgentFacts {
-    fn is_too_old(&self) -> bool {
+    fn is_older_than(&self, release: &str) -> bool {
         // Hearsay's versions are ordered like those of an archive.
-        let is_too_old = |version| is_newer(Kind::Archive, OLDEST_AGENT, version);
-        self.agent.as_deref().is_some_and(is_too_old)
+        let is_older = |version| is_newer(Kind::Archive, release, version);
+        self.agent.as_deref().is_some_and(is_older)
     }
 }
 
@@ -44,7 +47,7 @@ impl Engine {
         let mut by_ssh = Vec::new();
         for host in hosts.into_iter().filter_map(|name| self.host_row(name)) {
             let facts: AgentFacts = serde_json::from_str(&host.facts).unwrap_or_default();
-            if facts.is_too_old() {
+            if facts.is_older_than(OLDEST_AGENT) {
                 too_old.push(&host.name);
             } else if facts.ssh.is_some() {
                 by_ssh.push(&host.name);
@@ -66,6 +69,27 @@ impl Engine {
         Err(refuse(Problem::Conflict, detail))
     }
 
+    /// Refuses `work` that agents of the former release cannot do safely. `remedy` says how to do without an upgrade.
+    pub(crate) fn check_current_agents<'a>(
+        &self,
+        hosts: impl IntoIterator<Item = &'a String>,
+        work: &str,
+        remedy: &str,
+    ) -> Result<(), Refusal> {
+        let is_old = |name: &&String| {
+            let facts = self.host_row(name).map_or("", |host| &host.facts);
+            serde_json::from_str::<AgentFacts>(facts).is_ok_and(|facts| facts.is_older_than(CURRENT_AGENT))
+        };
+        let Some(hosts) = list_hosts(hosts.into_iter().filter(is_old)) else {
+            return Ok(());
+        };
+
+        let detail = format!(
+            "{work} needs Hearsay {CURRENT_AGENT} on {hosts}: upgrade it there, or {remedy}. Nothing was started"
+        );
+        Err(refuse(Problem::Conflict, detail))
+    }
+
     /// Refuses an action for hosts whose agents cannot perform it with these options.
     pub(crate) fn check_agents_for_action<'a>(
         &self,
@@ -73,6 +97,12 @@ impl Engine {
         action: &Action,
         options: &HostOptions,
     ) -> Result<(), Refusal> {
+        let hosts = Vec::from_iter(hosts);
+        if action.file().is_some_and(|file| file.source.is_some()) {
+            let work = "keeping the copy of a private file or a pipe private";
+            self.check_current_agents(hosts.iter().copied(), work, "give --mode")?;
+        }
+
         let local_work = match action {
             // Putting a single file into an existing folder is the only step that works by SSH.
             Action::Step(Step::Put(put)) if !put.folder && !put.parents => None,

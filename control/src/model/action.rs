@@ -60,12 +60,72 @@ pub struct File {
     /// new.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<String>,
+    /// Set if the content is not meant for every user. It matters only without a `mode`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<PrivateSource>,
     /// A shell command that runs once the file is in place. If the command fails, the old file is restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check: Option<String>,
     /// True if the host only prints the difference to the old file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
+}
+
+/// The origin of a file's content, if not every user may read that origin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PrivateSource {
+    /// A file that only its owner may read.
+    Private,
+    /// A file that its owner and its group may read.
+    Group,
+    /// A pipe. It may carry a secret, but says nothing against the mode of an existing file.
+    Pipe,
+}
+
+impl PrivateSource {
+    /// Returns the kind of a file with this mode, or `None` if every user may read it.
+    #[must_use]
+    pub fn of_file(mode: u32) -> Option<Self> {
+        match mode & 0o044 {
+            0 => Some(Self::Private),
+            0o040 => Some(Self::Group),
+            _ => None,
+        }
+    }
+
+    /// Returns the mode of a new copy.
+    #[must_use]
+    pub fn new_mode(self) -> u32 {
+        match self {
+            Self::Private | Self::Pipe => 0o600,
+            Self::Group => 0o640,
+        }
+    }
+
+    /// Returns the read permissions that an existing file must not have if the content is to replace it.
+    #[must_use]
+    pub fn forbidden_bits(self) -> u32 {
+        match self {
+            Self::Private | Self::Group => 0o044 & !self.new_mode(),
+            Self::Pipe => 0,
+        }
+    }
+
+    /// Checks that the content may replace the file `path`, which has and would keep `old_mode`.
+    ///
+    /// # Errors
+    /// More users could read that file than the source. Making it private unasked could lock out a program.
+    pub fn check_replacement(self, path: &str, old_mode: u32) -> Result<(), String> {
+        if old_mode & self.forbidden_bits() == 0 {
+            return Ok(());
+        }
+        Err(format!(
+            "{path} has the mode {old_mode:o}, so more users could read it than its source: choose with --mode {:o} or \
+             --mode {old_mode:o}",
+            self.new_mode()
+        ))
+    }
 }
 
 /// A restart of the machine.

@@ -307,6 +307,15 @@ impl NewBatch {
             ));
         }
 
+        // Left as it is, `mv {} {.}.done` would move all files to one name.
+        if let Some(found) = template.unexpanded().first().filter(|_| self.placeholder.is_none()) {
+            return Err(format!(
+                "`command` has `{}`, which GNU parallel would replace: add --expand to replace it, or -I '{{}}' to pass \
+                 it on as it is. The API calls them `expand` and `placeholder`",
+                text::clean(found, PLACEHOLDER_BYTES_MAX)
+            ));
+        }
+
         let mut in_code = shell_code(&self.command).flat_map(|code| template.replacements_in(code));
         match in_code.find(|(_, field)| has_list && field.has_item_text()) {
             None => Ok(()),

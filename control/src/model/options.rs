@@ -121,6 +121,12 @@ impl HostOptions {
             .collect()
     }
 
+    /// Returns the variables that the command gets.
+    pub fn exported_variables(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.variables()
+            .filter(|(name, _)| !name.starts_with(secret::MASK_ONLY_PREFIX))
+    }
+
     /// Returns the variables of `env` and `secret_env`.
     pub fn variables(&self) -> impl Iterator<Item = (&String, &String)> {
         self.env.iter().chain(&self.secret_env)
@@ -224,7 +230,7 @@ impl HostOptions {
         let total_bytes: usize = self.variables().map(|(name, value)| name.len() + value.len() + 2).sum();
         if total_bytes > Action::BYTES_MAX {
             return Err(format!(
-                "`env` is longer than {} bytes: use `env_file`",
+                "the variables and secrets of the command have more than {} bytes together: put some into an `env_file`",
                 Action::BYTES_MAX
             ));
         }

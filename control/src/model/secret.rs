@@ -12,6 +12,13 @@ use super::text;
 /// The maximum length of a secret's value, in bytes. It is half of the limit on all variables of a command.
 pub const VALUE_BYTES_MAX: usize = 64 << 10;
 
+/// The beginning of the names in `secret_env` whose values a host only masks. The command gets them in another way.
+pub const MASK_ONLY_PREFIX: &str = "HEARSAY_MASK_";
+
+/// The length in bytes from which a value is masked although nobody has declared it secret, as in an env file. Masking
+/// shorter ones, such as `false` or a port, would garble the output.
+pub const PRESUMED_SECRET_BYTES_MIN: usize = 6;
+
 /// The name of a secret for each of some environment variables.
 pub type SecretReferences = BTreeMap<String, String>;
 

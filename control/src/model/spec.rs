@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use serde_json::{Map, Value, json};
 
-use super::action::{Action, Exec, File, Reboot};
+use super::action::{Action, Exec, File, PrivateSource, Reboot};
 use super::command::Command;
 use super::digest::Digest;
 use super::job::{NewJob, NewStage};
@@ -94,6 +94,7 @@ struct FileFields {
     folder: bool,
     #[serde(default, deserialize_with = "mode")]
     mode: Option<String>,
+    source: Option<PrivateSource>,
     owner: Option<String>,
     /// A command that runs once the file is in place. If it fails, the old file is restored.
     check: Option<String>,
@@ -250,6 +251,7 @@ impl FileFields {
             artifact,
             folder,
             mode,
+            source,
             owner,
             check,
             dry_run,
@@ -259,7 +261,7 @@ impl FileFields {
             exclude,
         } = self;
 
-        let file = File { to, content, from, mode, check, dry_run };
+        let file = File { to, content, from, mode, source, check, dry_run };
         match artifact {
             Some(artifact) => {
                 let put = Put {

@@ -60,3 +60,17 @@ pub fn clean(text: &str, max: usize) -> String {
     text.truncate(text.floor_char_boundary(max));
     text
 }
+
+/// Escapes line breaks and other control characters, so that a user's text can stand in a message of one line.
+#[must_use]
+pub fn one_line(text: &str) -> String {
+    let mut line = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() {
+            line.extend(character.escape_default());
+        } else {
+            line.push(character);
+        }
+    }
+    line
+}

@@ -11,6 +11,7 @@
 
 pub mod job_file;
 mod parameter;
+mod pattern;
 mod placeholders;
 mod places;
 mod requested;
@@ -22,8 +23,9 @@ pub use requested::is_plain_word;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
+use crate::model::secret::{MASK_ONLY_PREFIX, PRESUMED_SECRET_BYTES_MIN};
 use placeholders::Piece;
 use places::{Place, Text};
 
@@ -135,9 +137,10 @@ impl JobTemplate {
     /// # Errors
     /// One of them does not, or a saved value belongs to no parameter.
     pub fn check_saved(&self, saved: &Values) -> Result<(), TemplateError> {
+        let mut budget = pattern::PLACES_MAX;
         for (name, parameter) in &self.parameters {
             parameter
-                .check_declaration(name)
+                .check_declaration(name, &mut budget)
                 .map_err(|message| TemplateError::at(&["parameters", name], message))?;
         }
         self.check_values(saved)
@@ -316,6 +319,8 @@ impl JobTemplate {
     fn insert_values(&self, saved: &Values, requested: &Values) -> Result<Value, TemplateError> {
         let mut job = self.body.clone();
         let mut inserted_bytes = 0;
+        // The values to mask, by the index of the stage that gets them.
+        let mut masked: BTreeMap<usize, BTreeSet<String>> = BTreeMap::new();
 
         places::visit_texts(&mut job, &mut |Text { path, place, text, is_code }| {
             let pieces = placeholders::split(text);
@@ -362,13 +367,71 @@ impl JobTemplate {
                     )));
                 }
                 result += value;
+
+                let is_masked_anyway = place == Place::SecretVariable && pieces.len() == 1;
+                if let ["stage", index, "exec", ..] = path
+                    && let Ok(index) = index.parse()
+                    && !is_masked_anyway
+                    && self.needs_mask(name, value)
+                {
+                    masked.entry(index).or_default().insert(value.clone());
+                }
             }
 
             *text = result;
             Ok(())
         })?;
+
+        for (index, values) in masked {
+            let exec = job["stage"][index]["exec"].as_object_mut();
+            let variables = exec.map(|exec| exec.entry("secret_env").or_insert_with(|| Map::new().into()));
+            if let Some(Value::Object(variables)) = variables {
+                let named = (1..).zip(values);
+                variables.extend(named.map(|(number, value)| (format!("{MASK_ONLY_PREFIX}{number}"), value.into())));
+            }
+        }
         Ok(job)
     }
+
+    /// Returns whether hosts must mask this value of a parameter. One that only stands in a secret variable may be a
+    /// harmless part of it, such as the port in a URL.
+    fn needs_mask(&self, name: &str, value: &str) -> bool {
+        let is_declared_secret = self.parameters[name].secret == Some(true);
+        is_declared_secret || (self.is_secret(name) && value.len() >= PRESUMED_SECRET_BYTES_MIN)
+    }
+}
+
+/// Refuses a job that is to be saved with a placeholder but without `parameters`, since it would run as it is written.
+///
+/// # Errors
+/// The job has such a placeholder.
+pub fn refuse_undeclared(job: &Value) -> Result<(), TemplateError> {
+    if job.get("parameters").is_some() {
+        return Ok(());
+    }
+    places::visit_texts(
+        &mut job.clone(),
+        &mut |Text { path, text, .. }| match names_in(text).first() {
+            Some(name) => Err(TemplateError::at(
+                path,
+                format!(
+                    "`{{{{{name}}}}}` is not declared: add it to [parameters]. For the braces themselves, write \
+                 {{{{{{{{{name}}}}} in a job that has [parameters], which may be empty"
+                ),
+            )),
+            None => Ok(()),
+        },
+    )
+}
+
+/// Returns a job without `parameters` in a form that can be saved, and in which all its braces remain text.
+#[must_use]
+pub fn protect_braces(mut job: Value) -> Value {
+    if refuse_undeclared(&job).is_err() {
+        places::replace_texts(&mut job, |text, _| escape(text));
+        job["parameters"] = Map::new().into();
+    }
+    job
 }
 
 /// Returns the error for a value whose parameter is not among those that the job declares.

@@ -2,18 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use regex::{Regex, RegexBuilder};
 use serde_json::Value;
 
 use super::TemplateError;
+use super::pattern::{self, Pattern};
 use super::placeholders::is_parameter_name;
 use crate::model::text;
 
 /// The maximum length of a pattern or a description, in bytes.
 const OPTION_BYTES_MAX: usize = 1000;
-
-/// The maximum size of a compiled pattern, in bytes.
-const COMPILED_PATTERN_BYTES_MAX: usize = 4 << 20;
 
 /// The maximum number of parameters of a job.
 const PARAMETERS_MAX: usize = 1000;
@@ -102,13 +99,21 @@ impl Parameter {
         Ok(parameter)
     }
 
-    /// Checks what `parse` leaves out because it takes time: that the pattern compiles, and that the default fits.
-    pub(super) fn check_declaration(&self, name: &str) -> Result<(), String> {
-        let pattern = self.compile_pattern(name)?;
+    /// Checks what `parse` leaves out because it takes time: that the pattern is valid, and that the default fits.
+    /// `budget` is the size that remains for the job's patterns.
+    pub(super) fn check_declaration(&self, name: &str, budget: &mut usize) -> Result<(), String> {
+        let places = self.parse_pattern(name)?.map_or(0, |pattern| pattern.places());
+        *budget = budget.checked_sub(places).ok_or_else(|| {
+            format!(
+                "with that of `{name}`, the job's patterns have more than {} characters once their repetitions are \
+                 written out: lower the counts, or write + for {{1,N}}",
+                pattern::PLACES_MAX
+            )
+        })?;
         let Some(default) = &self.default else { return Ok(()) };
 
         // An empty default makes a parameter optional, whatever its pattern.
-        let fits_pattern = default.is_empty() || pattern.is_none_or(|pattern| pattern.is_match(default));
+        let fits_pattern = default.is_empty() || self.fits_pattern(name, default)?;
         if fits_pattern && (self.choices.is_empty() || self.choices.contains(default)) {
             Ok(())
         } else {
@@ -128,34 +133,29 @@ impl Parameter {
             return Ok(());
         }
         if !self.choices.is_empty() {
-            return Err(format!("`{name}` must be one of: {}", self.choices.join(", ")));
+            let choices = text::one_line(&self.choices.join(", "));
+            return Err(format!("`{name}` must be one of: {choices}"));
         }
 
-        match (self.compile_pattern(name)?, &self.pattern) {
-            (Some(compiled), Some(pattern)) if !compiled.is_match(value) => {
-                Err(format!("`{name}` must match the pattern {pattern}"))
-            }
-            _ => Ok(()),
+        if self.fits_pattern(name, value)? {
+            return Ok(());
         }
+        let pattern = text::one_line(self.pattern.as_deref().unwrap_or_default());
+        Err(format!("`{name}` must match the pattern {pattern}"))
     }
 
-    fn compile_pattern(&self, name: &str) -> Result<Option<Regex>, String> {
-        let Some(pattern) = &self.pattern else { return Ok(None) };
-        let compile = |pattern: &str| {
-            let compiled = RegexBuilder::new(pattern)
-                .size_limit(COMPILED_PATTERN_BYTES_MAX)
-                .build();
-            compiled.map_err(|error| {
-                // The last line of the library's message has the cause. The lines before it quote the pattern.
-                let message = error.to_string();
-                let cause = message.lines().last().unwrap_or_default().trim_start_matches("error: ");
-                format!("the `pattern` of `{name}` is no regular expression: {cause}")
-            })
+    fn fits_pattern(&self, name: &str, value: &str) -> Result<bool, String> {
+        let Some(pattern) = self.parse_pattern(name)? else {
+            return Ok(true);
         };
+        pattern
+            .matches(value)
+            .ok_or_else(|| format!("`{name}` has too many different characters for its pattern: shorten it"))
+    }
 
-        // The pattern must compile by itself, or else one such as `a)|(b` would escape from the anchors.
-        compile(pattern)?;
-        compile(&format!(r"\A(?:{pattern})\z")).map(Some)
+    fn parse_pattern(&self, name: &str) -> Result<Option<Pattern>, String> {
+        let parsed = self.pattern.as_deref().map(Pattern::parse).transpose();
+        parsed.map_err(|cause| format!("the `pattern` of `{name}` is no regular expression: {cause}"))
     }
 }
 

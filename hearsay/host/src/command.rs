@@ -9,7 +9,7 @@ use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io::{self, PipeReader, Read as _, Seek as _, Write as _};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::process::ExitStatusExt as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
@@ -29,13 +29,8 @@ const EXIT_POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// The time that processes have to exit after SIGTERM, before they get SIGKILL.
 const SIGTERM_GRACE: Duration = Duration::from_secs(10);
 
-/// The time after a command's exit within which its remaining processes must close the output, as a daemon does when it
-/// redirects its output.
+/// The time after a command's exit for which the output of its remaining processes still goes into the log.
 const OUTPUT_GRACE: Duration = Duration::from_millis(500);
-
-/// The warning for a command whose output is still open after `OUTPUT_GRACE`.
-const OUTPUT_OPEN_WARNING: &str = "a process of the command still has its output open, and may die when it writes there. \
-    Start a daemon with `>LOG 2>&1`, or as a unit";
 
 /// The most bytes of output that are read at once. This is the usual capacity of a pipe.
 const READ_BYTES_MAX: usize = 64 << 10;
@@ -91,8 +86,9 @@ impl CommandSpec<'_> {
 
             if let Some(status) = running.status {
                 running.drain_pipes(task);
-                if self.step.is_none() && status.success() && !running.await_end_of_output(task) {
-                    task.warn(OUTPUT_OPEN_WARNING);
+                if self.step.is_none() {
+                    running.await_end_of_output(task);
+                    running.discard_further_output()?;
                 }
 
                 let signal = status.signal().unwrap_or_default();
@@ -269,21 +265,32 @@ impl RunningCommand {
         }
     }
 
-    /// Keeps reading for up to `OUTPUT_GRACE` after the command has exited. Returns whether all its processes have
-    /// closed the output.
-    fn await_end_of_output(&mut self, task: &mut Task<'_>) -> bool {
+    /// Keeps reading for up to `OUTPUT_GRACE` after the command has exited, until all its processes have closed the
+    /// output.
+    fn await_end_of_output(&mut self, task: &mut Task<'_>) {
         let deadline = Instant::now() + OUTPUT_GRACE;
-        loop {
-            let time_left = deadline.saturating_duration_since(Instant::now());
-            if self.pipes.iter().all(Option::is_none) {
-                return true;
-            }
-
+        while self.pipes.iter().any(Option::is_some)
+            && let Some(time_left) = deadline.checked_duration_since(Instant::now())
+        {
             self.wait(time_left, task);
-            if time_left.is_zero() {
-                return self.pipes.iter().all(Option::is_none);
-            }
         }
+    }
+
+    /// Gives each pipe that a daemon still has open to a reader that outlives the runner. Without one, the daemon would
+    /// die of SIGPIPE at its next write.
+    fn discard_further_output(&mut self) -> Result<(), String> {
+        for pipe in self.pipes.iter_mut().filter_map(Option::take) {
+            let mut reader = Command::new("/proc/self/exe");
+            reader.arg0("hearsay").args(["step", "keep-output", "/dev/null"]);
+            reader.env_clear().current_dir("/").process_group(0);
+            reader
+                .stdin(pipe)
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .spawn()
+                .map_err(|error| format!("cannot keep the output of the command's daemons open: {error}"))?;
+        }
+        Ok(())
     }
 
     /// Reaps all children that have exited, and records the status of the command itself.

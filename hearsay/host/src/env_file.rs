@@ -9,25 +9,26 @@ mod tests;
 
 use std::str::Chars;
 
-// The texts of the three errors, and then of the two warnings.
 const NO_ASSIGNMENT: &str = "this is no line NAME=value";
 const UNCLOSED_QUOTE: &str =
     "a quote of this value is not closed: close it, or put the whole value in the other kind of quotes";
 const TEXT_AFTER_QUOTE: &str = "only a comment may follow a quoted value: put the whole value in quotes";
-const HASH_IN_VALUE: &str =
-    "` #` and what follows are part of this value: if that is a comment, put the value in quotes";
+const HASH_IN_VALUE: &str = "` #` may begin a comment or belong to this value: put the value in quotes";
 const SPANS_LINES: &str =
-    "this value continues on the next line, although its line ends with a quote: check its quotes";
+    "this value would continue on the next line, although its line ends with a quote: check its quotes";
+const QUOTES_IN_QUOTES: &str =
+    "the quotes inside this value would be lost: put the whole value in the other kind of quotes, or remove them";
 
 /// The content of an env file.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct EnvFile {
     /// The names and values, in the order of the file.
     pub(super) variables: Vec<(String, String)>,
+    /// The lines that can be understood in two ways.
     pub(super) warnings: Vec<Diagnostic>,
 }
 
-/// An error or a warning about one line. It never quotes the file, whose content is secret.
+/// An error in one line. It never quotes the file, whose content is secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Diagnostic {
     pub(super) line: usize,
@@ -39,7 +40,7 @@ struct ParsedValue {
     text: String,
     /// The number of bytes that the value occupies in the file, up to the end of its last line.
     length: usize,
-    warning: Option<&'static str>,
+    ambiguity: Option<&'static str>,
 }
 
 /// The treatment of a value such as `'it's'`, which sh cannot read although its line ends with its opening quote.
@@ -51,9 +52,10 @@ enum InnerQuotes {
 }
 
 /// Parses a file in the way that its first line `# hearsay: sh` or `# hearsay: literal` asks for, and by default as sh
-/// would.
+/// would. An ambiguous line is an error, because a wrong guess would give a command the wrong secret.
 pub(super) fn parse(bytes: &[u8]) -> Result<EnvFile, Diagnostic> {
-    parse_as_marked(bytes, InnerQuotes::Refuse)
+    let file = parse_as_marked(bytes, InnerQuotes::Refuse)?;
+    file.warnings.first().copied().map_or(Ok(file), Err)
 }
 
 /// Parses the copy that an agent has saved for a member of a service.
@@ -156,7 +158,7 @@ impl EnvFile {
         let value = read_value(rest, inner_quotes)?;
         self.variables.push((name.to_owned(), value.text));
         self.warnings
-            .extend(value.warning.map(|text| Diagnostic { line, text }));
+            .extend(value.ambiguity.map(|text| Diagnostic { line, text }));
         Ok(&rest[value.length..])
     }
 }
@@ -176,10 +178,10 @@ fn decode_literally(bytes: &[u8]) -> Result<String, Diagnostic> {
 /// Reads the value at the start of a text.
 fn read_value(text: &str, inner_quotes: InnerQuotes) -> Result<ParsedValue, &'static str> {
     let line = first_line(text);
-    let literal = |value: &str, warning| ParsedValue {
+    let literal = |value: &str, ambiguity| ParsedValue {
         text: value.to_owned(),
         length: line.len(),
-        warning,
+        ambiguity,
     };
     let trimmed = line.trim_end();
     let Some(quote) = trimmed.chars().next().filter(|first| matches!(first, '"' | '\'')) else {
@@ -189,20 +191,17 @@ fn read_value(text: &str, inner_quotes: InnerQuotes) -> Result<ParsedValue, &'st
 
     let enclosed = trimmed[1..].strip_suffix(quote);
     match (read_word(text), enclosed) {
-        (Ok((text, length)), _) => Ok(ParsedValue {
-            text,
-            length,
-            warning: (enclosed.is_some() && length > line.len()).then_some(SPANS_LINES),
-        }),
+        (Ok(word), Some(_)) if word.length > line.len() => Ok(ParsedValue { ambiguity: Some(SPANS_LINES), ..word }),
+        (Ok(word), _) => Ok(word),
         (Err(_), Some(value)) if inner_quotes == InnerQuotes::Keep => Ok(literal(value, None)),
         (Err(problem), _) => Err(problem),
     }
 }
 
-/// Reads one word as sh would, and an optional comment after it. Returns the word's value, and the number of bytes that
-/// word and comment occupy.
-fn read_word(text: &str) -> Result<(String, usize), &'static str> {
+/// Reads one word as sh would, and an optional comment after it. The value's length covers both.
+fn read_word(text: &str) -> Result<ParsedValue, &'static str> {
     let mut value = String::new();
+    let mut ambiguity = None;
     let mut characters = text.chars();
     loop {
         let rest = characters.as_str();
@@ -213,12 +212,20 @@ fn read_word(text: &str) -> Result<(String, usize), &'static str> {
                 escaped => value.push(escaped.unwrap_or('\\')),
             },
             Some(';' | '&' | '|' | '<' | '>' | '(' | ')' | '`') => return Err(TEXT_AFTER_QUOTE),
-            Some(character) if !character.is_whitespace() => value.push(character),
+            // Text outside the quotes, as in `"{"id":7}"`, shows that some of them were meant as a part of the value.
+            Some(character) if !character.is_whitespace() => {
+                value.push(character);
+                ambiguity = Some(QUOTES_IN_QUOTES);
+            }
             _ => {
                 let tail = first_line(rest);
                 let is_comment = tail.trim_start().chars().next().is_none_or(|first| first == '#');
                 return if is_comment {
-                    Ok((value, text.len() - rest.len() + tail.len()))
+                    Ok(ParsedValue {
+                        text: value,
+                        length: text.len() - rest.len() + tail.len(),
+                        ambiguity,
+                    })
                 } else {
                     Err(TEXT_AFTER_QUOTE)
                 };

@@ -15,6 +15,7 @@ use control::session::Outcome;
 use super::account::Account;
 use super::command::CommandSpec;
 use super::env_file::{self, Diagnostic};
+use super::mask;
 use super::script::SavedScript;
 use super::task::{Task, TaskStop};
 
@@ -72,7 +73,7 @@ pub(super) fn run(exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Re
     let mut result = run_with_options(exec, None, options, task);
     if options.stdout_only && matches!(result, Ok(0)) && task.has_masked_secret() {
         result = Err(
-            "the command succeeded, but masking a secret has changed its output: use --env for that"
+            "the command succeeded, but masking a secret has changed its output: pass that value with --env"
                 .to_owned()
                 .into(),
         );
@@ -103,9 +104,11 @@ fn run_with_options(
     if let Some(path) = &exec.env_file {
         command.variables = read_secrets(path, task)?;
     }
-    command
-        .variables
-        .extend(options.variables().map(|(name, value)| (name.clone(), value.clone())));
+    command.variables.extend(
+        options
+            .exported_variables()
+            .map(|(name, value)| (name.clone(), value.clone())),
+    );
 
     // With a script, the command's first word is the script's name. The interpreter and the saved file replace that
     // word.
@@ -130,12 +133,11 @@ fn read_secrets(path: &str, task: &mut Task<'_>) -> Result<Vec<(String, String)>
     parse_secrets(path, &bytes, task)
 }
 
-/// Parses the content of an env file, logs its warnings, and returns its variables. `path` is only for messages.
+/// Parses the content of an env file, has the task mask its values, and returns its variables. `path` is only for
+/// messages.
 pub(super) fn parse_secrets(path: &str, bytes: &[u8], task: &mut Task<'_>) -> Result<Vec<(String, String)>, String> {
-    let locate = |Diagnostic { line, text }| format!("{path}:{line}: {text}");
-    let file = env_file::parse(bytes).map_err(locate)?;
-    for warning in file.warnings {
-        task.warn(&locate(warning));
-    }
+    let file = env_file::parse(bytes).map_err(|Diagnostic { line, text }| format!("{path}:{line}: {text}"))?;
+    let values = file.variables.iter().map(|(_, value)| value);
+    task.mask(values.filter(|value| mask::worth_masking(value)));
     Ok(file.variables)
 }

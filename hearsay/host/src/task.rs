@@ -40,6 +40,8 @@ pub(super) struct Task<'a> {
     tail: Vec<u8>,
     /// The end of standard error and of the warnings while they are held back from the log, and otherwise `None`.
     held_errors: Option<Vec<u8>>,
+    /// The values that `masks` hide.
+    secrets: Vec<String>,
     /// The filters that hide secrets: one for the log, and one for standard error while it is held back.
     masks: Option<[SecretMask; 2]>,
     /// The length of the log when the agent was last woken.
@@ -76,6 +78,7 @@ impl<'a> Task<'a> {
             log,
             tail: Vec::new(),
             held_errors: None,
+            secrets: Vec::new(),
             masks: None,
             announced_length: 0,
             next_announcement: now,
@@ -83,9 +86,11 @@ impl<'a> Task<'a> {
         }
     }
 
-    /// Masks these values in all further output.
+    /// Masks these values too in all further output.
     pub(super) fn mask<'v>(&mut self, values: impl IntoIterator<Item = &'v String>) {
-        self.masks = SecretMask::new(values).map(|mask| [mask.clone(), mask]);
+        self.flush();
+        self.secrets.extend(values.into_iter().cloned());
+        self.masks = SecretMask::new(&self.secrets).map(|mask| [mask.clone(), mask]);
     }
 
     /// Appends output to the log.

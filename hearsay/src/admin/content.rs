@@ -6,7 +6,7 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use control::model::action::{Action, File};
+use control::model::action::{Action, File, PrivateSource};
 use control::model::job::NewJob;
 use control::model::step::Step;
 use control::model::step::transfer::Put;
@@ -14,17 +14,13 @@ use control::model::step::transfer::Put;
 use super::artifact::folder::FolderOptions;
 use super::artifact::source::{OpenedInput, UploadSource};
 use super::artifact::{self, folder};
-use super::exposure::PrivateFile;
 use super::submit;
 use crate::client::Client;
 use crate::error::Error;
-use crate::output;
 
 /// The local files of a job.
 #[derive(Default)]
 pub(super) struct LocalFiles {
-    /// The files that not everybody may read. The user is warned if their copies become readable by more users.
-    pub(super) private: Vec<PrivateFile>,
     uploads: Vec<PendingUpload>,
 }
 
@@ -42,8 +38,6 @@ struct PendingUpload {
 impl LocalFiles {
     /// Makes the file or folder at `path` the content of `file`, the action of a stage. A short text is embedded
     /// unchanged, and anything else is queued for `upload`.
-    ///
-    /// `remedy` is called with the mode of a private file, and returns the advice for the warning about it.
     pub(super) fn add(
         &mut self,
         stage: u32,
@@ -51,7 +45,6 @@ impl LocalFiles {
         file: &mut File,
         preserve: bool,
         options: FolderOptions,
-        remedy: impl FnOnce(u32) -> String,
     ) -> Result<(), Error> {
         let mut opened = OpenedInput::new(path)?;
         let text = if opened.metadata.is_dir() {
@@ -74,6 +67,9 @@ impl LocalFiles {
                 // The setuid and setgid bits are dropped, because they would apply to a different owner on the host.
                 file.mode = Some(format!("{:o}", opened.metadata.mode() & 0o777));
             }
+            if file.mode.is_none() {
+                file.source = file.source.or(private_source(&opened));
+            }
 
             // `peek` returns the whole content if it is no longer than this limit, and otherwise `None`.
             let text = opened
@@ -82,21 +78,14 @@ impl LocalFiles {
             text.filter(|text| !text.contains('\0')).map(str::to_owned)
         };
 
-        if text.as_deref() == Some("") && !opened.metadata.is_file() {
-            // Only `-` is an error. Another empty pipe, such as `<(…)`, may be meant, and gets a warning.
-            if path == Path::new("-") {
-                return Err(Error::Failed(format!(
-                    "{} gave no content: check the command before the pipe. To empty {}, put an empty file",
-                    opened.name, file.to
-                )));
-            }
-            output::warn(format_args!(
-                "warning: {} gave no content, so the file will be empty",
-                opened.name
-            ));
+        // The command that should have filled a pipe has probably failed.
+        if text.as_deref() == Some("") && !opened.metadata.is_file() && path != "/dev/null" {
+            return Err(Error::Failed(format!(
+                "{} gave no content: check the command before the pipe. To empty {}, put /dev/null",
+                opened.name, file.to
+            )));
         }
 
-        self.private.extend(PrivateFile::detect(stage, path, file, remedy));
         if text.is_none() {
             self.uploads.push(PendingUpload {
                 stage,
@@ -157,6 +146,15 @@ impl LocalFiles {
             stage.action = Action::Step(Step::Put(Box::new(put)));
         }
         Ok(())
+    }
+}
+
+/// Returns who may read a local file or pipe, or `None` if every user may.
+fn private_source(opened: &OpenedInput) -> Option<PrivateSource> {
+    if opened.metadata.is_file() || opened.name == "/dev/null" {
+        PrivateSource::of_file(opened.metadata.mode())
+    } else {
+        Some(PrivateSource::Pipe)
     }
 }
 

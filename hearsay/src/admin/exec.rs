@@ -2,7 +2,6 @@
 //! that say how the command runs are shared with `hearsay batch run`.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,7 +12,7 @@ use control::model::options::HostOptions;
 
 use super::submit::{self, SubmitFlags};
 use super::target::TargetFlags;
-use super::{input, secret};
+use super::{input, secret, stdin};
 use crate::client::Client;
 use crate::error::Error;
 use crate::output;
@@ -57,6 +56,9 @@ pub(super) struct LaunchFlags {
     /// Read standard input, up to 128 KiB, and give it to the command on each host.
     #[arg(long)]
     stdin: bool,
+    /// Leave standard input unread, as in a loop that reads it itself.
+    #[arg(long, short = 'n', conflicts_with = "stdin")]
+    no_stdin: bool,
     /// User that runs the command. Default: that of the agent, usually root.
     #[arg(long)]
     user: Option<String>,
@@ -72,7 +74,8 @@ pub(super) struct LaunchFlags {
     /// Like --secret-env, with the value of a secret of `hearsay secret set`. May be repeated.
     #[arg(long, value_name = "VARIABLE=NAME")]
     secret: Vec<String>,
-    /// File at the hosts with secrets for the command's environment: a line NAME=value for each.
+    /// File at the hosts with secrets for the command's environment: a line NAME=value for each. Values of 6
+    /// bytes or more are replaced by *** in the output.
     #[arg(long, value_name = "PATH")]
     env_file: Option<String>,
 }
@@ -82,25 +85,16 @@ struct PreparedJob {
     spec: NewJob,
     submit: SubmitFlags,
     dry_run: bool,
-    /// True if no warning about ignored standard input is needed any more, because the input is used or the warning has
-    /// been printed.
-    has_warned: bool,
 }
 
 impl ExecArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let PreparedJob { spec, submit, dry_run, has_warned } = self.prepare()?;
+        let PreparedJob { spec, submit, dry_run } = self.prepare()?;
         if dry_run {
             return submit::print_plan(client, &spec, json).await;
         }
 
-        // The job copies no local files, so there are no private ones to warn about.
-        let result = submit.run(client, &spec, &[], json).await;
-        // Standard input is checked again, because the writer of a pipe may have been slower than this program.
-        if !has_warned {
-            warn_of_ignored_stdin();
-        }
-        result
+        submit.run(client, &spec, json).await
     }
 
     /// Returns whether the job is to be submitted through Kafka (`--via`).
@@ -113,12 +107,8 @@ impl ExecArguments {
     #[cfg(feature = "kafka")]
     pub(crate) async fn run_via(self, json: bool) -> Result<(), Error> {
         let via = self.via.clone();
-        let PreparedJob { spec, submit, has_warned, .. } = self.prepare()?;
-        let result = submit.run_via(&via, &spec, json).await;
-        if !has_warned {
-            warn_of_ignored_stdin();
-        }
-        result
+        let PreparedJob { spec, submit, .. } = self.prepare()?;
+        submit.run_via(&via, &spec, json).await
     }
 
     fn prepare(self) -> Result<PreparedJob, Error> {
@@ -131,16 +121,11 @@ impl ExecArguments {
             submit,
             ..
         } = self;
-        let reads_input = launch.reads_input();
+        launch.refuse_unused_input()?;
         let (name, exec, options) = launch.into_exec(command)?;
         let mut spec = target.into_job(&name, Action::Exec(exec), options)?;
         spec.exclusive = exclusive.then_some(true);
-        Ok(PreparedJob {
-            spec,
-            submit,
-            dry_run,
-            has_warned: reads_input || warn_of_ignored_stdin(),
-        })
+        Ok(PreparedJob { spec, submit, dry_run })
     }
 }
 
@@ -148,6 +133,14 @@ impl LaunchFlags {
     /// Returns whether `--stdin` or `--script` consumes standard input.
     pub(super) fn reads_input(&self) -> bool {
         self.stdin || self.script.as_deref().is_some_and(is_standard_input)
+    }
+
+    /// Fails if there is standard input, and no flag says what becomes of it.
+    pub(super) fn refuse_unused_input(&self) -> Result<(), Error> {
+        if self.reads_input() || self.no_stdin {
+            return Ok(());
+        }
+        stdin::refuse_unused()
     }
 
     /// Returns a name for the job, its action, and the options with which the hosts run the action.
@@ -164,6 +157,7 @@ impl LaunchFlags {
             secret_env,
             secret,
             env_file,
+            ..
         } = self;
         if env.iter().chain(&secret_env).any(|variable| variable.contains('=')) {
             hide_env_values();
@@ -192,15 +186,7 @@ impl LaunchFlags {
             options.script = Some(input::read_script(path)?);
         }
 
-        if stdin {
-            let name = Path::new("standard input");
-            let remedy = "copy it to the hosts with `hearsay put - /PATH`";
-            let bytes = input::read_limited(Ok(io::stdin()), name, Action::BYTES_MAX, remedy)?;
-            if bytes.is_empty() {
-                output::warn("warning: standard input is empty");
-            }
-            options.stdin = Some(bytes);
-        }
+        options.stdin = stdin.then(stdin::read).transpose()?;
 
         let (name, command) = name_and_command(command, shell, script.as_deref())?;
         Ok((name, Exec { command, env_file }, options))
@@ -209,15 +195,6 @@ impl LaunchFlags {
 
 pub(super) fn is_standard_input(path: &Path) -> bool {
     path == "-" || path == "/dev/stdin"
-}
-
-/// Warns if standard input has data that the command will not get. Returns true if it has warned.
-fn warn_of_ignored_stdin() -> bool {
-    let is_waiting = input::has_unread_stdin();
-    if is_waiting {
-        output::warn("warning: standard input is ignored. Add --stdin to pass it on, or </dev/null to mute this");
-    }
-    is_waiting
 }
 
 /// Returns the name of the job, and its program with the arguments. `rest` has the words after `--`.

@@ -1,9 +1,7 @@
 //! Reads local files and standard input that become part of a job, with limits on their size.
 
 use std::fs::File;
-use std::io::{self, Read, Seek as _};
-use std::os::fd::AsFd as _;
-use std::os::unix::fs::FileTypeExt as _;
+use std::io::{self, Read};
 use std::path::Path;
 
 use control::model::action::Action;
@@ -56,20 +54,6 @@ pub(super) fn read_script(path: &Path) -> Result<String, Error> {
 pub(super) fn decode(bytes: &[u8], path: &Path) -> Result<String, Error> {
     base::text::decode(bytes)
         .map_err(|error| Error::Usage(format!("{}:{}: {}", path.display(), error.line, error.reason)))
-}
-
-/// Returns whether standard input is a pipe or a file with unread bytes. It consumes none of them.
-pub(super) fn has_unread_stdin() -> bool {
-    let waiting = || -> io::Result<bool> {
-        let mut input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
-        let metadata = input.metadata()?;
-        if metadata.is_file() {
-            return Ok(input.stream_position()? < metadata.len());
-        }
-        let is_pipe = metadata.file_type().is_fifo() || metadata.file_type().is_socket();
-        Ok(is_pipe && rustix::io::ioctl_fionread(&input)? > 0)
-    };
-    waiting().unwrap_or(false)
 }
 
 #[cfg(test)]

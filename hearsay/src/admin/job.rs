@@ -76,9 +76,7 @@ impl JobCommand {
                     return submit::print_plan(client, &spec, json).await;
                 }
                 local_files.upload(client, &mut spec).await?;
-                // The user is warned if the copies of these files become readable by more users.
-                let private_files = &local_files.private;
-                submit.run(client, &spec, private_files, json).await
+                submit.run(client, &spec, json).await
             }
             Self::Ls(arguments) => arguments.run(client, json).await,
             Self::Show { id } if json => output::print_json(&client.get(&format!("/api/jobs/{id}")).await?),
@@ -132,10 +130,6 @@ impl JobCommand {
                     )));
                 }
 
-                local_files
-                    .private
-                    .iter()
-                    .for_each(super::exposure::PrivateFile::warn_in_advance);
                 submit.run_via(&via, &spec, json).await
             }
             Self::Log(arguments) => arguments.run_via(json).await,

@@ -59,7 +59,8 @@ impl JobLogArguments {
                 read_stream(client, id, &waiting, &mut progress, None).await?;
             }
             if json {
-                return output::print(collect::job_with_output(client, id, &filter).await?);
+                output::print(collect::job_with_output(client, id, &filter, &mut progress).await?)?;
+                return progress.check_complete();
             }
             let only_failures = false;
             print_groups(client, &job, &filter, only_failures, &mut progress).await?;
@@ -74,7 +75,7 @@ impl JobLogArguments {
             let reason = "the output of a dry run shows the content of files, so it needs the role operator";
             return Err(Error::Failed(reason.to_owned()));
         }
-        Ok(())
+        progress.check_complete()
     }
 }
 

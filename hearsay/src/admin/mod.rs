@@ -5,8 +5,7 @@
 //! shared:
 //!
 //! - `target` has the flags that choose a job's hosts and set its pace.
-//! - `input` and `content` bring local files into a job, and `exposure` warns if the copy of a private file is readable
-//!   by more users than the original.
+//! - `input` and `content` bring local files into a job, and `stdin` decides about standard input.
 //! - `submit` submits a job, `follow` prints its output until it ends, and `view` formats its parts as text.
 //! - `pages` reads lists that are longer than one response.
 
@@ -16,7 +15,6 @@ mod batch;
 mod content;
 mod demo;
 pub(crate) mod exec;
-mod exposure;
 mod follow;
 mod get;
 mod health;
@@ -40,6 +38,7 @@ mod secret;
 mod service;
 mod stack;
 mod stats;
+mod stdin;
 mod submit;
 mod target;
 mod token;

@@ -11,7 +11,6 @@ use super::submit::SubmitFlags;
 use super::target::TargetFlags;
 use crate::client::Client;
 use crate::error::Error;
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PutArguments {
@@ -22,7 +21,8 @@ pub(crate) struct PutArguments {
     /// Command of a shell that checks the file in its place, such as 'nginx -t'. If it fails, the old file comes back.
     #[arg(long, value_name = "COMMAND")]
     check: Option<String>,
-    /// Mode, such as 755. Default: that of the old file, or 644. A new file of a folder gets its local mode.
+    /// Mode, such as 755. Default: that of the old file, or 644, but never more readable than the local file. A new
+    /// file from a pipe gets 600, and one of a folder its local mode.
     #[arg(long)]
     mode: Option<String>,
     /// Use the mode of the local file, less set-ID and sticky bits.
@@ -65,17 +65,17 @@ impl PutArguments {
             content: None,
             from: None,
             mode,
+            source: None,
             check,
             dry_run,
         };
         let mut local_files = LocalFiles::default();
         let stage_number = 1;
-        // The closure returns the advice for the warning about a file that not everybody may read.
-        local_files.add(stage_number, &local, &mut file, preserve, folder, |_| {
-            "--preserve keeps its mode".to_owned()
-        })?;
+        local_files.add(stage_number, &local, &mut file, preserve, folder)?;
         if file.check.as_ref().is_some_and(|check| check.trim().is_empty()) {
-            output::warn("warning: --check is empty, so nothing is checked");
+            return Err(Error::Usage(
+                "--check is empty: write a command, or leave the flag out".to_owned(),
+            ));
         }
 
         let options = HostOptions { owner, parents, ..HostOptions::default() };
@@ -85,7 +85,6 @@ impl PutArguments {
         }
 
         local_files.upload(client, &mut spec).await?;
-        // `private` lists the local files that not everybody may read, so that the user can be warned of exposing them.
-        submit.run(client, &spec, &local_files.private, json).await
+        submit.run(client, &spec, json).await
     }
 }

@@ -81,8 +81,7 @@ impl RebootArguments {
         if dry_run {
             submit::print_plan(client, &spec, json).await
         } else {
-            let private_files = &[];
-            submit.run(client, &spec, private_files, json).await
+            submit.run(client, &spec, json).await
         }
     }
 }

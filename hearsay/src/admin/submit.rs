@@ -14,7 +14,6 @@ use rand::rngs::SysRng;
 use serde::Deserialize;
 use tokio::time::sleep;
 
-use super::exposure::{self, PrivateFile};
 use super::follow::{self, Interrupts, OutputStyle};
 use super::view::Job;
 use crate::client::{Client, parse};
@@ -50,16 +49,7 @@ impl SubmitFlags {
     }
 
     /// Submits a job and, unless `--detach` is given, follows it to its end.
-    ///
-    /// `private_files` lists the local files that the job copies and that not all users may read. The user is warned
-    /// if a copy may be readable by more users than its original.
-    pub(super) async fn run(
-        self,
-        client: &Client,
-        spec: &NewJob,
-        private_files: &[PrivateFile],
-        json: bool,
-    ) -> Result<(), Error> {
+    pub(super) async fn run(self, client: &Client, spec: &NewJob, json: bool) -> Result<(), Error> {
         let Self { key, detach, cancel_on_close, mut style } = self;
         style.cancel_on_close = cancel_on_close;
 
@@ -75,8 +65,6 @@ impl SubmitFlags {
         }
 
         if detach {
-            // The modes of the copies are not known yet, so the warning is a general one.
-            private_files.iter().for_each(PrivateFile::warn_in_advance);
             return if json {
                 output::print_json(&text)
             } else {
@@ -84,13 +72,7 @@ impl SubmitFlags {
             };
         }
 
-        let result = follow::run(client, &job, style, json, interrupts).await;
-        match &result {
-            // The server is unreachable, so it cannot be asked what became of the copies.
-            Err(Error::Lost(_) | Error::NoServer(..)) => private_files.iter().for_each(PrivateFile::warn_in_advance),
-            _ => exposure::warn_of_exposed(client, job.id, private_files).await,
-        }
-        result
+        follow::run(client, &job, style, json, interrupts).await
     }
 
     /// Works like [`run`](Self::run), but submits the job through Kafka.

@@ -238,12 +238,34 @@ fn to_command_error(error: gossip_node::Error) -> Error {
 
 impl Signals {
     fn new() -> std::io::Result<Self> {
+        catch_ignored_signals();
         Ok(Self {
             hangup: signal(SignalKind::hangup())?,
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
             user_defined1: signal(SignalKind::user_defined1())?,
         })
+    }
+}
+
+/// Gives the signals that the agent has inherited as ignored a handler that does nothing. A shell ignores SIGQUIT for
+/// a program that it starts with `&`. Children inherit that too, whereas a handler becomes the default action for them.
+fn catch_ignored_signals() {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = ignored.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok());
+
+    // Rust ignores SIGPIPE, and resets it for children by itself. The terminal's signals would interrupt a write for ever.
+    let stays_ignored = [
+        rustix::process::Signal::PIPE,
+        rustix::process::Signal::TTIN,
+        rustix::process::Signal::TTOU,
+    ];
+    for number in (1..32).filter(|number| ignored.unwrap_or(0) >> (number - 1) & 1 == 1) {
+        if !stays_ignored.map(rustix::process::Signal::as_raw).contains(&number) {
+            // The handler stays installed when the stream is dropped.
+            drop(signal(SignalKind::from_raw(number)));
+        }
     }
 }
 

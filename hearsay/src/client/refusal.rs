@@ -34,6 +34,8 @@ pub(super) async fn to_error(client: &Client, request: &str, status: StatusCode,
     let body = answer.read_up_to(BODY_BYTES_MAX).await.unwrap_or_default();
     let Problem { title, detail } = serde_json::from_slice(&body).unwrap_or_default();
     let reason = [detail, title].into_iter().find(|text| !text.is_empty());
+    // The reason may quote what other users have written.
+    let reason = reason.map(|text| Vec::from_iter(text.lines().map(output::escape)).join("\n"));
     let describe_foreign = || {
         format!(
             "{request}: {client} answers {status}{}",

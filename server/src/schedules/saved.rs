@@ -90,6 +90,7 @@ fn parse_job(mut job: Value, values: Values, schedule_name: &str) -> Result<Save
     withheld::refuse_markers(&job).map_err(template_problem)?;
 
     let Some(template) = JobTemplate::parse(&job).map_err(template_problem)? else {
+        template::refuse_undeclared(&job).map_err(template_problem)?;
         refuse_values(&values)?;
         let mut spec: NewJob = parse_field("job", &job)?;
         if spec.name.is_empty() {
@@ -216,7 +217,9 @@ impl SavedWork {
                 fields.job = Some(saved.job.clone());
                 fields.values = saved.values.clone();
             }
-            Self::Fixed(ScheduledWork::Job(spec)) => fields.job = Some(job_file::to_json(spec)),
+            Self::Fixed(ScheduledWork::Job(spec)) => {
+                fields.job = Some(template::protect_braces(job_file::to_json(spec)))
+            }
             Self::Fixed(ScheduledWork::Patch(patch)) => fields.patch = Some(json!(patch)),
             Self::Fixed(ScheduledWork::Sync(sync)) => fields.sync = Some(json!(sync)),
         }

@@ -16,16 +16,6 @@ fn values(text: &str) -> Vec<String> {
         .collect()
 }
 
-/// Parses a valid file, and returns the line number and the text of each warning.
-fn warnings(text: &str) -> Vec<(usize, &'static str)> {
-    parse(text.as_bytes())
-        .unwrap()
-        .warnings
-        .iter()
-        .map(|note| (note.line, note.text))
-        .collect()
-}
-
 /// Returns a text as other systems save it: with CRLF, with CR, in UTF-16 of both byte orders, and in UTF-8 with a byte
 /// order mark and CRLF.
 fn encodings(text: &str) -> [Vec<u8>; 5] {
@@ -85,28 +75,25 @@ fn unquoted_values_are_literal() {
     let text =
         "# comment\n\nA=\n  B=x=y z  \nexport C=$HOME\\n`id`\nexport=a#b'\nexport\tD= \"x\"\nexport A B # both\n";
     assert_eq!(values(text), ["", "x=y z", "$HOME\\n`id`", "a#b'", " \"x\""]);
-    assert_eq!(warnings(text), []);
-
-    let text = "A='1\n2'\nB=x # rotated\n";
-    assert_eq!(
-        (values(text), warnings(text)),
-        (
-            vec!["1\n2".to_owned(), "x # rotated".to_owned()],
-            vec![(3, HASH_IN_VALUE)]
-        )
-    );
 }
 
 #[test]
 fn quoted_values_follow_sh_and_expand_nothing() {
     let text = "A=\"a\\$b\"\nB=\"abc\" # rotated\nC='it'\\''s'\nD=\"$HOME $(id) `id`\"\nE=\"1\n#2\\\n3\\n\"";
     assert_eq!(values(text), ["a$b", "abc", "it's", "$HOME $(id) `id`", "1\n#23\\n"]);
-    assert_eq!(warnings(text), []);
 }
 
 #[test]
-fn a_value_that_swallows_the_next_line_gets_a_warning() {
-    assert_eq!(warnings("A='it's'\nB='it's'"), [(1, SPANS_LINES)]);
+fn an_ambiguous_line_is_refused_but_a_saved_copy_keeps_its_value() {
+    for (bytes, line, text, saved_value) in [
+        (&b"A='1\n2'\nB=x # rotated\n"[..], 3, HASH_IN_VALUE, "x # rotated"),
+        (b"A='it's'\nB='it's'", 1, SPANS_LINES, "its\nB=its"),
+        (br#"A="{"id":7}""#, 1, QUOTES_IN_QUOTES, "{id:7}"),
+        (br#"A="q9"zz"#, 1, QUOTES_IN_QUOTES, "q9zz"),
+    ] {
+        assert_eq!(parse(bytes), Err(Diagnostic { line, text }));
+        assert_eq!(parse_saved_copy(bytes).unwrap().variables.pop().unwrap().1, saved_value);
+    }
 }
 
 #[test]
@@ -128,12 +115,13 @@ fn a_comment_line_chooses_the_literal_reading() {
         let join = |file: EnvFile| Vec::from_iter(file.variables.into_iter().map(|(_, value)| value)).join("|");
         let read = |bytes: &[u8]| parse(bytes).ok().map(join);
 
-        assert_eq!(read(text.as_bytes()).as_deref(), as_sh, "{text}");
+        let unambiguous = as_sh.filter(|_| !text.contains(['{', 'p', 'z']));
+        assert_eq!(read(text.as_bytes()).as_deref(), unambiguous, "{text}");
         let copy = parse_saved_copy(text.as_bytes()).unwrap();
         assert_eq!(join(copy), as_sh.unwrap_or(literal));
 
         let first_choice_counts = format!("{text}\n#Hearsay: SH\n# hearsay: literal");
-        assert_eq!(read(first_choice_counts.as_bytes()).as_deref(), as_sh, "{text}");
+        assert_eq!(read(first_choice_counts.as_bytes()).as_deref(), unambiguous, "{text}");
         for bytes in encodings(&format!("# hearsay: literal\n{text}\n")) {
             assert_eq!(read(&bytes).as_deref(), Some(literal), "{text}");
         }
@@ -191,10 +179,15 @@ fn quoted_values_are_those_of_the_real_sh() {
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
+    // Some of the random lines are ambiguous, so only a saved copy may have them.
+    let file = parse_saved_copy(text.as_bytes()).unwrap();
     let expected: Vec<&str> = str::from_utf8(&output.stdout).unwrap().split_terminator('\0').collect();
     assert_eq!(
-        (expected.len(), values(&text)),
-        (1000, expected.iter().map(|&value| value.to_owned()).collect())
+        (
+            expected.len(),
+            Vec::from_iter(file.variables.iter().map(|(_, value)| value.as_str()))
+        ),
+        (1000, expected)
     );
 }
 

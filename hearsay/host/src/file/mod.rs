@@ -25,7 +25,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use base::log_lines::{FileOutcome, FileResult};
-use control::model::action::File;
+use control::model::action::{File, PrivateSource};
 use control::model::digest::Digest;
 use control::model::step::transfer::Put;
 
@@ -92,7 +92,8 @@ fn write_file(
         }),
         mode: file.mode_bits()?,
         // These are the permission bits that a new file may have if no mode is given.
-        allowed_mode: attributes::default_acl_mode(target.folder()),
+        allowed_mode: attributes::default_acl_mode(target.folder())
+            & file.source.map_or(0o777, PrivateSource::new_mode),
         owner: owner.map_or(Ok(Owner::default()), Owner::resolve)?,
     };
 
@@ -102,6 +103,9 @@ fn write_file(
     } else {
         target.open_old()?
     };
+    if let Some(old) = &old {
+        check_readers(file, old, &wanted)?;
+    }
     if file.dry_run {
         let difference = match artifact {
             None => compare::with_text(&file.to, old.as_ref(), text)?,
@@ -135,14 +139,19 @@ fn write_file(
     // The file is opened again, because another task may have changed it before the lock was taken.
     match target.open_old()? {
         Some(old) if old.matches(&wanted) => check_unchanged(file, &old, task),
-        old => replace_file(
-            file,
-            artifact,
-            FileChange::new(&target, lock),
-            old.as_ref(),
-            &wanted,
-            task,
-        ),
+        old => {
+            old.iter().try_for_each(|old| check_readers(file, old, &wanted))?;
+            let change = FileChange::new(&target, lock);
+            replace_file(file, artifact, change, old.as_ref(), &wanted, task)
+        }
+    }
+}
+
+/// Fails if private content would reach more readers by keeping the old file's mode.
+fn check_readers(file: &File, old: &OldFile, wanted: &WantedFile<'_>) -> Result<(), String> {
+    match file.source.map(|source| source.check_replacement(&file.to, old.mode())) {
+        Some(Err(refusal)) if wanted.mode.is_none() && !old.has_content(wanted.content) => Err(refusal),
+        _ => Ok(()),
     }
 }
 

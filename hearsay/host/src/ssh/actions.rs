@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::log_lines::MESSAGE_PREFIX;
-use control::model::action::{Action, Exec, File};
+use control::model::action::{Action, Exec, File, PrivateSource};
 use control::model::digest::Digest;
 use control::model::options::{HostOptions, Work};
 use control::model::step::Step;
@@ -78,7 +78,7 @@ fn run_command(
         .map_or(Ok(Vec::new()), |path| read_secrets(remote, path, task))?;
     variables.extend(
         options
-            .variables()
+            .exported_variables()
             .chain(&task.order.variables)
             .map(|(name, value)| (name.clone(), value.clone())),
     );
@@ -160,6 +160,14 @@ fn put_file(
     let text = [
         assign("to", &file.to),
         assign("mode", &mode),
+        assign(
+            "new_mode",
+            &format!("{:o}", file.source.map_or(0o644, PrivateSource::new_mode)),
+        ),
+        assign(
+            "forbidden",
+            &format!("{:o}", file.source.map_or(0, PrivateSource::forbidden_bits)),
+        ),
         assign("owner", owner),
         assign("check", file.check.as_deref().unwrap_or_default()),
         assign("dry_run", if file.dry_run { "1" } else { "" }),

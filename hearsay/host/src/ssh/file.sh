@@ -1,6 +1,7 @@
 # shellcheck shell=sh disable=SC2154,SC2015
 # The action `file`. `actions.rs` defines $dir, $to, $mode, $owner, $check and $dry_run, and $size if the content is no
-# short text. The file `content` is in $dir.
+# short text. The file `content` is in $dir. Without a $mode, a new file gets $new_mode, and an old one must have none of
+# the permissions $forbidden.
 
 fail() {
     printf 'hearsay: %s\n' "$1"
@@ -57,7 +58,10 @@ path=$(readlink -f "$to" && echo .) || fail "cannot find $to"
 path=${path%??}
 given_mode=$mode old='' created='new file, ' unchecked=''
 [ ! -e "$path" ] || old=$(attributes "$path") created=''
-[ "$old" ] || mode=${mode:-644}
+[ "$old" ] || mode=${mode:-$new_mode}
+[ "$mode" ] || [ $((0${old% *} & 0$forbidden)) = 0 ] || cmp -s "$path" "$dir/content" ||
+    fail "$to has the mode ${old% *}, so more users could read it than its source: choose with --mode $new_mode or \
+--mode ${old% *}"
 # Numbers, so that they can be compared.
 user=${owner%%:*} group=${owner#"${owner%%:*}"} ids=${old#* }
 uid=$(if [ "$user" ]; then id -u -- "$user" 2>/dev/null || echo "$user"; else echo "${ids%:*}"; fi)

@@ -16,7 +16,6 @@ use sha2::{Digest as _, Sha256};
 
 use super::bar;
 use crate::error::Error;
-use crate::output;
 
 /// The size of the read buffer, in bytes.
 const READ_BUFFER_BYTES: usize = 256 << 10;
@@ -111,7 +110,9 @@ impl UploadSource {
             })?;
             let source = spool.finish()?;
             if source.size == 0 && !metadata.is_file() {
-                output::warn(format_args!("warning: {name} gave no content"));
+                return Err(Error::Failed(format!(
+                    "{name} gave no content: check the command before the pipe"
+                )));
             }
             return Ok(source);
         }

@@ -137,10 +137,10 @@ impl BatchFollower {
             output::print(if self.json { text } else { batch.summary() })
         };
 
-        if batch.state == State::Successful && !has_gaps {
-            printed
-        } else {
-            Err(Error::Reported)
+        match batch.state {
+            State::Successful if has_gaps => Err(missing_output(id)),
+            State::Successful => printed,
+            _ => Err(Error::Reported),
         }
     }
 }
@@ -168,7 +168,7 @@ pub(super) async fn output(client: &Client, id: BatchId, follows: bool, json: bo
 
     let mut printer = BatchPrinter::new(json);
     let (batch, stopped_at) = print_items(client, id, follows, &mut printer).await?;
-    let is_whole = batch.state == State::Successful && !printer.has_gaps;
+    let has_gaps = printer.has_gaps;
     drop(printer);
 
     match stopped_at {
@@ -177,9 +177,13 @@ pub(super) async fn output(client: &Client, id: BatchId, follows: bool, json: bo
             batch.summary()
         ))),
         _ if batch.state != State::Successful => Err(Error::Failed(batch.summary())),
-        _ if is_whole => Ok(()),
-        _ => Err(Error::Reported),
+        _ if has_gaps => Err(missing_output(id)),
+        _ => Ok(()),
     }
+}
+
+fn missing_output(id: BatchId) -> Error {
+    Error::Incomplete(format!("part of the output of batch {id} is missing"))
 }
 
 /// Runs `hearsay batch cancel`, and waits until the batch has ended.

@@ -13,7 +13,6 @@ use control::model::select::Select;
 
 use super::dry_run;
 use super::follow::BatchFollower;
-use super::show::shorten;
 use crate::admin::exec::{LaunchFlags, is_standard_input};
 use crate::admin::{artifact, input, submit, target};
 use crate::client::Client;
@@ -60,7 +59,8 @@ pub(crate) struct BatchRunArguments {
     /// {%} (slot).
     #[arg(long)]
     expand: bool,
-    /// Text that stands for the item in place of {}, which then stays as it is.
+    /// Text that stands for the item in place of {}, which then stays as it is. Without --expand, so do {.} and
+    /// its relatives, which are otherwise refused: -I '{}'.
     #[arg(long, short = 'I', value_name = "TEXT")]
     placeholder: Option<String>,
     /// Keep standard error out of the output. For an item that fails, its last lines are shown on standard error.
@@ -102,6 +102,10 @@ impl BatchRunArguments {
             )));
         }
 
+        if !each.as_deref().is_some_and(is_standard_input) {
+            launch.refuse_unused_input()?;
+        }
+
         // The first value is a name for a job, which a batch does not need.
         let (_, exec, options) = launch.into_exec(command)?;
         // Each `@FILE` is replaced by the hosts that it lists. The empty path stands for the working directory.
@@ -121,7 +125,6 @@ impl BatchRunArguments {
         batch.items = each.is_some().then(|| vec![String::new()]);
         batch.check().map_err(Error::Usage)?;
 
-        warn_of_unexpanded(&batch);
         let uses_item_variable = batch
             .command
             .iter()
@@ -155,24 +158,6 @@ impl BatchRunArguments {
         let body = serde_json::to_string(&batch).map_err(Error::failed)?;
         let response = submit::post_idempotent(client, "/api/batches", &body, key).await?;
         follower.run(client, &response).await
-    }
-}
-
-/// Warns if the command contains replacement strings of GNU parallel, such as `{.}`, that will not be expanded. An
-/// explicit `--placeholder` silences the warning, because it shows that the rest of the command is meant literally.
-fn warn_of_unexpanded(batch: &NewBatch) {
-    let quoted: Vec<String> = batch
-        .template()
-        .unexpanded()
-        .into_iter()
-        .map(|pattern| format!("`{}`", shorten(pattern)))
-        .collect();
-    if !quoted.is_empty() && batch.placeholder.is_none() {
-        output::warn(format_args!(
-            "warning: the command gets {} unchanged. Add --expand to replace as GNU parallel does, or -I '{{}}' to \
-             mute this",
-            quoted.join(", ")
-        ));
     }
 }
 

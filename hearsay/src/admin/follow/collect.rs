@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use control::model::job::JobId;
 use serde_json::Value;
 
+use super::progress::JobProgress;
 use super::stream::{JobFrame, JobStream, StreamFilter};
 use crate::admin::view::{Stage, Task};
 use crate::client::Client;
@@ -122,11 +123,12 @@ impl OutcomeCollector {
     }
 }
 
-/// Returns a job as the API shows it, with `output` in each task.
+/// Returns a job as the API shows it, with `output` in each task. `progress` learns of missing output.
 pub(in crate::admin) async fn job_with_output(
     client: &Client,
     id: JobId,
     filter: &StreamFilter,
+    progress: &mut JobProgress,
 ) -> Result<Value, Error> {
     let mut job: Value = client.get_json(&format!("/api/jobs/{id}")).await?;
     let stages = read_outcomes(client, id, filter).await?;
@@ -152,6 +154,9 @@ pub(in crate::admin) async fn job_with_output(
                 continue;
             };
             let TaskOutcome { output, missing_bytes: missing, .. } = &outcomes[index];
+            if *missing > 0 {
+                progress.note_gap(host);
+            }
             task["output"] = String::from_utf8_lossy(output).into();
             task["output_missing_bytes"] = (*missing).into();
             if str::from_utf8(output).is_err() {

@@ -183,12 +183,14 @@ async fn watch_and_report(
     })?;
 
     let printed = if json {
-        print_json(client, job.id).await
+        print_json(client, job.id, &mut progress).await
     } else if is_live || (style.quiet && !progress.has_failures()) {
         Ok(())
     } else {
         print_groups(client, job, &StreamFilter::default(), style.quiet, &mut progress).await
     };
+
+    let printed = printed.and_then(|()| progress.check_complete());
 
     // If both the job and the printing have failed, the job's failure is returned, and the printing error is only
     // reported.
@@ -205,11 +207,11 @@ async fn watch_and_report(
 }
 
 /// Prints a job as JSON, with the output of its tasks. If the output is too large, the job is printed without it.
-async fn print_json(client: &Client, id: JobId) -> Result<(), Error> {
-    match collect::job_with_output(client, id, &StreamFilter::default()).await {
+async fn print_json(client: &Client, id: JobId, progress: &mut JobProgress) -> Result<(), Error> {
+    match collect::job_with_output(client, id, &StreamFilter::default(), progress).await {
         Err(Error::Failed(reason)) => {
-            output::warn(format_args!("warning: the tasks have no `output`: {reason}"));
-            output::print_json(&client.get(&format!("/api/jobs/{id}")).await?)
+            output::print_json(&client.get(&format!("/api/jobs/{id}")).await?)?;
+            Err(Error::Incomplete(format!("the tasks have no `output`: {reason}")))
         }
         job => output::print(job?),
     }
@@ -287,7 +289,7 @@ pub(super) async fn print_groups(
         progress.has_hidden_output |= stage.output_hidden;
         outcomes.retain(|outcome| !only_failures || outcome.task.state != State::Successful);
         for outcome in outcomes.iter().filter(|outcome| outcome.missing_bytes > 0) {
-            progress.warn_of_gap(&outcome.task.host);
+            progress.note_gap(&outcome.task.host);
         }
     }
     group::print(&stages, job.stages.len())

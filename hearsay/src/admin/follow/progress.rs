@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use control::model::job::{JobId, State};
 
+use super::group::format_host_list;
 use super::stream::JobFrame;
 use crate::admin::view::Job;
 use crate::error::Error;
@@ -26,7 +27,7 @@ pub(in crate::admin) struct JobProgress {
     wait_reason: Option<String>,
     /// The hosts that have been reported as not connected.
     absent_hosts: BTreeSet<String>,
-    /// The hosts whose output has been reported as incomplete.
+    /// The hosts whose output is incomplete.
     truncated_hosts: BTreeSet<String>,
     /// True if the account may not see the output of a stage.
     pub(in crate::admin) has_hidden_output: bool,
@@ -82,18 +83,27 @@ impl JobProgress {
                     notify_once(&mut self.absent_hosts, &task.host, &notice, id);
                 }
             }
-            JobFrame::Gap { host, .. } => self.warn_of_gap(host),
+            JobFrame::Gap { host, .. } => self.note_gap(host),
             JobFrame::Output { .. } => {}
         }
     }
 
-    /// Warns that part of a host's output is missing.
-    pub(in crate::admin) fn warn_of_gap(&mut self, host: &str) {
-        let notice = format!(
-            "warning: part of the output of {host} is missing. A log keeps its first and last 8 MiB, and only while \
-             the server's data folder has room and is not replaced"
-        );
-        notify_once(&mut self.truncated_hosts, host, &notice, self.id);
+    /// Notes that part of a host's output is missing.
+    pub(in crate::admin) fn note_gap(&mut self, host: &str) {
+        self.truncated_hosts.insert(host.to_owned());
+    }
+
+    /// Fails if part of the output that was read is missing.
+    pub(in crate::admin) fn check_complete(&self) -> Result<(), Error> {
+        if self.truncated_hosts.is_empty() {
+            return Ok(());
+        }
+        Err(Error::Incomplete(format!(
+            "part of the output of job {} on {} is missing. A log keeps its first and last 8 MiB, and only while the \
+             server's data folder has room and is not replaced: write long output to a file, and `hearsay get` it",
+            self.id,
+            format_host_list(&Vec::from_iter(self.truncated_hosts.iter().map(String::as_str)))
+        )))
     }
 
     pub(super) fn has_failures(&self) -> bool {

@@ -12,7 +12,7 @@ use std::path::Path;
 
 use control::model::action::Action;
 use control::model::job::NewJob;
-use control::template::Values;
+use control::template::{self, Values};
 use serde::Deserialize as _;
 use serde_json::Value;
 use toml::Spanned;
@@ -103,10 +103,7 @@ fn read_for(purpose: Purpose, path: &Path, values: &Values) -> Result<JobFile, E
             )));
         }
         let preserves_modes = false;
-        // The closure gets the mode of a private file, and returns the advice for the warning about that file.
-        local_files.add(number, &from, file, preserves_modes, options, |mode| {
-            format!("set mode = \"{mode:o}\"")
-        })?;
+        local_files.add(number, &from, file, preserves_modes, options)?;
     }
 
     Ok(JobFile { written, spec, local_files })
@@ -128,8 +125,9 @@ fn parse(
     let job = document.get_mut();
     if purpose != Purpose::Submit {
         saved::local_values(&written, values, purpose).map_err(|error| parameters::locate(job, error))?;
+        template::refuse_undeclared(&written).map_err(|error| parameters::locate(job, error))?;
     }
-    parameters::substitute(job, &written, values, purpose)?;
+    let rendered = parameters::substitute(job, &written, values, purpose)?;
 
     // The short form of a job, a single command without stages, has `on` at the top level.
     expand_host_lists(job, folder)?;
@@ -146,7 +144,8 @@ fn parse(
         }
     }
 
-    let spec = NewJob::deserialize(Deserializer::from(document))?;
+    let mut spec = NewJob::deserialize(Deserializer::from(document))?;
+    parameters::copy_masked_values(&rendered, &mut spec);
     Ok((written, spec, folder_options))
 }
 

@@ -1,6 +1,8 @@
 //! Inserts the values of parameters into the parsed TOML of a job file. `control::template` does that in JSON, so this
 //! module converts the file, copies the result back, and finds the lines of mistakes.
 
+use control::model::job::NewJob;
+use control::model::secret::MASK_ONLY_PREFIX;
 use control::template::{self, JobTemplate, TemplateError, Values, withheld};
 use serde_json::Value;
 use toml::Spanned;
@@ -49,17 +51,29 @@ pub(super) fn keep_spelling_of_numbers(document: &mut DeTable<'_>) {
 }
 
 /// Removes the table `parameters` from `document`, and replaces the placeholders in its strings. `written` is the same
-/// document as JSON.
+/// document as JSON. Returns the JSON with the values.
 pub(super) fn substitute(
     document: &mut DeTable<'_>,
     written: &Value,
     values: &Values,
     purpose: Purpose,
-) -> Result<(), JobFileError> {
+) -> Result<Value, JobFileError> {
     let job = render(written, values, purpose).map_err(|error| locate(document, error))?;
     document.remove("parameters");
     copy_table(document, &job);
-    Ok(())
+    Ok(job)
+}
+
+/// Gives a job the variables by which `rendered` asks hosts to mask secret values. The file itself has no such keys.
+pub(super) fn copy_masked_values(rendered: &Value, job: &mut NewJob) {
+    for (index, stage) in job.stage.iter_mut().enumerate() {
+        let variables = rendered["stage"][index]["exec"]["secret_env"].as_object();
+        for (name, value) in variables.into_iter().flatten() {
+            if let Some(value) = value.as_str().filter(|_| name.starts_with(MASK_ONLY_PREFIX)) {
+                stage.options.secret_env.insert(name.clone(), value.to_owned());
+            }
+        }
+    }
 }
 
 /// Returns the job as it would be submitted. Values that are not known here are made up.

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use super::parameters::{self, Purpose};
 use super::{JobFile, read_for};
-use crate::admin::exposure::PrivateFile;
 use crate::admin::input;
 use crate::client::Client;
 use crate::error::Error;
@@ -76,15 +75,8 @@ impl SavedJobFile {
         self.file.local_files.upload(client, &mut self.file.spec).await
     }
 
-    /// Warns of local files that not everybody may read, because the job could expose them. Also warns of a parameter
-    /// whose declaration promises a choice in each run, but which names a local file.
+    /// Warns of a parameter whose declaration promises a choice in each run, but which names a local file.
     pub(in crate::admin) fn print_warnings(&self) {
-        self.file
-            .local_files
-            .private
-            .iter()
-            .for_each(PrivateFile::warn_in_advance);
-
         let written = &self.file.written;
         let local = local_values(written, &self.values, self.purpose).unwrap_or_default();
         let has_options = |name: &&String| {
@@ -102,7 +94,7 @@ impl SavedJobFile {
     /// Returns the job with the values of all its parameters inserted, or `None` if some have no value.
     fn fixed_job(&self) -> Option<Value> {
         let is_complete = parameters::render(&self.file.written, &self.values, Purpose::Submit).is_ok();
-        is_complete.then(|| json!(self.file.spec))
+        is_complete.then(|| template::protect_braces(json!(self.file.spec)))
     }
 
     /// Returns the job for the server, and the values of the parameters that it still declares.
@@ -110,7 +102,7 @@ impl SavedJobFile {
         let JobFile { written, spec, .. } = &self.file;
         let has_parameters = written.get("parameters").is_some();
         if !has_parameters && withheld::markers(written).is_empty() {
-            return Ok((json!(spec), Values::new()));
+            return Ok((template::protect_braces(json!(spec)), Values::new()));
         }
 
         // A parameter that names a local file cannot change later, or else the job would have the wrong content.
@@ -141,7 +133,7 @@ impl SavedJobFile {
         let rendered = parameters::render(&job, &values, self.purpose).ok();
         let rendered = rendered.and_then(|job| serde_json::from_value::<NewJob>(job).ok());
         if rendered.is_some_and(|rendered| json!(rendered) == json!(spec)) {
-            return Ok((job, values));
+            return Ok((template::protect_braces(job), values));
         }
 
         let message = "the job cannot be saved with its parameters: use none in the stages that name local files";
@@ -220,7 +212,7 @@ fn embed_local_files(stage: &mut Value, resolved: &Value, literal: &impl Fn(&Val
         && file.remove("from").is_some()
     {
         let resolved = &resolved["file"];
-        for key in ["content", "artifact", "folder"] {
+        for key in ["content", "artifact", "folder", "source"] {
             file.extend(resolved.get(key).map(|value| (key.to_owned(), literal(value))));
         }
 

@@ -29,7 +29,7 @@ pub(super) use plan::create_folder;
 use surplus::SurplusEntry;
 use survey::{FolderDifference, FolderSurvey};
 
-/// The most entries that the log lists of each kind: deletions, differences and warnings.
+/// The most entries that the log lists of each kind: deletions and differences.
 const LISTED_MAX: usize = 200;
 
 /// A temporary folder, inside the task's own folder, with the downloaded archive and its unpacked content. Dropping
@@ -177,7 +177,7 @@ fn apply_differences(put: &Put, survey: &FolderSurvey<'_>, is_new: bool, task: &
     Ok(())
 }
 
-/// Logs the deleted entries, warnings about private files, and a summary. A dry run also lists each difference.
+/// Logs the deleted entries and a summary. A dry run also lists each difference.
 fn log_changes(
     differences: &[FolderDifference],
     surplus: &[SurplusEntry],
@@ -202,14 +202,6 @@ fn log_changes(
         if differences.len() > LISTED_MAX {
             task.log_line(&format!("and {} more", differences.len() - LISTED_MAX));
         }
-    }
-
-    let exposed = differences.iter().filter(|difference| difference.is_exposed);
-    for FolderDifference { path, mode, .. } in exposed.take(LISTED_MAX) {
-        let path = base::terminal::escape(&path.to_string_lossy());
-        task.warn(&format!(
-            "{path} is private (mode {mode:o}), but keeps a mode here that lets others read it: add --preserve"
-        ));
     }
 
     let replaced = differences.iter().filter(|difference| difference.exists).count();

@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use control::model::action::PrivateSource;
 use control::model::step::patterns::Exclusions;
 
 use super::surplus::{self, SurplusEntry};
@@ -40,8 +41,6 @@ pub(super) struct FolderDifference {
     pub(super) mode: u32,
     /// True if the entry replaces an existing file or link.
     pub(super) exists: bool,
-    /// True if the file is private in the archive, but keeps a mode on this host that lets more users read it.
-    pub(super) is_exposed: bool,
 }
 
 /// The type of an entry. Files and links carry the SHA-256 of their new content.
@@ -122,16 +121,27 @@ impl FolderSurvey<'_> {
             _ => false,
         };
 
+        if is_equal {
+            return Ok(None);
+        }
+
         let keeps_old_mode = self.mode.is_none() && !self.preserves_mode;
-        let is_private = new.is_file() && mode & 0o004 == 0;
-        let has_more_readers = |old: &Metadata| old.is_file() && old.mode() & 0o044 & !mode != 0;
-        let is_exposed = keeps_old_mode && is_private && old.as_ref().is_some_and(has_more_readers);
-        Ok((!is_equal).then(|| FolderDifference {
+        if let Some(old) = old
+            .as_ref()
+            .filter(|old| keeps_old_mode && old.is_file() && new.is_file())
+            && PrivateSource::of_file(mode).is_some_and(|source| old.mode() & source.forbidden_bits() != 0)
+        {
+            return Err(io::Error::other(format!(
+                "it has the mode {:o}, so more users could read it than its source: choose with --preserve or --mode",
+                old.mode() & 0o777
+            )));
+        }
+
+        Ok(Some(FolderDifference {
             path: path.to_owned(),
             kind,
             mode,
             exists: old.is_some(),
-            is_exposed,
         }))
     }
 

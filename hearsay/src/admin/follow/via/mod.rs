@@ -305,10 +305,7 @@ impl KafkaFollower {
             if self.receive_round().await? || !self.client.has_caught_up() {
                 last_news_at = Instant::now();
             } else if self.tracker.final_status.is_some() && last_news_at.elapsed() > ANSWER_TIMEOUT {
-                output::warn(format_args!(
-                    "warning: part of the output of job {} has not arrived",
-                    self.id
-                ));
+                self.printer.has_gaps = true;
                 break;
             }
         }
@@ -371,7 +368,15 @@ impl KafkaFollower {
         self.tracker
             .take_held_failures()
             .iter()
-            .try_for_each(|news| self.printer.print(news))
+            .try_for_each(|news| self.printer.print(news))?;
+
+        if self.printer.has_gaps {
+            return Err(Error::Incomplete(format!(
+                "part of the output of job {} is missing",
+                self.id
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the summary of a job that has ended: in `Ok` if the job succeeded, and otherwise as the error.

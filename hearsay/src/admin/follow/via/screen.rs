@@ -23,6 +23,8 @@ pub(super) struct KafkaPrinter {
     last_stage: u32,
     /// The unfinished line of each host.
     lines: BTreeMap<String, LineSplitter>,
+    /// True if part of the wanted output is missing.
+    pub(super) has_gaps: bool,
 }
 
 impl KafkaPrinter {
@@ -33,6 +35,7 @@ impl KafkaPrinter {
             host_width: 0,
             last_stage: 1,
             lines: BTreeMap::new(),
+            has_gaps: false,
         }
     }
 
@@ -49,6 +52,7 @@ impl KafkaPrinter {
             JobNews::Output(log, missing)
                 if is_wanted(Some(&log.host)) && stage.is_none_or(|number| number == log.stage) =>
             {
+                self.has_gaps |= *missing > 0;
                 if self.json {
                     output::print(json!(log))
                 } else {

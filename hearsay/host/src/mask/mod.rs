@@ -1,17 +1,15 @@
 //! Replaces secrets in a task's output with `***`, even if a secret is split across several writes.
 
-use std::collections::BTreeSet;
+mod spellings;
+
 use std::ops::Range;
 
 use aho_corasick::Anchored;
 use aho_corasick::automaton::{Automaton as _, StateID};
 use aho_corasick::nfa::noncontiguous::NFA;
+use control::model::secret::PRESUMED_SECRET_BYTES_MIN;
 
 const REPLACEMENT: &[u8] = b"***";
-
-/// The shortest line of a multi-line secret that is masked, in bytes. Masking shorter lines, such as `}`, would damage
-/// other output.
-const LINE_BYTES_MIN: usize = 4;
 
 /// A streaming filter that replaces each run of secret bytes with one `***`.
 #[derive(Clone)]
@@ -31,21 +29,16 @@ pub(super) struct SecretMask {
 }
 
 impl SecretMask {
-    /// Creates a filter for these values, or returns `None` if they have nothing to mask. Each line of a value is a
-    /// secret of its own, so that it is also found with other line endings or with indentation.
+    /// Creates a filter for these values, or returns `None` if they have nothing to mask.
     pub(super) fn new<'a>(values: impl IntoIterator<Item = &'a String>) -> Option<Self> {
-        let lines = |value: &'a String| {
-            let shortest = if value.trim().contains('\n') { LINE_BYTES_MIN } else { 1 };
-            value.lines().map(str::trim).filter(move |line| line.len() >= shortest)
-        };
-        let lines: BTreeSet<String> = values.into_iter().flat_map(lines).flat_map(spellings).collect();
-        if lines.is_empty() {
+        let patterns = Vec::from_iter(values.into_iter().flat_map(|value| spellings::all(value)));
+        if patterns.is_empty() {
             return None;
         }
 
         let automaton = NFA::builder()
             .prefilter(false)
-            .build(lines)
+            .build(patterns)
             .expect("an order is far below the library's limits");
         let start_state = automaton
             .start_state(Anchored::No)
@@ -133,17 +126,9 @@ pub(super) fn mask_text(text: String, values: &[String]) -> String {
     String::from_utf8_lossy(&masked).into_owned()
 }
 
-/// Returns a secret unchanged, and in the forms in which shells quote it in the trace of `set -x`.
-fn spellings(secret: &str) -> [String; 5] {
-    [
-        secret.to_owned(),
-        secret.replace('\'', r"'\''"),
-        secret.replace('\'', r#"'"'"'"#),
-        // Bash writes a value with a control character, such as a line break, as $'…'.
-        secret.replace('\\', r"\\").replace('\'', r"\'").replace('\t', r"\t"),
-        // On the right of `==` in `[[ ]]`, Bash escapes each character.
-        secret.chars().flat_map(|letter| ['\\', letter]).collect(),
-    ]
+/// Returns whether to mask a value that may or may not be a secret, such as one of an env file.
+pub(super) fn worth_masking(value: &str) -> bool {
+    value.trim().len() >= PRESUMED_SECRET_BYTES_MIN
 }
 
 #[cfg(test)]
