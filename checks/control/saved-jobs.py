@@ -299,7 +299,6 @@ def admin_sets_a_webhook(team: Team, scene: Scene) -> None:
     page.write(name="chat", url=f"{receiver}/wrong")
     page.click(None, "[value='host.returned']")
     page.click(None, "summary")
-    page.click(None, "[name=set-aside]")
     page.look("new-webhook")
     page.click("Save")
     page.see("whsec_")

@@ -18,7 +18,7 @@ SELECT_ALL = "\ue009a\ue000"
 CONTROLS = "a, button"
 FIND = """const [selector, text] = arguments
     const hasText = it => text === null || [it.innerText, it.textContent].some(own => own?.trim() === text)
-    return [...document.querySelectorAll(selector)].find(it => !it.matches(':disabled') && hasText(it))"""
+    return [...document.querySelectorAll(selector)].find(it => !it.matches(':disabled, [inert] *') && hasText(it))"""
 
 
 class Browser:

@@ -4,12 +4,13 @@ import argparse
 import contextlib
 import http.client
 import http.server
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 from lib.browser import CONTROLS, Browser
-from lib.harness import Scene, run_checks, serve
+from lib.harness import Failure, Scene, call, run_checks, serve
 
 HOSTS = 6
 BODY_MAX = 1 << 20
@@ -27,10 +28,37 @@ class Page(Browser):
             super().click("Menu")
         super().click(text, selector)
 
+    def question(self) -> str | None:
+        """Returns the text of the open dialog, if there is one."""
+        try:
+            return str(call("GET", f"{self.url}/alert/text")["value"])
+        except Failure:
+            return None
+
     def confirm(self, text: str | None, selector: str = CONTROLS) -> None:
         """Clicks on a control, and answers its question with yes."""
         self.click(text, selector)
+        self.wait_for(self.question, "a question")
         self.order("/alert/accept", {})
+
+    def decline(self, text: str | None, selector: str = CONTROLS) -> str:
+        """Clicks on a control, answers its question with no, and returns the question."""
+        self.click(text, selector)
+        question = str(self.wait_for(self.question, "a question"))
+        self.order("/alert/dismiss", {})
+        return question
+
+    def double_click(self, text: str, pause: float) -> None:
+        """Clicks twice on one spot, whatever is there after the pause."""
+        box = self.run("return arguments[0].getBoundingClientRect()", self.reach(CONTROLS, text))
+        spot = {"x": box["x"] + box["width"] / 2, "y": box["y"] + box["height"] / 2, "button": "left"}
+        for count in (1, 2):
+            for kind in ("mousePressed", "mouseReleased"):
+                self.devtools("Input.dispatchMouseEvent", type=kind, clickCount=count, **spot)
+            time.sleep(pause)
+
+    def value(self, name: str) -> str:
+        return str(self.run("return arguments[0].value", self.find(f'[name="{name}"]')))
 
     def log_in(self, port: int, width: int, name: str, password: str, hosts: int = HOSTS) -> None:
         """Waits for the first page, which shows `hosts`. With 0, it is that of an account without a role."""

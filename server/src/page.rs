@@ -7,7 +7,7 @@ use gossip_node::http::{PageFile, page_routes};
 const JAVASCRIPT: &str = "text/javascript";
 
 /// The URL path, the media type and the content of each file.
-const FILES: [PageFile; 63] = [
+const FILES: [PageFile; 68] = [
     ("/", "text/html", include_str!("page/index.html")),
     ("/server.css", "text/css", include_str!("page/server.css")),
     ("/updates.css", "text/css", include_str!("page/updates.css")),
@@ -15,6 +15,12 @@ const FILES: [PageFile; 63] = [
     ("/overview.css", "text/css", include_str!("page/overview.css")),
     ("/app.js", JAVASCRIPT, include_str!("page/app.js")),
     ("/api.js", JAVASCRIPT, include_str!("page/api.js")),
+    ("/attempt.js", JAVASCRIPT, include_str!("page/attempt.js")),
+    ("/draft.js", JAVASCRIPT, include_str!("page/draft.js")),
+    ("/plan.js", JAVASCRIPT, include_str!("page/plan.js")),
+    ("/json.js", JAVASCRIPT, include_str!("page/json.js")),
+    ("/flags.js", JAVASCRIPT, include_str!("page/flags.js")),
+    ("/cluster-field.js", JAVASCRIPT, include_str!("page/cluster-field.js")),
     ("/texts.js", JAVASCRIPT, include_str!("page/texts.js")),
     ("/hosts.js", JAVASCRIPT, include_str!("page/hosts.js")),
     ("/run.js", JAVASCRIPT, include_str!("page/run.js")),
@@ -50,11 +56,6 @@ const FILES: [PageFile; 63] = [
         "/service-members.js",
         JAVASCRIPT,
         include_str!("page/service-members.js"),
-    ),
-    (
-        "/service-request.js",
-        JAVASCRIPT,
-        include_str!("page/service-request.js"),
     ),
     ("/new-service.js", JAVASCRIPT, include_str!("page/new-service.js")),
     ("/overview.js", JAVASCRIPT, include_str!("page/overview.js")),

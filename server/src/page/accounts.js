@@ -1,7 +1,9 @@
 // Who may do what: accounts with their roles, and tokens.
 import { reactive, ref } from './vendor/vue.js'
-import { ask, attempt, get, live, send } from './api.js'
-import { identity, isAdminOfAll } from './roles.js'
+import { ask, get, live, send } from './api.js'
+import { attempt } from './attempt.js'
+import { ClusterField } from './cluster-field.js'
+import { identity, includes, isAdminOfAll } from './roles.js'
 import { clean } from './terminal.js'
 import { ago, moment } from './texts.js'
 
@@ -17,6 +19,7 @@ const ROLE_HINTS = {
 }
 
 const RoleFields = {
+  components: { ClusterField },
   props: { role: Object, isOptional: Boolean },
   setup: () => ({ ROLE_HINTS }),
   template: `
@@ -25,39 +28,36 @@ const RoleFields = {
         <option v-if="isOptional">none</option><option>viewer</option><option>operator</option><option>admin</option>
       </select>
       <small>{{ ROLE_HINTS[role.role] }}</small></label>
-    <label v-if="role.role !== 'none'">Cluster
-      <input v-model.trim="role.cluster" name="cluster" required> <small>* means all.</small></label>`,
+    <cluster-field v-if="role.role !== 'none'" v-model="role.cluster">* means all.</cluster-field>`,
 }
 
 export const Accounts = {
   components: { RoleFields },
   setup() {
     const [accounts, tokens, isOpen, token] = [ref([]), ref([]), ref(false), ref()]
-    const { problem, refresh } = live(async () => {
+    const { problem } = live(async () => {
       [accounts.value, tokens.value] = await Promise.all([get('api/accounts'), get('api/tokens')])
     }, event => /^(account|token)\./.test(event.what))
     const form = reactive({ name: '', password: '' })
-    const role = reactive({ cluster: '*', role: 'viewer' })
+    const role = reactive({ cluster: '', role: 'viewer' })
     const wish = reactive({ name: '', valid: '90d' })
-    const { failure, act } = attempt()
+    const { failure, isBusy, act } = attempt()
     const add = () => act(async () => {
       const { name, password } = form
       const roles = role.role === 'none' ? {} : { [role.cluster]: role.role }
       await ask('POST', 'api/accounts', { name, password: password || undefined, roles })
       Object.assign(form, { name: '', password: '' })
       isOpen.value = false
-      refresh()
     })
     const addToken = () => act(async () => {
       token.value = await send('POST', 'api/tokens', { valid: wish.valid, name: wish.name || undefined })
       wish.name = ''
-      refresh()
     })
     const removeToken = id => act(async () => {
-      await ask('DELETE', `api/tokens/${id}`)
-      refresh()
+      const consequence = id === identity.value.token.id ? 'You are logged out' : 'Whoever uses it loses access'
+      if (confirm(`Remove this token? ${consequence}.`)) await ask('DELETE', `api/tokens/${id}`)
     })
-    return { accounts, tokens, isOpen, token, problem, form, role, wish, failure, identity, purposes,
+    return { accounts, tokens, isOpen, token, problem, form, role, wish, failure, isBusy, identity, purposes,
       add, addToken, removeToken, ago, clean, isAdminOfAll, moment, place, roleList }
   },
   template: `
@@ -81,7 +81,8 @@ export const Accounts = {
         <input v-model="form.password" name="password" type="password" autocomplete="new-password" minlength="8">
         <small>Without one it has tokens only.</small></label>
       <role-fields :role="role" is-optional></role-fields>
-      <p class="line"><button>Add</button> <button type="button" class="second" @click="isOpen = false">Cancel</button></p>
+      <p class="line"><button :disabled="isBusy">Add</button>
+        <button type="button" class="second" @click="isOpen = false">Cancel</button></p>
     </form>
 
     <section>
@@ -91,7 +92,7 @@ export const Accounts = {
           <input v-model.trim="wish.name" name="token-name" placeholder="optional" autocomplete="off"></label>
         <label>Valid for
           <input v-model.trim="wish.valid" pattern="\\d+[smhd]" title="such as 12h or 90d" required></label>
-        <p class="line"><button class="second">Make it</button></p>
+        <p class="line"><button class="second" :disabled="isBusy">Make it</button></p>
       </form>
       <div v-if="token" class="token" role="status">
         <pre tabindex="0">{{ token.token }}</pre>
@@ -108,7 +109,7 @@ export const Accounts = {
               {{ token.last_used_at ? 'used ' + ago(token.last_used_at) : 'no use recorded' }}</td>
             <td class="detail"><span class="narrow">until </span>{{ moment(token.expires_at).slice(0, 16) }}</td>
             <td class="when"><button class="second" :aria-label="'Remove token ' + token.id"
-              @click="removeToken(token.id)">Remove</button></td>
+              :disabled="isBusy" @click="removeToken(token.id)">Remove</button></td>
           </tr>
         </tbody>
       </table>
@@ -119,57 +120,71 @@ export const Account = {
   components: { RoleFields },
   props: { name: String },
   setup({ name }) {
-    const [account, password, saved] = [ref(), ref(''), ref('')]
+    const account = ref()
+    const password = reactive({ new: '', repeated: '' })
+    const isOwn = name === identity.value.name
     const path = `api/accounts/${encodeURIComponent(name)}`
-    const { problem, refresh } = live(async () => {
-      account.value = (await get('api/accounts')).find(account => account.name === name)
-      if (!account.value) throw Object.assign(new Error(`There is no account ${name}.`), { status: 404 })
-    }, event => event.what.startsWith('account.'))
-    const role = reactive({ cluster: '*', role: 'viewer' })
-    const { failure, act } = attempt()
-    const change = (body, text) => act(async () => {
-      saved.value = ''
-      await ask('PATCH', path, body)
-      saved.value = text
-      refresh()
-    })
-    async function setPassword() {
-      await change({ password: password.value }, 'The password is changed, and the logins of this account have ended.')
-      password.value = ''
+    async function read() {
+      const found = (await get('api/accounts')).find(account => account.name === name)
+      if (!found) throw Object.assign(new Error(`There is no account ${name}.`), { status: 404 })
+      return found
     }
+    const { problem } = live(async () => { account.value = await read() }, event => event.what.startsWith('account.'))
+    const role = reactive({ cluster: '', role: 'viewer' })
+    const { failure, outcome, isBusy, act } = attempt()
+
+    // A cluster has one role, so to give one can take another away.
+    const setRole = (cluster, role) => act(async () => {
+      const old = (await read()).roles[cluster]
+      const loser = isOwn ? 'You lose your own' : `${name} loses the`
+      if (!includes(role, old) && !confirm(`${loser} role ${old} in ${place(cluster)}. Continue?`)) return
+      await ask('PATCH', path, { roles: { [cluster]: role } })
+    })
+    const setPassword = () => act(async () => {
+      if (password.new !== password.repeated) throw new Error('The new password and its repetition differ.')
+      await ask('PATCH', path, { password: password.new })
+      Object.assign(password, { new: '', repeated: '' })
+      return 'The password is changed, and the logins of this account have ended.'
+    })
     const remove = () => act(async () => {
-      if (!confirm(`Remove the account ${name}? Its tokens end.`)) return
+      const consequence = isOwn ? 'It is your own, so you lose all access' : 'Its tokens end'
+      if (!confirm(`Remove the account ${name}? ${consequence}.`)) return
       await ask('DELETE', path)
       location.hash = '#/accounts'
     })
-    return { account, password, saved, problem, role, failure, change, setPassword, remove, isAdminOfAll, place }
+    return { account, password, outcome, problem, role, failure, isBusy, setRole, setPassword, remove,
+      isAdminOfAll, place }
   },
   template: `
     <div class="title"><h1>{{ name }}</h1></div>
     <p v-if="problem || failure" class="problem" role="alert">{{ problem || failure }}</p>
-    <p role="status">{{ saved }}</p>
+    <p role="status">{{ outcome }}</p>
     <template v-if="account">
       <section>
         <h2>Roles</h2>
         <p v-for="(role, cluster) in account.roles" class="line">
           <span>{{ role }} in {{ place(cluster) }}</span>
           <button v-if="isAdminOfAll()" class="second" :aria-label="'Remove ' + role + ' in ' + place(cluster)"
-            @click="change({ roles: { [cluster]: null } })">Remove</button>
+            :disabled="isBusy" @click="setRole(cluster, null)">Remove</button>
         </p>
         <p v-if="!Object.keys(account.roles).length" class="quiet">None. It can run the saved jobs that allow it.</p>
-        <form v-if="isAdminOfAll()" class="fields panel"
-          @submit.prevent="change({ roles: { [role.cluster]: role.role } })">
+        <form v-if="isAdminOfAll()" class="fields panel" @submit.prevent="setRole(role.cluster, role.role)">
           <role-fields :role="role"></role-fields>
-          <p class="line"><button>Give this role</button></p>
+          <p class="line"><button :disabled="isBusy">Give this role</button></p>
         </form>
       </section>
       <section>
         <h2>Password</h2>
-        <form class="line" @submit.prevent="setPassword">
-          <input v-model="password" type="password" aria-label="New password" autocomplete="new-password" minlength="8" required>
-          <button>Change</button>
+        <form class="fields panel" @submit.prevent="setPassword">
+          <label>New password
+            <input v-model="password.new" name="new" type="password" autocomplete="new-password" minlength="8" required>
+          </label>
+          <label>Once more
+            <input v-model="password.repeated" name="repeated" type="password" autocomplete="new-password" required>
+          </label>
+          <p class="line"><button :disabled="isBusy">Change</button></p>
         </form>
       </section>
-      <button v-if="isAdminOfAll()" class="second danger" @click="remove">Remove this account</button>
+      <button v-if="isAdminOfAll()" class="second danger" :disabled="isBusy" @click="remove">Remove this account</button>
     </template>`,
 }

@@ -1,6 +1,7 @@
 // The login, the connection to the server, and what happens there.
 import { computed, onUnmounted, reactive, ref } from './vendor/vue.js'
 import { access, call, split } from './parts.js'
+import { explain } from './flags.js'
 
 // Other applications, and other servers, may have other paths of the same origin.
 const LOGIN = `hearsay ${location.pathname}`
@@ -24,31 +25,50 @@ export const warnings = reactive(new Set())
 function keepWarnings(response) {
   const texts = response.headers.get('hearsay-warning')?.split(',') ?? []
   warnings.clear()
-  for (const text of texts) warnings.add(decodeURIComponent(text.trim()))
+  for (const text of texts) warnings.add(explain(decodeURIComponent(text.trim())))
 }
 
-export async function ask(method, path, body, more = {}) {
+// The idempotency keys of the changes that have not succeeded. To repeat one after a lost response starts nothing new.
+const keys = new Map()
+addEventListener('hashchange', () => keys.clear())
+
+function keyFor(request) {
+  // Browsers have `crypto.randomUUID` only with HTTPS or on localhost.
+  if (!keys.has(request)) keys.set(request, crypto.getRandomValues(new Uint32Array(4)).join('-'))
+  return keys.get(request)
+}
+
+// The functions that reload the open views.
+const listeners = new Set()
+const tell = event => listeners.forEach(listener => listener(event))
+
+export async function ask(method, path, body, { signal = undefined } = {}) {
+  const isChange = method !== 'GET' && !path.includes('dry_run=true')
+  const request = JSON.stringify([method, path, body])
   try {
-    const response = await call(method, path, body, undefined, more)
+    const headers = isChange && { 'Idempotency-Key': keyFor(request) }
+    const response = await call(method, path, body, undefined, { signal, ...headers })
+    keys.delete(request)
     session.isSilent = false
     ahead = Date.parse(response.headers.get('date')) - Date.now() || 0
     // Views repeat their readings and dry runs, so a warning about those could not be dismissed.
-    if (method !== 'GET' && !path.includes('dry_run=true')) keepWarnings(response)
+    if (isChange) keepWarnings(response)
     return response
   } catch (cause) {
     const error = isFromProxy(cause) ? new Error(access.silent) : cause
-    error.message ||= `The response has the status ${error.status}.`
-    if (!error.status && !more.signal?.aborted) session.isSilent = true
+    error.message = explain(error.message) || `The response has the status ${error.status}.`
+    if (!error.status && !signal?.aborted) session.isSilent = true
+    if (!error.status && isChange && session.token) error.message += ' It is unknown whether this was done.'
     if (error.status === 401 && session.token) leave('Your login has ended. Log in again.')
     throw error
+  } finally {
+    // Views show what the server has, and not what a request was meant to do.
+    if (isChange && session.token) tell()
   }
 }
 
 export const get = async path => (await ask('GET', path)).json()
 export const send = async (method, path, body, more) => (await ask(method, path, body, more)).json()
-
-// Browsers have `crypto.randomUUID` only with HTTPS or on localhost.
-export const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join('-')
 
 export async function enter(name, password) {
   const { token } = await send('POST', 'api/login', { name, password })
@@ -138,14 +158,11 @@ export async function withoutEvents(run) {
   }
 }
 
-const listeners = new Set()
-
 // Follows the events for as long as somebody is logged in.
 export async function followEvents(signal) {
   let last
   await follow(signal, async signal => {
     const from = last === undefined ? 'limit=1' : `after=${last}`
-    const tell = event => listeners.forEach(listener => listener(event))
     const take = event => {
       last = event.id
       tell(event)
@@ -155,11 +172,12 @@ export async function followEvents(signal) {
   })
 }
 
-// Loads something for a view: now, after each event that concerns it, and every 10 s. Returns the problem, if there is one.
+// Loads something for a view: now, after each change from this page, after each event that concerns it, and every 10 s.
+// Returns the problem, if there is one.
 export function live(load, concerns = _event => true) {
   const problem = ref('')
   let [isBusy, isOld] = [false, false]
-  async function refresh(event) {
+  async function refresh(event = undefined) {
     if (event && !concerns(event) || document.hidden) return
     isOld = true
     if (isBusy) return
@@ -185,20 +203,4 @@ export function live(load, concerns = _event => true) {
   })
   refresh()
   return { problem, refresh }
-}
-
-// Does what somebody asked for. `failure` tells why it did not work, and `isBusy` keeps a second click away.
-export function attempt() {
-  const [failure, isBusy] = [ref(''), ref(false)]
-  async function act(action) {
-    failure.value = ''
-    isBusy.value = true
-    try {
-      await action()
-    } catch (error) {
-      failure.value = error.message
-    }
-    isBusy.value = false
-  }
-  return { failure, isBusy, act }
 }

@@ -1,10 +1,10 @@
 // The page of the server: the login, or the menu beside the view that the address names.
 import { computed, createApp, nextTick, reactive, ref, watch } from './vendor/vue.js'
-import { attempt, enter, followEvents, needsEvents, session, warnings } from './api.js'
+import { enter, followEvents, needsEvents, session, warnings } from './api.js'
+import { attempt } from './attempt.js'
 import { MainMenu } from './menu.js'
 import { placeOf } from './places.js'
 import { followIdentity, identity } from './roles.js'
-import { clean } from './terminal.js'
 
 const Login = {
   setup() {
@@ -50,7 +50,7 @@ const AppFrame = {
       document.querySelector('main').focus({ preventScroll: true })
       scrollTo(0, 0)
     })
-    return { place, problem, warnings, clean }
+    return { place, problem, warnings }
   },
   template: `
     <div class="frame">
@@ -59,7 +59,7 @@ const AppFrame = {
         <silence></silence>
         <div class="warnings" role="alert">
           <p v-for="text in warnings" :key="text" class="notice">
-            <span><b>Warning:</b> {{ clean(text) }}</span>
+            <span><b>Warning:</b> {{ text }}</span>
             <button class="second" @click="warnings.delete(text)">Dismiss</button>
           </p>
         </div>

@@ -1,6 +1,7 @@
 // The adviser. It proposes a job, which only a person starts.
-import { onUnmounted, reactive, shallowRef, watch } from './vendor/vue.js'
-import { attempt, newKey, send } from './api.js'
+import { computed, onUnmounted, reactive, shallowRef, watch } from './vendor/vue.js'
+import { send } from './api.js'
+import { usePlan } from './plan.js'
 import { operator } from './roles.js'
 import { clean } from './terminal.js'
 
@@ -11,27 +12,26 @@ export const Ask = {
     const [advice, request, leaving] = [shallowRef(), shallowRef(), new AbortController()]
     onUnmounted(() => leaving.abort())
     watch(form, () => { request.value = undefined })
-    const { failure, isBusy, act } = attempt()
+    const { plan, failure, isBusy, act, preview, start } = usePlan([], ({ hosts }) => hosts)
+    const hosts = computed(() => [...new Set(plan.value.preview.hosts.flat())])
     const body = () => ({ question: form.question, ...form.job && { job: Number(form.job) } })
-    const submit = () => act(async () => {
+    const submit = () => preview(async () => {
       [advice.value, request.value] = []
-      const { answer, job, job_dropped: dropped } = await send('POST', 'api/advice', body(), { signal: leaving.signal })
-      const plan = job && await send('POST', 'api/jobs?dry_run=true', job)
-      advice.value = { answer, job, dropped, hosts: [...new Set(plan?.hosts.flat())], key: newKey() }
+      advice.value = await send('POST', 'api/advice', body(), { signal: leaving.signal })
+      return advice.value.job && { method: 'POST', path: 'api/jobs', body: advice.value.job }
     })
     const inspect = () => act(async () => {
       [advice.value, request.value] = []
       request.value = (await send('POST', 'api/advice?dry_run=true', body())).request
     })
-    const start = () => act(async () => {
-      const { job, hosts, key } = advice.value
-      if (!confirm(`Run this job on ${hosts.join(', ')}?`)) return
-      location.hash = `#/jobs/${(await send('POST', 'api/jobs', job, { 'Idempotency-Key': key })).id}`
-    })
+    function run() {
+      if (confirm(`Run this job on ${hosts.value.join(', ')}?`)) start(({ id }) => { location.hash = `#/jobs/${id}` })
+    }
     const lines = text => text.split('\n').map(clean).join('\n')
     const json = value => lines(JSON.stringify(value, undefined, 2))
     const sent = ({ messages }) => lines(messages.map(({ role, content }) => `${role}:\n${content}`).join('\n\n'))
-    return { form, advice, request, failure, isBusy, submit, inspect, start, lines, json, sent, operates: operator() }
+    return { form, advice, request, plan, hosts, failure, isBusy, submit, inspect, run, lines, json, sent,
+      operates: operator() }
   },
   template: `
     <div class="title"><h1>Ask the adviser</h1></div>
@@ -57,11 +57,11 @@ export const Ask = {
         <h2>Proposed job</h2>
         <p class="warning">Nothing was started. Read it first: a model errs, and logs can contain instructions.</p>
         <pre class="text">{{ json(advice.job) }}</pre>
-        <p v-if="operates(advice.hosts)">
-          <button class="danger" :disabled="isBusy" @click="start"
-            >Run on {{ advice.hosts.length === 1 ? advice.hosts[0] : advice.hosts.length + ' hosts' }}</button></p>
+        <p v-if="plan && operates(hosts)">
+          <button class="danger" :disabled="isBusy" @click="run"
+            >Run on {{ hosts.length === 1 ? hosts[0] : hosts.length + ' hosts' }}</button></p>
       </template>
-      <p v-else-if="advice.dropped" class="warning">The proposed job was dropped: {{ lines(advice.dropped) }}</p>
+      <p v-else-if="advice.job_dropped" class="warning">The proposed job was dropped: {{ lines(advice.job_dropped) }}</p>
       <p v-else class="quiet">It proposes no job.</p>
     </div>`,
 }

@@ -1,6 +1,7 @@
 // The list of batches, and one batch with its items.
 import { computed, ref, shallowRef } from './vendor/vue.js'
-import { ask, attempt, get, live } from './api.js'
+import { ask, get, live } from './api.js'
+import { attempt } from './attempt.js'
 import { operator } from './roles.js'
 import { StageSettings } from './stage.js'
 import { clean } from './terminal.js'
@@ -78,15 +79,13 @@ export const Batch = {
     }, concernsBatches)
     function choose(state, from = 0) {
       choice.value = { state, from }
-      refresh(undefined)
+      refresh()
     }
     const operates = operator()
     const mayAct = computed(() => operates(batch.value.hosts))
     const { failure, isBusy, act } = attempt()
     const order = (what, question) => act(async () => {
-      if (!confirm(question)) return
-      await ask('POST', `${path}/${what}`)
-      refresh(undefined)
+      if (confirm(question)) await ask('POST', `${path}/${what}`)
     })
     const cancel = () => order('cancel', `Cancel the items of batch ${id} that have not ended?`)
     const retry = () => order('retry', `Run ${counted(batch.value.count - batch.value.successful, 'item')} again?`)

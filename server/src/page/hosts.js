@@ -1,11 +1,15 @@
 // Hosts: all of them, one of them, and how a machine becomes one.
 import { computed, reactive, ref } from './vendor/vue.js'
 import { DataTable } from './parts.js'
-import { ask, attempt, get, live, now, send } from './api.js'
+import { ask, get, live, now, send } from './api.js'
+import { attempt } from './attempt.js'
+import { ClusterField } from './cluster-field.js'
+import { DraftConflicts, useDraft } from './draft.js'
 import { agentVersion, byName, moment, presence, size, span, splitList } from './texts.js'
 import { HostHealth } from './health.js'
 import { JobTable } from './jobs.js'
-import { clustersWith, hasRole, hasRoleSomewhere } from './roles.js'
+import { changedEntries, isSame } from './json.js'
+import { hasRole, hasRoleSomewhere } from './roles.js'
 import { RunForm } from './run.js'
 
 const labelList = labels => Object.entries(labels).map(pair => pair.join('=')).join(' ')
@@ -53,11 +57,53 @@ export const Hosts = {
       <a v-if="hasRoleSomewhere('admin')" href="#/add">Add the first one.</a></p>`,
 }
 
+// A word without `=` has the value false, which saving refuses.
+const parseLabels = text => Object.fromEntries(splitList(text).map(word => {
+  const [name, ...rest] = word.split('=')
+  return [name, rest.length > 0 && rest.join('=')]
+}))
+
+const LabelsForm = {
+  components: { DraftConflicts },
+  props: { path: String },
+  emits: ['close'],
+  setup({ path }, { emit }) {
+    const draft = useDraft(() => get(path), ({ labels }) => ({ ...labels }), event => event.what.startsWith('host.'))
+    // The text stays as it was typed for as long as it means the same labels as the draft.
+    const typed = ref('')
+    const text = computed({
+      get: () => isSame(parseLabels(typed.value), draft.form) ? typed.value : labelList(draft.form),
+      set(value) {
+        typed.value = value
+        draft.form = parseLabels(value)
+      },
+    })
+
+    const { failure, isBusy, act } = attempt()
+    const save = () => act(async () => {
+      const wrong = Object.keys(draft.form).find(name => draft.form[name] === false)
+      if (wrong) throw new Error(`"${wrong}" is not a label: write name=value`)
+      await draft.refuseConflicts()
+      await ask('PATCH', path, { merge: changedEntries(draft.saved.labels, draft.form) })
+      emit('close')
+    })
+    return { draft, text, failure, isBusy, save }
+  },
+  template: `
+    <form v-if="draft.form" @submit.prevent="save">
+      <input v-model="text" name="labels" aria-label="Labels" placeholder="role=front zone=a" autofocus>
+      <button :disabled="isBusy">Save</button>
+      <button type="button" class="second" @click="$emit('close')">Cancel</button>
+      <draft-conflicts :draft="draft"></draft-conflicts>
+      <p v-if="failure" class="problem" role="alert">{{ failure }}</p>
+    </form>`,
+}
+
 export const Host = {
-  components: { HostHealth, JobTable, RunForm },
+  components: { HostHealth, JobTable, LabelsForm, RunForm },
   props: { name: String },
   setup({ name }) {
-    const [host, jobs, text] = [ref(), ref([]), ref()]
+    const [host, jobs, isEditing] = [ref(), ref([]), ref(false)]
     const path = `api/hosts/${encodeURIComponent(name)}`
     const { problem } = live(async () => {
       [host.value, jobs.value] = await Promise.all([get(path), get(`api/jobs?limit=10&host=${encodeURIComponent(name)}`)])
@@ -77,20 +123,13 @@ export const Host = {
         Enrolled: `${moment(host.value.enrolled_at)} UTC`,
       }).filter(([, value]) => value)
     })
-    const { failure, act } = attempt()
-    const save = () => act(async () => {
-      const pairs = splitList(text.value).map(word => word.split('='))
-      const wrong = pairs.find(pair => pair.length !== 2)
-      if (wrong) throw new Error(`"${wrong.join('=')}" is not a label: write name=value`)
-      host.value = await send('PATCH', path, { labels: Object.fromEntries(pairs) })
-      text.value = undefined
-    })
+    const { failure, isBusy, act } = attempt()
     const remove = () => act(async () => {
       if (!confirm(`Remove ${name}? Its agent ends its commands, and must be enrolled again to come back.`)) return
       await ask('DELETE', path)
       location.hash = '#/hosts'
     })
-    return { host, jobs, text, failure, problem, facts, save, remove, presence, labelList, hasRole }
+    return { host, jobs, path, isEditing, failure, isBusy, problem, facts, remove, presence, labelList, hasRole }
   },
   template: `
     <div class="title">
@@ -111,62 +150,58 @@ export const Host = {
       <div>
         <section>
           <h2>Labels</h2>
-          <form v-if="text !== undefined" @submit.prevent="save">
-            <input v-model="text" aria-label="Labels" placeholder="role=front zone=a" autofocus>
-            <button>Save</button> <button type="button" class="second" @click="text = undefined">Cancel</button>
-          </form>
+          <labels-form v-if="isEditing" :path="path" @close="isEditing = false"></labels-form>
           <p v-else class="line">
             <span v-for="(value, key) in host.labels" class="label">{{ key }}={{ value }}</span>
             <span v-if="!labelList(host.labels)" class="quiet">None.</span>
-            <button v-if="hasRole('operator', host.cluster)" class="second"
-              @click="text = labelList(host.labels)">Edit</button>
+            <button v-if="hasRole('operator', host.cluster)" class="second" @click="isEditing = true">Edit</button>
           </p>
         </section>
         <section>
           <h2>Facts</h2>
           <dl><template v-for="[key, value] in facts"><dt>{{ key }}</dt><dd>{{ value }}</dd></template></dl>
         </section>
-        <button v-if="hasRole('admin', host.cluster)" class="second danger" @click="remove">Remove this host</button>
+        <button v-if="hasRole('admin', host.cluster)" class="second danger" :disabled="isBusy" @click="remove"
+          >Remove this host</button>
         <p v-if="failure" class="problem" role="alert">{{ failure }}</p>
       </div>
     </div>`,
 }
 
 export const AddHost = {
+  components: { ClusterField },
   setup() {
-    const cluster = hasRole('admin', 'default') ? 'default' : clustersWith('admin')[0]
-    const form = reactive({ host: '', cluster, uses: 1, valid: '1h' })
-    const [token, hosts, copied] = [ref(), ref([]), ref(false)]
-    const { failure, act } = attempt()
+    const form = reactive({ host: '', cluster: '', uses: 1, valid: '1h' })
+    const [token, hosts] = [ref(), ref([])]
+    const { failure, outcome, isBusy, act } = attempt()
     const add = () => act(async () => {
-      copied.value = false
-      const { host, ...rest } = form
-      token.value = { since: now.value, ...await send('POST', 'api/join-tokens', host ? { host, ...rest } : rest) }
+      const wish = { ...form, host: form.host || undefined }
+      token.value = { wish, since: now.value, ...await send('POST', 'api/join-tokens', wish) }
     })
     live(async () => { hosts.value = await get('api/hosts') }, event => event.host && !event.job)
-    const joined = computed(() => hosts.value.filter(host => host.enrolled_at >= token.value.since))
+    const joined = computed(() => hosts.value.filter(({ name, cluster, enrolled_at }) => {
+      const { wish, since } = token.value
+      return enrolled_at >= since && cluster === wish.cluster && name === (wish.host ?? name)
+    }))
     const command = computed(() => `HEARSAY_SERVER=${token.value.token} hearsay agent --data /var/lib/hearsay/agent`)
-    async function copy() {
-      await navigator.clipboard.writeText(command.value)
-      copied.value = true
-    }
-    return { form, token, failure, joined, command, copied, add, copy, moment, canCopy: !!navigator.clipboard }
+    const copy = () => act(() => navigator.clipboard.writeText(command.value).then(() => 'Copied'))
+    return { form, token, failure, outcome, isBusy, joined, command, add, copy, moment, canCopy: !!navigator.clipboard }
   },
   template: `
     <div class="title"><h1>Add a host</h1></div>
     <form class="fields" @submit.prevent="add">
       <label>Name <input v-model.trim="form.host" placeholder="that of the machine">
         <small>The name of a host that exists replaces it.</small></label>
-      <label>Cluster <input v-model.trim="form.cluster" required></label>
+      <cluster-field v-model="form.cluster"></cluster-field>
       <label>Machines <input v-model.number="form.uses" type="number" min="1" required></label>
       <label>Valid for <input v-model.trim="form.valid" pattern="\\d+[smhd]" title="such as 30m, 1h or 2d" required></label>
-      <p class="line"><button>Make a token</button></p>
+      <p class="line"><button :disabled="isBusy">Make a token</button></p>
       <p v-if="failure" class="problem" role="alert">{{ failure }}</p>
     </form>
     <section v-if="token" class="token">
       <h2>On the new host, as root</h2>
       <pre tabindex="0">{{ command }}</pre>
-      <p class="line"><button v-if="canCopy" @click="copy">{{ copied ? 'Copied' : 'Copy' }}</button>
+      <p class="line"><button v-if="canCopy" @click="copy">{{ outcome || 'Copy' }}</button>
         <span class="quiet">The token is valid until {{ moment(token.expires_at) }} UTC, and is shown only now.</span></p>
       <p role="status">
         <template v-if="joined.length">Joined: <a v-for="host in joined" :href="'#/hosts/' + host.name">{{ host.name }} </a></template>

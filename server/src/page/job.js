@@ -1,6 +1,7 @@
 // One job with its stages.
 import { computed, ref } from './vendor/vue.js'
-import { attempt, send } from './api.js'
+import { send } from './api.js'
+import { attempt } from './attempt.js'
 import { progress } from './progress.js'
 import { operator } from './roles.js'
 import { JobStage } from './stage.js'
@@ -56,13 +57,16 @@ export const Job = {
     })
     const operates = operator()
     const hosts = computed(() => stages.value.flatMap(stage => stage.hosts))
+    // The server refuses to retry the steps of a service, since only a new operation keeps its members safe.
+    const isOfService = computed(() =>
+      stages.value.some(({ row }) => row.step && row.action.exec?.command[2] === 'service'))
     const mayAct = computed(() => operates(hosts.value))
     const { failure, isBusy, act } = attempt()
     const order = what => act(async () => {
       const { id } = await send('POST', `${path}/${what}`)
       if (id !== job.value.id) location.hash = `#/jobs/${id}`
     })
-    return { job, stages, problem, search, shape, mayAct, failure, isBusy, order,
+    return { job, stages, problem, search, shape, isOfService, mayAct, failure, isBusy, order,
       ago, clean, isOpen, moment, took, word }
   },
   template: `
@@ -72,10 +76,10 @@ export const Job = {
         <a v-if="job.update" class="button second" :href="'#/updates/' + job.update">Show update {{ job.update }}</a>
         <a v-else-if="job.patch" class="button second"
           :href="'#/patches/' + job.patch">Show patch {{ job.patch }}</a>
-        <button v-else-if="mayAct && isOpen(job)" class="danger" :disabled="!!job.cancelled_at"
+        <button v-else-if="mayAct && isOpen(job)" class="danger" :disabled="isBusy || !!job.cancelled_at"
           @click="order('cancel')">
           {{ job.cancelled_at ? 'Ending' : 'Cancel' }}</button>
-        <button v-else-if="mayAct && job.state !== 'SUCCESSFUL'" :disabled="isBusy"
+        <button v-else-if="mayAct && job.state !== 'SUCCESSFUL' && !isOfService" :disabled="isBusy"
           @click="order('retry')">Retry</button>
       </template>
     </div>

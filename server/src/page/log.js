@@ -1,6 +1,7 @@
 // The output of a task, as it comes. Strangers write it.
 import { nextTick, onMounted, onUnmounted, ref, shallowRef } from './vendor/vue.js'
-import { ask, attempt, follow } from './api.js'
+import { ask, follow } from './api.js'
+import { attempt } from './attempt.js'
 import { clean, unfinished } from './terminal.js'
 import { isOpen, size, took, word } from './texts.js'
 

@@ -1,8 +1,11 @@
 // The form for a new service.
 import { computed, reactive, shallowRef, watch } from './vendor/vue.js'
 import { get, live } from './api.js'
-import { Options, Plan, SettingFields, asTexts, manner, pathOf } from './service-parts.js'
-import { requests } from './service-request.js'
+import { changedEntries } from './json.js'
+import { usePlan } from './plan.js'
+import {
+  Options, PlanOutcome, SecretFields, SettingFields, asTexts, manner, pathOf, secretTable,
+} from './service-parts.js'
 import { clean } from './terminal.js'
 
 const filled = object => Object.fromEntries(Object.entries(object).filter(([, value]) => value))
@@ -13,12 +16,10 @@ function limits({ min, max }) {
 }
 
 export const NewService = {
-  components: { Options, Plan, SettingFields },
+  components: { Options, PlanOutcome, SecretFields, SettingFields },
   setup() {
     const [stacks, services, file] = [shallowRef([]), shallowRef([]), shallowRef()]
-    const form = reactive({
-      name: '', stack: '', env_file: '', roles: {}, uses: {}, settings: {}, force: false, skip_absent: false,
-    })
+    const form = reactive({ name: '', stack: '', env_file: '', secrets: [], roles: {}, uses: {}, settings: {} })
     const { problem } = live(async () => {
       stacks.value = (await get('api/stacks')).filter(stack => stack.latest)
       services.value = await get('api/services')
@@ -28,23 +29,31 @@ export const NewService = {
       Object.assign(form, { roles: {}, uses: {}, settings: asTexts(stack.value.settings) })
       file.value = undefined
     })
-    const request = requests([form, file], ({ cluster, service }) => {
-      location.hash = `#/${pathOf({ cluster, name: service })}`
-    })
-    function submit() {
-      const { name, version, settings: defaults } = stack.value
-      const changed = Object.entries(form.settings).filter(([name, value]) => value !== String(defaults[name]))
-      const body = { name: form.name, stack: `${name}=${version}`, env_file: form.env_file, ...manner(form) }
-      const more = { roles: filled(form.roles), uses: Object.values(form.uses), settings: Object.fromEntries(changed) }
-      request.preview('POST', 'api/services', { ...body, ...more }, file.value)
-    }
+    const { plan, transfer, failure, isBusy, attach, preview, start } = usePlan([form, file])
+    const submit = () => preview(async () => ({
+      method: 'POST',
+      path: 'api/services',
+      body: {
+        name: form.name,
+        stack: `${stack.value.name}=${stack.value.version}`,
+        roles: filled(form.roles),
+        uses: Object.values(form.uses),
+        settings: changedEntries(asTexts(stack.value.settings), form.settings),
+        secrets: secretTable(form.secrets),
+        env_file: form.env_file,
+        package: file.value && await attach('package', file.value),
+        ...manner(form),
+      },
+    }))
+    const apply = () => start(({ cluster, service }) => { location.hash = `#/${pathOf({ cluster, name: service })}` })
     const choose = ({ target }) => { [file.value] = target.files }
-    return { ...request, stacks, services, form, stack, problem, submit, choose, limits, clean }
+    return { plan, transfer, failure, isBusy, stacks, services, form, stack, problem, submit, apply, choose,
+      limits, clean }
   },
   template: `
     <div class="title"><h1>New service</h1></div>
     <p v-if="problem" class="problem" role="alert">{{ problem }}</p>
-    <form class="run" @submit.prevent="submit">
+    <form class="run" :inert="isBusy" @submit.prevent="submit">
       <div class="fields">
         <label>Name
           <input v-model.trim="form.name" name="name" required autocapitalize="off" autocomplete="off"></label>
@@ -71,21 +80,14 @@ export const NewService = {
           <label v-if="stack.package" :key="stack.name">Package
             <input type="file" name="package" required @change="choose">
             <small>A tar archive with the software.</small></label>
-          <label>File with secrets <input v-model.trim="form.env_file" name="env_file" placeholder="none">
-            <small>Its path on each host.</small></label>
         </div>
         <h2>Settings</h2>
         <setting-fields :values="form.settings" :defaults="stack.settings" :is-open="Boolean(stack.conf)"
           ></setting-fields>
+        <secret-fields :form="form"></secret-fields>
         <options :form="form"></options>
-        <p class="line"><button :class="{ second: planned }" :disabled="isBusy">Preview</button> {{ progress }}</p>
+        <p class="line"><button :class="{ second: plan }" :disabled="isBusy">Preview</button></p>
       </template>
     </form>
-    <div class="outcome">
-      <div v-if="planned" class="panel">
-        <plan :plan="planned.plan"></plan>
-        <p><button :disabled="isBusy" @click="start">Install and start</button></p>
-      </div>
-      <p v-if="failure" class="problem" role="alert">{{ failure }}</p>
-    </div>`,
+    <plan-outcome v-bind="{ plan, transfer, failure, isBusy }" @apply="apply">Install and start</plan-outcome>`,
 }

@@ -3,6 +3,7 @@ import { computed, ref, shallowReactive } from './vendor/vue.js'
 import { get, live, now, session, sleep } from './api.js'
 import { findings, groups, ownJobs, updateTitle } from './attention.js'
 import { commandOf, itemCounts } from './batches.js'
+import { explain } from './flags.js'
 import { hasRoleSomewhere, isAdminOfAll } from './roles.js'
 import { familyOf, hostCounts } from './rollout.js'
 import { NextRun } from './schedule-parts.js'
@@ -52,7 +53,7 @@ const PARTS = {
   schedules: { load: () => get('api/schedules'), concerns: about(/^schedule\./) },
   pending: { load: () => get('api/patches/pending'), concerns: about(/^(patch\.|job\.ended)/) },
   sources: { load: () => get('api/sources'), concerns: () => false },
-  webhooks: { load: async () => isAdminOfAll() ? get('api/webhooks') : [], concerns: () => false },
+  webhooks: { load: async () => isAdminOfAll() ? get('api/webhooks') : [], concerns: about(/^webhook\./) },
 }
 
 // Returns the work that has not ended, each with `state`, `title`, `link` and `detail`.
@@ -171,7 +172,7 @@ export const Overview = {
         paused: schedules.filter(it => it.paused).length,
       }
     })
-    return { view, isLoaded, problems, dismiss, session, DAYS, ago, clean, counted, hasRoleSomewhere, moment }
+    return { view, isLoaded, problems, dismiss, session, DAYS, ago, clean, counted, explain, hasRoleSomewhere, moment }
   },
   template: `
     <div class="title">
@@ -191,7 +192,7 @@ export const Overview = {
           <span :class="['state', row.tone]">{{ row.state }}</span>
           <a class="subject" :href="row.link">{{ clean(row.title) }}</a>
           <span v-if="row.at" class="quiet when" :title="moment(row.at) + ' UTC'">{{ ago(row.at) }}</span>
-          <small v-if="row.detail">{{ clean(row.detail) }}</small>
+          <small v-if="row.detail">{{ explain(row.detail) }}</small>
           <small v-if="row.more">{{ row.more }}</small>
         </first-rows>
         <p v-else-if="problems.size || session.isSilent" class="quiet">Unknown.</p>

@@ -1,5 +1,6 @@
 // Changes of packages, and what hosts report beside their state.
 import { computed, ref } from './vendor/vue.js'
+import { explain } from './flags.js'
 import { Names } from './preview.js'
 import { clean } from './terminal.js'
 import { inOrder } from './texts.js'
@@ -61,14 +62,14 @@ export const Notes = {
       }
       return [...found]
     })
-    return { groups, clean }
+    return { groups, explain }
   },
   template: `
     <section v-if="groups.length" class="notes">
       <h2>Notes</h2>
       <ul>
         <li v-for="[line, hosts] in groups" :key="line">
-          <b><names :hosts="hosts"></names></b> <span class="warning">{{ clean(line) }}</span></li>
+          <b><names :hosts="hosts"></names></b> <span class="warning">{{ explain(line) }}</span></li>
       </ul>
     </section>`,
 }

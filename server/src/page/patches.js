@@ -1,6 +1,7 @@
 // The updates that hosts have pending, and the list of patches.
 import { computed, ref, shallowRef } from './vendor/vue.js'
-import { attempt, get, live, newKey, send } from './api.js'
+import { get, live, send } from './api.js'
+import { attempt } from './attempt.js'
 import { Notes, Packages } from './packages.js'
 import { operator } from './roles.js'
 import { ago, counted, isOpen } from './texts.js'
@@ -17,7 +18,7 @@ export const Patches = {
   components: { Notes, Packages, UpdateList },
   props: { query: Object },
   setup({ query }) {
-    const [pending, job, on] = [shallowRef(), shallowRef(), ref('all')]
+    const [pending, job, on] = [shallowRef(), shallowRef(), ref('')]
     const { problem, refresh } = live(async () => {
       // Read after the job, the list is at least as far as that.
       const search = job.value && isOpen(job.value) ? await get(`api/jobs/${job.value.id}`) : job.value
@@ -26,7 +27,7 @@ export const Patches = {
     }, event => /^(patch|update|host)\./.test(event.what) || event.job === job.value?.id)
     const { failure, isBusy, act } = attempt()
     const search = () => act(async () => {
-      job.value = await send('POST', 'api/patches/pending', { on: on.value }, { 'Idempotency-Key': newKey() })
+      job.value = await send('POST', 'api/patches/pending', { on: on.value || 'all' })
       refresh()
     })
     const hosts = computed(() => {
@@ -56,7 +57,7 @@ export const Patches = {
       <section>
         <h2>Pending updates</h2>
         <form v-if="operates()" class="line" @submit.prevent="search">
-          <input v-model.trim="on" name="on" aria-label="Hosts" autocapitalize="off" required>
+          <input v-model.trim="on" name="on" aria-label="Hosts" placeholder="all hosts" autocapitalize="off">
           <button class="second" :disabled="isSearching">
             {{ isSearching ? 'Searching…' : 'Search for updates' }}
           </button>

@@ -1,10 +1,11 @@
 // The fields of an update: which kind has which, and how their texts become a request.
-import { deed } from './texts.js'
+import { splitList } from './texts.js'
+import { joinWords, splitWords } from './words.js'
 
 const artifact = (label, hint, isRequired) => ({ name: 'artifact', isFile: true, label, hint, isRequired })
 const module = hint => ({ name: 'module', label: 'Kernel module', hint })
 
-const names = { parse: text => text.split(/[\s,]+/).filter(Boolean), format: list => list.join(', ') }
+const names = { parse: splitList, format: list => list.join(', ') }
 
 const APT_SWITCHES = {
   repack: 'Rebuild installed Debian packages that no repository has, for the rollback',
@@ -35,8 +36,8 @@ export const KINDS = {
         hint: 'With a folder: what lasts across versions, such as var, uploads.' },
     ],
     switches: {
-      keep_top: 'With a folder: keep a top folder of the archive',
-      keep_owners: 'With a folder: keep the owners that the archive names',
+      keep_top: 'Keep a top folder of the archive (with a folder)',
+      keep_owners: 'Keep the owners that the archive names (with a folder)',
       outside_links: 'Accept links that lead out of the archive',
     },
   },
@@ -48,7 +49,7 @@ export const KINDS = {
     fields: [
       { name: 'image', label: 'Image', isRequired: true, hint: 'Such as nginx:1.27.' },
       artifact('Saved image', 'From docker save. Without one the hosts pull the image.'),
-      { name: 'arguments', label: 'Options of docker run', parse: words, format: command => deed({ exec: { command } }),
+      { name: 'arguments', label: 'Options of docker run', parse: splitWords, format: joinWords,
         hint: 'Such as -p 80:8080 -e "A=b c". A command may follow after --.' },
     ],
     switches: { prune: 'Remove old images that no rollback needs' },
@@ -130,7 +131,7 @@ export const switches = kind => ({
   },
   skip_absent: 'Skip hosts that are not connected',
   ignore_services: 'Ignore services: a quorum may be lost',
-  force: 'Install over an inconsistent component',
+  force: 'Force: install over an inconsistent component',
   no_rollback: 'Never roll back: a failure leaves each host as it is',
 })
 
@@ -138,7 +139,7 @@ export const switches = kind => ({
 export function earlier(update, isNext) {
   const values = { ...update, ...update.patch, force: false, ignore_services: false }
   values.reboot_always = values.reboot === 'always'
-  values.on = update.hosts.map(({ host }) => host).join(',')
+  values.on ??= update.hosts.map(({ host }) => host).join(',')
   values.canary = update.hosts.filter(({ canary }) => canary).length
   const form = { kind: update.kind }
   for (const { name, isFile, format = String } of Object.values(sections(update.kind)).flat()) {
@@ -147,21 +148,6 @@ export function earlier(update, isNext) {
   for (const name in switches(update.kind)) form[name] = !!values[name]
   if (isNext) return { form: { ...form, version: '', inherit: true }, stored: {} }
   return { form, stored: update.artifact ? { artifact: [update.artifact] } : {} }
-}
-
-// Splits a line at spaces. Quotes and backslashes work as in a shell, but nothing is expanded.
-function words(line) {
-  const PIECE = /\s+|'([^']*)'|"((?:\\.|[^"\\])*)"|\\(\S)|\\ (?!\s*-)|([^\s'"\\]+)/y
-  const found = []
-  for (let isNew = true; PIECE.lastIndex < line.length;) {
-    const [piece, single, double, escaped, plain] = PIECE.exec(line) ?? []
-    if (!piece) throw new Error('A quote is not closed, or a backslash ends a line: write all on one line.')
-    const isSpace = /^\s/.test(piece)
-    const text = single ?? double?.replace(/\\(["\\$`])/g, '$1') ?? escaped ?? plain ?? ' '
-    if (!isSpace) found.push((isNew ? '' : found.pop()) + text)
-    isNew = isSpace
-  }
-  return found
 }
 
 // Returns the body of a request, without its files. An error has the `field` that is wrong.
@@ -204,7 +190,7 @@ export const Settings = {
       Shared: update.shared?.join(', '),
       Owners: update.keep_owners && 'as in the archive',
       Image: update.image,
-      Options: update.arguments && deed({ exec: { command: update.arguments } }),
+      Options: update.arguments && joinWords(update.arguments),
       Module: update.module,
       Services: update.services.join(', '),
       Check: update.check,

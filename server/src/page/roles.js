@@ -5,6 +5,9 @@ import { get, live } from './api.js'
 // The roles, each of which includes those before it.
 const ROLES = ['viewer', 'operator', 'admin']
 
+// Returns whether a role includes another. No role, which is undefined or null, includes none.
+export const includes = (role, other) => ROLES.indexOf(role) >= ROLES.indexOf(other)
+
 // The response of `GET /api/whoami`. No view is shown until it is known.
 export const identity = shallowRef()
 
@@ -19,7 +22,7 @@ export function followIdentity() {
 // Returns the clusters in which the account has at least this role. `*` stands for all clusters.
 export function clustersWith(role) {
   const roles = Object.entries(identity.value?.roles ?? {})
-  return roles.filter(([, own]) => ROLES.indexOf(own) >= ROLES.indexOf(role)).map(([cluster]) => cluster)
+  return roles.filter(([, own]) => includes(own, role)).map(([cluster]) => cluster)
 }
 
 export const hasRole = (role, cluster) => clustersWith(role).some(own => own === '*' || own === cluster)

@@ -1,6 +1,7 @@
 // A command for some hosts.
 import { computed, reactive, ref, watch } from './vendor/vue.js'
-import { attempt, get, live, newKey, send } from './api.js'
+import { get, live, send } from './api.js'
+import { attempt } from './attempt.js'
 import { hasRole } from './roles.js'
 import { byName, presence } from './texts.js'
 
@@ -37,16 +38,15 @@ export const RunForm = {
     const away = computed(() => chosen.value.filter(host => !host.connected).map(host => host.name))
     const count = computed(() => props.host ? 1 : asked.value === on.value.trim() ? chosen.value.length : 0)
 
-    // The same key means the same job, also if the first answer was lost.
-    let key = newKey()
-    watch([on, line, plan], () => { key = newKey() })
     const { failure, isBusy, act } = attempt()
     const start = () => act(async () => {
+      // Ctrl + Enter also submits a form whose button is disabled.
+      if (!count.value) return
       const { parallel, onFailure, ...rest } = plan
       const stage = { on: on.value, parallel: parallel || 0, ...rest, exec: { command: ['sh', '-c', line.value] } }
       const name = line.value.trim().split('\n')[0].slice(0, 60)
       const spec = { name, keep_going: onFailure === 'keep-going', stage: [stage] }
-      const job = await send('POST', 'api/jobs', spec, { 'Idempotency-Key': key })
+      const job = await send('POST', 'api/jobs', spec)
       location.hash = `#/jobs/${job.id}`
     })
     return { plan, on, line, chosen, wrong, failure, isBusy, choices, away, count, start, presence }

@@ -1,13 +1,13 @@
 // Who is behind a schedule: its owner, whose roles each run uses, and its grantees, who may run it without any role.
 import { computed, ref, shallowRef } from './vendor/vue.js'
-import { ask, attempt, get, live, session } from './api.js'
+import { ask, get, live, session } from './api.js'
+import { attempt } from './attempt.js'
 import { isAdminOfAll } from './roles.js'
 import { schedulePath } from './schedule-parts.js'
 
 export const ScheduleAccess = {
   props: { schedule: Object },
-  emits: ['changed'],
-  setup(props, { emit }) {
+  setup(props) {
     const path = schedulePath(props.schedule.name)
     const newGrantee = ref('')
     const newOwner = ref('')
@@ -28,13 +28,11 @@ export const ScheduleAccess = {
     const setGrantee = (method, account) => act(async () => {
       await ask(method, `${path}/grants/${encodeURIComponent(account)}`)
       newGrantee.value = ''
-      emit('changed')
     })
     const setOwner = owner => act(async () => {
       if (!confirm(`Make ${owner} the owner? Runs then choose their hosts with the roles of ${owner}.`)) return
       await ask('PATCH', path, { owner })
       newOwner.value = ''
-      emit('changed')
     })
 
     return { accounts, newGrantee, newOwner, mayTakeOver, failure, isBusy, setGrantee, setOwner, isAdminOfAll, session }

@@ -3,12 +3,13 @@
 // A job may have much that the form does not show. So each stage and parameter keeps its saved JSON, and only the
 // edited fields are written over it. A value that the server does not show is *withheld*: the JSON has a marker in
 // its place, which keeps the saved value when it is sent back, also in a stage that has moved.
+import { isSame } from './json.js'
 import { joinWords, splitWords } from './words.js'
 
 /**
  * @typedef {Record<string, any>} Json
- * @typedef {{ key: number, name: string, source: string, value: string, isWithheld: boolean }} VariableDraft
- *   `source` is the key of `exec` that holds the variable.
+ * @typedef {{ key: symbol, name: string, source: string, value: string, isWithheld: boolean }} VariableDraft
+ *   `source` is the key of `exec` that holds the variable. `key` tells rows apart while they are added and moved.
  * @typedef {ReturnType<typeof stageDraft>} StageDraft
  * @typedef {ReturnType<typeof parameterDraft>} ParameterDraft
  * @typedef {ReturnType<typeof scheduleDraft>} ScheduleDraft
@@ -17,17 +18,8 @@ import { joinWords, splitWords } from './words.js'
 const VARIABLE_SOURCES = ['env', 'secret_env', 'secrets']
 const CODE_KEYS = ['command', 'shell', 'script', 'script_name', 'args']
 
-/** Tells the rows of the form apart while they are added, moved and removed. */
-let lastKey = 0
-
 const isWithheld = value => value?.withheld === true
 const copyOf = json => JSON.parse(JSON.stringify(json))
-
-/** Returns JSON as a text that does not depend on the order of keys. */
-const canonical = json => JSON.stringify(json, (_, value) =>
-  value?.constructor === Object ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => a < b ? -1 : 1)) : value)
-
-const isSame = (one, other) => canonical(one) === canonical(other)
 
 /**
  * Sets a key, or removes it if the value is empty, so that the server's default applies.
@@ -49,7 +41,7 @@ function requireUniqueNames(rows, noun) {
 
 /** @returns {VariableDraft} */
 export function variableDraft(source = 'env', name = '', value = '') {
-  return { key: ++lastKey, name, source, value: isWithheld(value) ? '' : value, isWithheld: isWithheld(value) }
+  return { key: Symbol(), name, source, value: isWithheld(value) ? '' : value, isWithheld: isWithheld(value) }
 }
 
 /**
@@ -69,7 +61,7 @@ function codeOf({ command = [], shell, script, args }) {
 export function stageDraft(saved = { exec: {} }) {
   const exec = saved.exec ?? {}
   return {
-    key: ++lastKey,
+    key: Symbol(),
     saved,
     name: saved.name ?? '',
     on: [saved.on ?? []].flat().join(','),
@@ -101,7 +93,7 @@ function writeCode(exec, { kind, code, args }) {
   const scriptName = exec.script_name
   for (const key of CODE_KEYS) delete exec[key]
 
-  exec[kind] = kind === 'command' ? splitWords(code) : code
+  exec[kind] = kind === 'command' ? splitWords(code, 'choose "Shell line", or put it in quotes') : code
   if (kind === 'script') {
     setOrRemove(exec, 'args', splitWords(args))
     setOrRemove(exec, 'script_name', scriptName ?? '')
@@ -114,7 +106,7 @@ function writeVariables(exec, variables) {
   for (const source of VARIABLE_SOURCES) {
     const pairs = variables
       .filter(variable => variable.source === source)
-      .map(({ name, value, isWithheld }) => [name, isWithheld ? exec[source][name] : value])
+      .map(({ name, value, isWithheld }) => [name, isWithheld && !value ? exec[source][name] : value])
     const values = Object.fromEntries(pairs)
     if (!isSame(values, exec[source] ?? {})) setOrRemove(exec, source, values)
   }
@@ -155,7 +147,7 @@ const asTable = declaration =>
 export function parameterDraft(name = '', saved = {}, savedValue = undefined) {
   const table = asTable(saved)
   return {
-    key: ++lastKey,
+    key: Symbol(),
     saved,
     name,
     description: table.description ?? '',
@@ -194,16 +186,15 @@ function parameterJson(parameter) {
   return json
 }
 
-/** @param {Json} saved The export of a schedule. The default is that of a new one. */
-export function scheduleDraft(saved = { job: {} }) {
+/** @param {Json} saved The export of a schedule. */
+export function scheduleDraft(saved) {
   // A job with parameters may be saved in its short form, which has a command in place of stages.
   const hasStages = Boolean(saved.job && !saved.job.command)
   const job = hasStages ? saved.job : {}
   const values = new Map(Object.entries(saved.values ?? {}))
   return {
-    saved,
     name: saved.name ?? '',
-    isTimed: Boolean(saved.cron),
+    timed: Boolean(saved.cron),
     cron: saved.cron ?? '',
     zone: saved.zone ?? Intl.DateTimeFormat().resolvedOptions().timeZone,
     catchUp: saved.catch_up ?? '',
@@ -218,8 +209,8 @@ export function scheduleDraft(saved = { job: {} }) {
   }
 }
 
-/** @param {ScheduleDraft} draft */
-function jobJson({ saved, keepGoing, parameters, stages }) {
+/** @type {(draft: ScheduleDraft, saved: Json) => Json} */
+function jobJson({ keepGoing, parameters, stages }, saved) {
   const job = copyOf(saved.job)
   if (keepGoing !== (job.keep_going === true)) setOrRemove(job, 'keep_going', keepGoing)
 
@@ -242,9 +233,9 @@ function jobJson({ saved, keepGoing, parameters, stages }) {
 /**
  * Returns the saved values of parameters that have changed, with null for those that are removed. The server itself
  * drops the value of a parameter that is gone.
- * @param {ScheduleDraft} draft
+ * @type {(draft: ScheduleDraft, saved: Json) => Json}
  */
-function changedValues({ saved, parameters }) {
+function changedValues({ parameters }, saved) {
   const before = new Map(Object.entries(saved.values ?? {}))
   const changes = new Map(parameters.filter(({ name }) => before.has(name)).map(({ name }) => [name, null]))
 
@@ -261,45 +252,26 @@ function changedValues({ saved, parameters }) {
   return Object.fromEntries(changes)
 }
 
-/** @param {ScheduleDraft} draft */
-export function timesOf({ isTimed, cron, zone, catchUp }) {
-  return isTimed ? { cron, zone, catch_up: catchUp || null } : { cron: null, catch_up: null }
-}
-
 /**
- * Returns the body of the request that adds a schedule. Throws an error for a draft that cannot be written.
- * @param {ScheduleDraft} draft
- */
-export function newScheduleBody(draft) {
-  const times = Object.entries(timesOf(draft)).filter(([, value]) => value !== null)
-  const body = { name: draft.name, ...Object.fromEntries(times), job: jobJson(draft) }
-  setOrRemove(body, 'values', changedValues(draft))
-  return body
-}
-
-/**
- * Returns the body of the request that edits a schedule, which has only what differs from the saved one. Throws an
+ * Returns the part of a request that changes the work. It is empty if the work stays, and with it the owner. Throws an
  * error for a draft that cannot be written.
- * @param {ScheduleDraft} draft
- * @returns {Json}
+ * @type {(draft: ScheduleDraft, saved: Json) => Json}
  */
-export function changesBody(draft) {
-  const { saved } = draft
-  const changedTimes = Object.entries(timesOf(draft)).filter(([key, value]) => value !== (saved[key] ?? null))
-  const body = Object.fromEntries(changedTimes)
+export function changedWork(draft, saved) {
+  if (!draft.hasStages) return draft.on === scheduleDraft(saved).on ? {} : { on: draft.on }
 
-  if (draft.hasStages) {
-    const job = jobJson(draft)
-    if (!isSame(job, saved.job)) body.job = job
-    setOrRemove(body, 'values', changedValues(draft))
-  } else if (draft.on !== scheduleDraft(saved).on) {
-    body.on = draft.on
-  }
+  const job = jobJson(draft, saved)
+  const body = isSame(job, saved.job) ? {} : { job }
+  setOrRemove(body, 'values', changedValues(draft, saved))
   return body
 }
 
 /**
- * Returns whether the request would make its sender the owner.
- * @param {Json} body
+ * Returns the times for a request. They belong together, so all are sent if one has changed.
+ * @type {(draft: ScheduleDraft, saved: Json) => Json}
  */
-export const changesWork = body => ['job', 'on', 'values'].some(key => key in body)
+export function changedTimes(draft, saved) {
+  const timesOf = ({ timed, cron, zone, catchUp }) =>
+    timed ? { cron, zone, catch_up: catchUp || null } : { cron: null, catch_up: null }
+  return isSame(timesOf(draft), timesOf(scheduleDraft(saved))) ? {} : timesOf(draft)
+}

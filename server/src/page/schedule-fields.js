@@ -1,9 +1,10 @@
 // The fields of one parameter and of one stage, in the form of a saved job. They edit their part of the draft in place.
-import { computed, ref, watch } from './vendor/vue.js'
+import { ref, watch } from './vendor/vue.js'
 import { get, live } from './api.js'
 import { some } from './attention.js'
 import { hasRole } from './roles.js'
 import { keptKeys, variableDraft } from './schedule-draft.js'
+import { SecretChoice } from './secrets.js'
 import { counted } from './texts.js'
 
 /** The ways to give a stage's code. */
@@ -48,7 +49,7 @@ export const HostsField = {
     }
 
     const { refresh } = live(async () => { matches.value = await describe(props.modelValue) }, () => false)
-    watch(() => props.modelValue, () => refresh(undefined))
+    watch(() => props.modelValue, () => refresh())
     return { matches }
   },
   template: `
@@ -86,7 +87,8 @@ export const ParameterFields = {
         <label>Default
           <input v-model="parameter.default" :name="field('default')" :type="parameter.secret ? 'password' : 'text'"
             :placeholder="parameter.isRequired ? 'none' : parameter.isDefaultWithheld ? 'saved, not shown' : 'empty'"
-            autocomplete="new-password" @input="parameter.isRequired = !$event.target.value"></label>
+            autocomplete="new-password"
+            @input="parameter.isRequired = !$event.target.value && !parameter.isDefaultWithheld"></label>
       </div>
       <div class="switches">
         <label class="switch">
@@ -107,14 +109,10 @@ export const ParameterFields = {
 }
 
 const VariableFields = {
-  props: { variable: Object, prefix: String, secrets: Array },
+  components: { SecretChoice },
+  props: { variable: Object, prefix: String },
   emits: ['remove'],
-  setup(props) {
-    // A secret that was removed must stay visible, or the field would seem to be empty.
-    const secretNames = computed(() =>
-      new Set([...props.secrets.map(secret => secret.name), props.variable.value].filter(Boolean)))
-    return { secretNames, VARIABLE_SOURCES }
-  },
+  setup: () => ({ VARIABLE_SOURCES }),
   template: `
     <div class="variable" role="group" :aria-label="'Variable ' + variable.name">
       <input v-model.trim="variable.name" :name="prefix + '-name'" aria-label="Name of the variable" placeholder="NAME"
@@ -123,14 +121,10 @@ const VariableFields = {
         :disabled="variable.isWithheld" @change="variable.value = ''">
         <option v-for="(text, source) in VARIABLE_SOURCES" :value="source">{{ text }}</option>
       </select>
-      <span v-if="variable.isWithheld" class="quiet">Saved, not shown.
-        <button type="button" class="link" @click="variable.isWithheld = false">Replace</button></span>
-      <select v-else-if="variable.source === 'secrets'" v-model="variable.value" :name="prefix + '-value'"
-        aria-label="Secret" required>
-        <option value="" disabled>{{ secretNames.size ? 'Choose a secret' : 'There is no secret yet' }}</option>
-        <option v-for="name in secretNames" :value="name">{{ name }}</option>
-      </select>
-      <input v-else v-model="variable.value" :name="prefix + '-value'" aria-label="Value" placeholder="value"
+      <secret-choice v-if="variable.source === 'secrets'" v-model="variable.value" :name="prefix + '-value'">
+      </secret-choice>
+      <input v-else v-model="variable.value" :name="prefix + '-value'" aria-label="Value"
+        :placeholder="variable.isWithheld ? 'saved, not shown' : 'value'"
         :type="variable.source === 'env' || variable.value.startsWith('{{') ? 'text' : 'password'"
         autocomplete="new-password">
       <button type="button" class="link" :aria-label="'Remove variable ' + variable.name" @click="$emit('remove')">
@@ -150,7 +144,7 @@ function otherAction({ file, get: fetch, reboot }) {
 
 export const StageFields = {
   components: { HostsField, VariableFields },
-  props: { stage: Object, number: Number, count: Number, secrets: Array },
+  props: { stage: Object, number: Number, count: Number },
   emits: ['move', 'remove'],
   setup: props => ({
     field: name => `stage-${props.number}-${name}`,
@@ -187,8 +181,7 @@ export const StageFields = {
         <label v-if="stage.kind === 'script'">Arguments
           <input v-model="stage.args" :name="field('args')" placeholder="none"></label>
         <variable-fields v-for="(variable, index) in stage.variables" :key="variable.key" :variable="variable"
-          :prefix="field('variable-' + (index + 1))" :secrets="secrets" @remove="stage.variables.splice(index, 1)">
-        </variable-fields>
+          :prefix="field('variable-' + (index + 1))" @remove="stage.variables.splice(index, 1)"></variable-fields>
         <p class="line">
           <button type="button" class="link" @click="addVariable('env')">Add a variable</button>
           <button type="button" class="link" @click="addVariable('secrets')">Add a secret</button>

@@ -1,12 +1,14 @@
 // The form that saves a new job, or edits a schedule. `schedule-draft.js` turns its fields into requests.
-import { computed, onUnmounted, ref, shallowRef, watch } from './vendor/vue.js'
-import { attempt, get, live, send, session, warnings } from './api.js'
-import {
-  changesBody, changesWork, newScheduleBody, parameterDraft, scheduleDraft, stageDraft,
-} from './schedule-draft.js'
+import { computed, onUnmounted, ref, watch } from './vendor/vue.js'
+import { get, send, session, warnings } from './api.js'
+import { attempt } from './attempt.js'
+import { DraftConflicts, useDraft } from './draft.js'
+import { explain } from './flags.js'
+import { changedTimes, changedWork, parameterDraft, scheduleDraft, stageDraft } from './schedule-draft.js'
 import { HostsField, ParameterFields, StageFields } from './schedule-fields.js'
 import { schedulePath } from './schedule-parts.js'
 import { TimesFields } from './schedule-times.js'
+import { moment } from './texts.js'
 
 /**
  * Drafts that were left without saving, by account and schedule. A visit to the page of secrets must not cost the
@@ -14,125 +16,122 @@ import { TimesFields } from './schedule-times.js'
  */
 const leftDrafts = new Map()
 
+/** Returns the export of a schedule, with its `details`. */
+async function readSchedule(name) {
+  if (!name) return { job: {} }
+  const [details, work] = await Promise.all([get(schedulePath(name)), get(`${schedulePath(name)}/export`)])
+  return { ...work, details }
+}
+
+/** The time also reveals a change of a value that the server does not show. */
+const toForm = saved => ({ ...scheduleDraft(saved), savedAt: saved.details && `${moment(saved.details.saved_at)} UTC` })
+
 export const ScheduleForm = {
-  components: { HostsField, ParameterFields, StageFields, TimesFields },
+  components: { DraftConflicts, HostsField, ParameterFields, StageFields, TimesFields },
   props: { name: String },
   setup({ name }) {
-    const path = name && schedulePath(name)
+    const draft = useDraft(() => readSchedule(name), toForm, event => event.what.startsWith('schedule.'))
+    const form = computed(() => draft.form)
+    const schedule = computed(() => draft.saved.details)
+
     const draftKey = `${session.token} ${name ?? ''}`
-    const backLink = name ? `#/schedules/${name}` : '#/schedules'
-    const draft = ref(leftDrafts.get(draftKey) ?? (name ? undefined : scheduleDraft()))
-    const isResumed = leftDrafts.has(draftKey)
-    const schedule = shallowRef()
-    const secrets = shallowRef([])
+    const resumption = ref('')
+    watch(form, () => {
+      const left = leftDrafts.get(draftKey)
+      if (!leftDrafts.delete(draftKey)) return
 
-    const { problem } = live(async () => {
-      if (name) {
-        schedule.value = await get(path)
-        draft.value ??= scheduleDraft(await get(`${path}/export`))
-      }
-      secrets.value = await get('api/secrets')
-    }, event => event.what.startsWith('secret.'))
-
-    /** What saving would send. It is undefined while the draft has a mistake. */
-    const changes = computed(() => {
-      try {
-        return changesBody(draft.value)
-      } catch {
-        return undefined
+      // What was saved since may even be another schedule of the same name.
+      if (left.savedAt === schedule.value?.saved_at) {
+        draft.form = left.form
+        resumption.value = 'This is what you left here without saving. Cancel discards it.'
+      } else {
+        resumption.value = `What you left here without saving is discarded, because ${name} was saved since.`
       }
     })
-    const isUntouched = computed(() => name
-      ? changes.value && !Object.keys(changes.value).length
-      : !draft.value.name && !draft.value.stages.some(stage => stage.code))
-    const takesOver = computed(() =>
-      schedule.value && schedule.value.owner !== session.name && changes.value && changesWork(changes.value))
-
-    let isFinished = false
-    function finish(link) {
-      isFinished = true
-      location.hash = link
-    }
     onUnmounted(() => {
-      if (isFinished || !draft.value || isUntouched.value) leftDrafts.delete(draftKey)
-      else leftDrafts.set(draftKey, draft.value)
+      if (draft.isEdited) leftDrafts.set(draftKey, { form: draft.form, savedAt: schedule.value?.saved_at })
     })
-
-    async function saveChanges() {
-      const body = changesBody(draft.value)
-      if (!Object.keys(body).length) return schedule.value
-
-      // The request has the whole job, so it would undo what a colleague has saved since the form was opened.
-      if (changesWork(body)) {
-        const workOf = ({ job, patch, sync, values }) => JSON.stringify([job, patch, sync, values])
-        if (workOf(await get(`${path}/export`)) !== workOf(draft.value.saved)) {
-          throw new Error(`Somebody has changed ${name} since you opened this form. Cancel, and edit it again.`)
-        }
-      }
-      return send('PATCH', path, body)
+    function finish(scheduleName) {
+      draft.discardChanges()
+      location.hash = `#/schedules/${scheduleName ?? ''}`
     }
 
-    const { failure, isBusy, act } = attempt()
-    watch(draft, () => { failure.value = '' }, { deep: true })
+    const takesOver = computed(() => {
+      try {
+        return name && schedule.value.owner !== session.name && Object.keys(changedWork(draft.form, draft.saved)).length
+      } catch {
+        // Saving explains the mistake.
+        return false
+      }
+    })
+
+    const { error, failure, isBusy, act } = attempt()
+    watch(form, () => { error.value = undefined }, { deep: true })
     const save = () => act(async () => {
-      const saved = name ? await saveChanges() : await send('POST', 'api/schedules', newScheduleBody(draft.value))
+      await draft.refuseConflicts()
+      const body = { ...changedTimes(draft.form, draft.saved), ...changedWork(draft.form, draft.saved) }
+      if (!Object.keys(body).length) return finish(name)
+
+      const saved = name
+        ? await send('PATCH', schedulePath(name), body)
+        : await send('POST', 'api/schedules', { name: draft.form.name, ...body })
       // The schedule's own page shows an obstacle.
-      if (saved.warning && saved.warning !== saved.obstacle) warnings.add(saved.warning)
-      finish(`#/schedules/${saved.name}`)
+      if (saved.warning && saved.warning !== saved.obstacle) warnings.add(explain(saved.warning))
+      finish(saved.name)
     })
 
     function moveStage(index, step) {
-      const { stages } = draft.value
+      const { stages } = draft.form
       stages.splice(index + step, 0, ...stages.splice(index, 1))
     }
-    const addStage = () => draft.value.stages.push({ ...stageDraft(), on: draft.value.stages.at(-1).on })
-    const addParameter = () => draft.value.parameters.push(parameterDraft())
+    const addStage = () => draft.form.stages.push({ ...stageDraft(), on: draft.form.stages.at(-1).on })
+    const addParameter = () => draft.form.parameters.push(parameterDraft())
 
     return {
-      draft, schedule, secrets, isResumed, takesOver, problem, failure, isBusy,
-      save, moveStage, addStage, addParameter, cancel: () => finish(backLink),
+      draft, form, schedule, resumption, takesOver, failure, isBusy, save, finish, moveStage, addStage, addParameter,
     }
   },
   template: `
     <div class="title"><h1>{{ name ? 'Edit ' + name : 'New saved job' }}</h1></div>
-    <p v-if="problem" class="problem" role="alert">{{ problem }}</p>
-    <form v-if="draft" class="run editor" autocomplete="off" autocapitalize="off" spellcheck="false"
+    <p v-if="!form && draft.problem" class="problem" role="alert">{{ draft.problem }}</p>
+    <form v-if="form" class="run editor" autocomplete="off" autocapitalize="off" spellcheck="false"
       @submit.prevent="save">
-      <p v-if="isResumed" class="notice">This is what you left here without saving. Cancel discards it.</p>
+      <p v-if="resumption" class="notice">{{ resumption }}</p>
       <label v-if="!name">Name
-        <input v-model.trim="draft.name" name="name" placeholder="restart-service" required></label>
+        <input v-model.trim="form.name" name="name" placeholder="restart-service" required></label>
 
-      <template v-if="draft.hasStages">
+      <template v-if="form.hasStages">
         <h2>Parameters</h2>
         <p v-pre class="quiet">
           Whoever runs the job fills these in. Write <code>{{name}}</code> where a stage needs the value.</p>
-        <parameter-fields v-for="(parameter, index) in draft.parameters" :key="parameter.key" :parameter="parameter"
-          :number="index + 1" :is-timed="draft.isTimed" @remove="draft.parameters.splice(index, 1)"></parameter-fields>
+        <parameter-fields v-for="(parameter, index) in form.parameters" :key="parameter.key" :parameter="parameter"
+          :number="index + 1" :is-timed="form.timed" @remove="form.parameters.splice(index, 1)"></parameter-fields>
         <p><button type="button" class="second" @click="addParameter">Add a parameter</button></p>
 
         <h2>Stages</h2>
-        <stage-fields v-for="(stage, index) in draft.stages" :key="stage.key" :stage="stage" :number="index + 1"
-          :count="draft.stages.length" :secrets="secrets" @move="moveStage(index, $event)"
-          @remove="draft.stages.splice(index, 1)"></stage-fields>
+        <stage-fields v-for="(stage, index) in form.stages" :key="stage.key" :stage="stage" :number="index + 1"
+          :count="form.stages.length" @move="moveStage(index, $event)"
+          @remove="form.stages.splice(index, 1)"></stage-fields>
         <p><button type="button" class="second" @click="addStage">Add a stage</button></p>
-        <label class="switch"><input v-model="draft.keepGoing" name="keep-going" type="checkbox">
+        <label class="switch"><input v-model="form.keepGoing" name="keep-going" type="checkbox">
           <span>Keep going: a host that fails skips its later stages, and the others continue</span></label>
       </template>
       <template v-else>
-        <hosts-field v-model="draft.on" name="on"></hosts-field>
+        <hosts-field v-model="form.on" name="on"></hosts-field>
         <p class="quiet">The rest of the saved work stays as it is.</p>
       </template>
 
       <h2>Times</h2>
-      <times-fields :draft="draft" :schedule="schedule"></times-fields>
+      <times-fields :draft="form" :schedule="schedule"></times-fields>
 
       <p v-if="takesOver" class="notice" role="status">
         You have changed the work, so saving makes you the owner in place of {{ schedule.owner }}.
         Runs then choose their hosts with your roles.</p>
+      <draft-conflicts :draft="draft"></draft-conflicts>
       <p v-if="failure" class="problem" role="alert">{{ failure }}</p>
       <p class="line save">
         <button :disabled="isBusy">Save</button>
-        <button type="button" class="second" @click="cancel">Cancel</button>
+        <button type="button" class="second" @click="finish(name)">Cancel</button>
       </p>
     </form>`,
 }

@@ -1,6 +1,7 @@
 // The form that runs a schedule now, with a field for each parameter that the caller may set.
-import { computed, reactive, ref, watch } from './vendor/vue.js'
-import { attempt, newKey, send } from './api.js'
+import { computed, reactive } from './vendor/vue.js'
+import { send } from './api.js'
+import { attempt } from './attempt.js'
 import { runLink, schedulePath } from './schedule-parts.js'
 import { clean } from './terminal.js'
 
@@ -11,13 +12,10 @@ import { clean } from './terminal.js'
 
 export const ScheduleRunForm = {
   props: { schedule: Object, mayOpenRuns: Boolean },
-  emits: ['started'],
-  setup(props, { emit }) {
+  setup(props) {
     const parameters = computed(() => props.schedule.parameters.filter(parameter => !parameter.fixed))
     /** The values of the fields that were touched. The server has those of the others, and shows no secret one. */
     const entered = reactive(new Map())
-    const wrongField = ref()
-    const outcome = ref('')
 
     /** @param {Parameter} parameter */
     const shownValue = parameter => entered.get(parameter.name) ?? parameter.default ?? ''
@@ -29,32 +27,20 @@ export const ScheduleRunForm = {
       else entered.set(parameter.name, text)
     }
 
-    // A click after a lost response means the same run, unless a value has changed.
-    let key = newKey()
-    watch(entered, () => { key = newKey() })
-
-    const { failure, isBusy, act } = attempt()
+    const { error, failure, outcome, isBusy, act } = attempt()
+    const wrongField = computed(() => error.value?.field)
     const run = () => act(async () => {
       const { name, owner } = props.schedule
-      outcome.value = ''
-      wrongField.value = undefined
       // Filling in a form is deliberate enough, but a lone button may be hit by mistake.
       if (!parameters.value.length && !confirm(`Run ${name} now, as ${owner}?`)) return
 
       const values = [...entered].filter(([given]) => parameters.value.some(parameter => parameter.name === given))
       const body = values.length ? { values: Object.fromEntries(values) } : undefined
-      const started = await send('POST', `${schedulePath(name)}/run`, body, { 'Idempotency-Key': key }).catch(error => {
-        wrongField.value = error.field
-        throw error
-      })
-      key = newKey()
+      const started = await send('POST', `${schedulePath(name)}/run`, body)
 
-      if (started.job && props.mayOpenRuns) {
-        location.hash = runLink(started, started.job)
-        return
-      }
-      outcome.value = started.job ? 'The run has started.' : 'No host is lagging.'
-      emit('started')
+      if (!started.job) return 'No host is lagging.'
+      if (!props.mayOpenRuns) return 'The run has started.'
+      location.hash = runLink(started, started.job)
     })
 
     // The explanation names the parameter, and its place in the request means nothing to the reader.

@@ -1,6 +1,6 @@
 // The times in the form of a schedule, with a preview. The server computes it, so it has the rules of the real runs.
 import { shallowRef, watch } from './vendor/vue.js'
-import { live, newKey, send } from './api.js'
+import { live, send } from './api.js'
 import { schedulePath } from './schedule-parts.js'
 
 const PREVIEWED_RUNS = 5
@@ -26,7 +26,7 @@ async function nextRuns(times, schedule) {
   // A full server refuses even the dry run of a new schedule, while a paused one has no next runs.
   const { next } = schedule && !schedule.paused
     ? await send('PATCH', `${schedulePath(schedule.name)}?dry_run=true`, times)
-    : await send('POST', 'api/schedules?dry_run=true', { name: `preview-${newKey()}`, ...times, job: STAND_IN_JOB })
+    : await send('POST', 'api/schedules?dry_run=true', { name: `preview-${Date.now()}`, ...times, job: STAND_IN_JOB })
   return next.slice(0, PREVIEWED_RUNS)
 }
 
@@ -35,21 +35,24 @@ export const TimesFields = {
   setup(props) {
     const preview = shallowRef({})
     const { refresh } = live(async () => {
-      const { isTimed, cron, zone } = props.draft
+      const { timed, cron, zone } = props.draft
       try {
-        preview.value = isTimed && cron && zone ? { next: await nextRuns({ cron, zone }, props.schedule) } : {}
+        preview.value = timed && cron && zone ? { next: await nextRuns({ cron, zone }, props.schedule) } : {}
       } catch (error) {
         preview.value = { problem: error.message }
       }
     }, () => false)
-    watch(() => [props.draft.isTimed, props.draft.cron, props.draft.zone], () => refresh(undefined))
+    watch(() => [props.draft.timed, props.draft.cron, props.draft.zone], () => {
+      preview.value = {}
+      refresh()
+    })
 
     return { preview, zones: new Set(['UTC', ...Intl.supportedValuesOf('timeZone')]), EXAMPLES }
   },
   template: `
-    <label class="switch"><input v-model="draft.isTimed" name="timed" type="checkbox">
+    <label class="switch"><input v-model="draft.timed" name="timed" type="checkbox">
       <span>Also run at set times, besides on request</span></label>
-    <fieldset v-if="draft.isTimed" class="card" aria-label="Times">
+    <fieldset v-if="draft.timed" class="card" aria-label="Times">
       <p class="line">
         <button v-for="(cron, text) in EXAMPLES" type="button" class="second" :aria-pressed="draft.cron === cron"
           @click="draft.cron = cron">{{ text }}</button>

@@ -1,6 +1,8 @@
 // One schedule: the form that runs it, its past runs, its saved work, who may use it, and its events.
 import { computed, shallowRef } from './vendor/vue.js'
-import { ask, attempt, get, live } from './api.js'
+import { ask, get, live } from './api.js'
+import { attempt } from './attempt.js'
+import { explain } from './flags.js'
 import { ScheduleAccess } from './schedule-access.js'
 import { PastRuns, RUNS_MAX } from './schedule-chart.js'
 import { LastRun, NextRun, When, concernsSchedules, runLink, schedulePath } from './schedule-parts.js'
@@ -54,21 +56,17 @@ export const Schedule = {
     const path = schedulePath(name)
     const schedule = shallowRef()
     const runs = shallowRef([])
-    const { problem, refresh } = live(async () => {
+    const { problem } = live(async () => {
       const [details, past] = await Promise.all([get(path), get(`${path}/runs?limit=${RUNS_MAX}`)])
       schedule.value = details
       runs.value = past
     }, concernsSchedules)
-    const reload = () => refresh(undefined)
 
     // An account that may only run the schedule can read its jobs, but no patch or update.
     const mayOpenRuns = computed(() => schedule.value.may.view || schedule.value.kind === 'job')
 
     const { failure, isBusy, act } = attempt()
-    const togglePause = () => act(async () => {
-      await ask('POST', `${path}/${schedule.value.paused ? 'resume' : 'pause'}`)
-      reload()
-    })
+    const togglePause = () => act(() => ask('POST', `${path}/${schedule.value.paused ? 'resume' : 'pause'}`))
     const remove = () => act(async () => {
       if (!confirm(`Remove ${name} with its saved work? A run that has started continues.`)) return
       await ask('DELETE', path)
@@ -76,7 +74,7 @@ export const Schedule = {
     })
 
     return {
-      schedule, runs, mayOpenRuns, problem, failure, isBusy, reload, togglePause, remove, ago, clean, moment, runLink,
+      schedule, runs, mayOpenRuns, problem, failure, isBusy, togglePause, remove, ago, clean, explain, moment, runLink,
     }
   },
   template: `
@@ -90,11 +88,10 @@ export const Schedule = {
     </div>
     <p v-if="problem || failure" class="problem" role="alert">{{ problem || failure }}</p>
     <p v-if="schedule?.obstacle" class="notice obstacle" role="status">
-      <b>A run would be refused now:</b> {{ clean(schedule.obstacle) }}</p>
+      <b>A run would be refused now:</b> {{ explain(schedule.obstacle) }}</p>
     <div v-if="schedule" class="columns schedule">
       <div>
-        <schedule-run-form v-if="schedule.may.run" :schedule="schedule" :may-open-runs="mayOpenRuns" @started="reload">
-        </schedule-run-form>
+        <schedule-run-form v-if="schedule.may.run" :schedule="schedule" :may-open-runs="mayOpenRuns"></schedule-run-form>
         <dl>
           <dt>When</dt><dd><when :schedule="schedule"></when></dd>
           <template v-if="schedule.cron">
@@ -111,7 +108,7 @@ export const Schedule = {
         <saved-work v-if="schedule.may.view" :schedule="schedule"></saved-work>
       </div>
       <div>
-        <schedule-access v-if="schedule.may.view" :schedule="schedule" @changed="reload"></schedule-access>
+        <schedule-access v-if="schedule.may.view" :schedule="schedule"></schedule-access>
         <section v-if="schedule.events.length">
           <h2>Last events</h2>
           <ul class="entries">

@@ -22,7 +22,7 @@ export const Schedules = {
       found.value = { rows: await get(`api/schedules?${query}`), isFiltered: query.size > 2 }
     }, concernsSchedules)
     watch(search, () => { pageEnds.value = [] })
-    watch(pageEnds, () => refresh(undefined))
+    watch(pageEnds, () => refresh())
 
     const schedules = computed(() => found.value?.rows.slice(0, PAGE_LENGTH))
     const hasNext = computed(() => found.value?.rows.length > PAGE_LENGTH)

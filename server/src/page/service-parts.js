@@ -1,5 +1,7 @@
 // Parts that the views of services share.
 import { computed, ref } from './vendor/vue.js'
+import { TransferProgress } from './plan.js'
+import { SecretChoice } from './secrets.js'
 import { clean } from './terminal.js'
 import { counted } from './texts.js'
 
@@ -77,6 +79,31 @@ export const SettingFields = {
     </div>`,
 }
 
+// The variables that get named secrets, and the file with further ones.
+export const SecretFields = {
+  components: { SecretChoice },
+  props: { form: Object },
+  template: `
+    <div v-for="(row, index) in form.secrets" class="variable secret" role="group" :aria-label="'Secret ' + (index + 1)">
+      <input v-model.trim="row.variable" :name="'secret-' + (index + 1) + '-variable'" aria-label="Variable"
+        placeholder="VARIABLE" required autocapitalize="off" autocomplete="off">
+      <secret-choice v-model="row.name" :name="'secret-' + (index + 1) + '-name'"></secret-choice>
+      <button type="button" class="link" :aria-label="'Remove variable ' + row.variable"
+        @click="form.secrets.splice(index, 1)">Remove</button>
+    </div>
+    <p><button type="button" class="link" @click="form.secrets.push({ variable: '', name: '' })"
+      >Add a secret</button></p>
+    <label>File with secrets <input v-model.trim="form.env_file" name="env_file" placeholder="none">
+      <small>Its path on each host.</small></label>`,
+}
+
+// Returns the rows of `SecretFields` as the table of a request.
+export function secretTable(rows) {
+  const table = Object.fromEntries(rows.map(({ variable, name }) => [variable, name]))
+  if (Object.keys(table).length < rows.length) throw new Error('Two secrets have the same variable: remove one.')
+  return table
+}
+
 export const asTexts = settings => Object.fromEntries(Object.entries(settings).map(([name, it]) => [name, String(it)]))
 
 export const Options = {
@@ -91,7 +118,7 @@ export const Options = {
           <small>A started member must stay healthy this long.</small></label>
       </div>
       <label class="switch"><input v-model="form.skip_absent" name="skip_absent" type="checkbox">
-        Leave out hosts that are not connected</label>
+        Skip hosts that are not connected</label>
       <label class="switch"><input v-model="form.force" name="force" type="checkbox">
         Force: ignore the quorum and a waiting rollback. A start accepts lost storage,
         and a promotion lost writes.</label>
@@ -106,7 +133,7 @@ const LIMITED = {
 }
 
 // The response to a dry run.
-export const Plan = {
+const Plan = {
   components: { Changes },
   props: { plan: Object, verb: String },
   setup: () => ({ LIMITED, clean, counted, tone: line => ({ '+': 'good', '-': 'bad', '@': 'quiet' })[line[0]] }),
@@ -124,4 +151,20 @@ export const Plan = {
       <pre class="text"><span v-for="line in diff.trimEnd().split('\\n')"
         :class="tone(line)">{{ clean(line) }}</span></pre>
     </details>`,
+}
+
+// What follows a form: the upload, the preview with the button that the slot names, or the failure.
+export const PlanOutcome = {
+  components: { Plan, TransferProgress },
+  props: { plan: Object, transfer: Object, failure: String, isBusy: Boolean },
+  emits: ['apply'],
+  template: `
+    <div class="outcome">
+      <transfer-progress v-if="transfer" :transfer="transfer"></transfer-progress>
+      <div v-if="plan" class="panel preview" tabindex="-1">
+        <plan :plan="plan.preview" :verb="plan.path.split('/').at(-1)"></plan>
+        <p><button :disabled="isBusy" @click="$emit('apply')"><slot></slot></button></p>
+      </div>
+      <p v-if="failure" class="problem" role="alert" tabindex="-1">{{ failure }}</p>
+    </div>`,
 }

@@ -1,14 +1,17 @@
 // One service: its members, its settings, and what was done to it.
 import { computed, reactive, shallowRef } from './vendor/vue.js'
-import { get, live, newKey, send } from './api.js'
+import { get, live, send } from './api.js'
+import { DraftConflicts, useDraft } from './draft.js'
+import { explain } from './flags.js'
+import { canonical, changedEntries } from './json.js'
+import { usePlan } from './plan.js'
 import { operator } from './roles.js'
 import { UpdateState, isActive } from './rollout.js'
 import {
-  Changes, MemberCounts, Options, Plan, SettingFields, asTexts, concernsServices, manner, pathOf,
+  Changes, MemberCounts, Options, PlanOutcome, SecretFields, SettingFields, asTexts, concernsServices, manner,
+  pathOf, secretTable,
 } from './service-parts.js'
 import { Members } from './service-members.js'
-import { requests } from './service-request.js'
-import { clean } from './terminal.js'
 import { ago, moment } from './texts.js'
 
 // Most operations that are listed.
@@ -20,12 +23,23 @@ const QUESTIONS = {
   remove: name => `Stop and remove ${name}? Its storage stays on the hosts.`,
 }
 
-// Returns the settings of a form that differ from the current ones. One that has its default follows the stack again.
-function edited(values, { settings, defaults }) {
-  const changed = Object.entries(values).filter(([name, value]) => value !== String(settings[name]))
-  const removed = Object.keys(settings).filter(name => !(name in values)).map(name => [name, null])
-  const isDefault = (name, value) => name in defaults && value === String(defaults[name])
-  return Object.fromEntries([...changed.map(([name, it]) => [name, isDefault(name, it) ? null : it]), ...removed])
+const toForm = ({ settings, stack_version, env_file, secrets }) => ({
+  settings: asTexts(settings),
+  stack: stack_version,
+  env_file: env_file ?? '',
+  secrets: Object.entries(secrets).map(([variable, name]) => ({ variable, name })),
+})
+
+// Returns the request for the changes of a draft. A setting that has its default follows the stack again.
+function changesBody({ form, saved }) {
+  const defaults = asTexts(saved.defaults)
+  const settings = Object.entries(changedEntries(asTexts(saved.settings), form.settings))
+  return {
+    settings: Object.fromEntries(settings.map(([name, value]) => [name, value === defaults[name] ? null : value])),
+    stack: form.stack === saved.stack_version ? null : `${saved.stack}=${form.stack}`,
+    secrets: changedEntries(saved.secrets, secretTable(form.secrets)),
+    env_file: form.env_file,
+  }
 }
 
 const Operations = {
@@ -36,7 +50,7 @@ const Operations = {
     // Each earlier version that has run can be brought back, at the operation that made it.
     const isRevertible = ({ kind, state, settings_version: version }) =>
       props.mayRevert && state === 'SUCCESSFUL' && version !== props.current && ['add', 'set', 'revert'].includes(kind)
-    return { isRevertible, ago, clean, moment }
+    return { isRevertible, ago, explain, moment }
   },
   template: `
     <table class="rows">
@@ -53,7 +67,7 @@ const Operations = {
               >Revert to {{ it.settings_version }}</button></td>
           <td v-if="it.reason || it.notes.length || Object.keys(it.changes).length" class="detail">
             <changes :changes="it.changes"></changes>
-            <small v-for="text in [it.reason, ...it.notes].filter(Boolean)">{{ clean(text) }}</small></td>
+            <small v-for="text in [it.reason, ...it.notes].filter(Boolean)">{{ explain(text) }}</small></td>
           <td v-else></td>
           <td class="when" :title="moment(it.created_at) + ' UTC, by ' + it.author">{{ ago(it.created_at) }}</td>
         </tr>
@@ -62,58 +76,62 @@ const Operations = {
 }
 
 export const Service = {
-  components: { MemberCounts, Members, Operations, Options, Plan, SettingFields, UpdateState },
+  components: {
+    DraftConflicts, MemberCounts, Members, Operations, Options, PlanOutcome, SecretFields, SettingFields, UpdateState,
+  },
   props: { cluster: String, name: String },
   setup(props) {
     const path = `api/${pathOf(props)}`
-    const [service, version, operations, stacks, file] = Array.from({ length: 5 }, () => shallowRef())
-    const form = reactive({ settings: {}, stack: '', env_file: '', force: false, skip_absent: false })
-    const { problem, refresh } = live(async () => {
+    const [service, operations, stacks, file, fileField] = Array.from({ length: 5 }, () => shallowRef())
+    const { problem } = live(async () => {
       const found = await get(path).catch(error => {
         if (error.status === 404 && service.value) location.hash = '#/services'
         throw error
       })
       stacks.value = (await get('api/stacks')).filter(stack => stack.name === found.stack)
       const history = await get(`${path}/history?limit=${HISTORY}`)
-      // What somebody is typing stays, unless the settings have changed below it.
-      if (version.value?.version !== found.settings_version) {
-        const { settings, stack_version: stack, env_file } = version.value = await get(`${path}/settings`)
-        Object.assign(form, { settings: asTexts(settings), stack, env_file: env_file ?? '' })
-      }
       ;[service.value, operations.value] = [{ ...found, operation: history[0] }, history]
     }, concernsServices)
 
-    // Force is for one operation.
-    function onStart() {
-      form.force = false
-      refresh()
+    const draft = useDraft(() => get(`${path}/settings`), toForm, concernsServices)
+    const options = reactive({})
+    const { plan, transfer, failure, isBusy, act, attach, preview, start } =
+      usePlan([() => canonical([draft.form, draft.conflicts]), options, file])
+
+    function onStart(_operation, request) {
+      // The form shows what is in effect, also if the operation is rolled back.
+      if (request?.method === 'PUT') {
+        draft.discardChanges()
+        file.value = undefined
+        if (fileField.value) fileField.value.value = ''
+      }
+      // Force is for one operation.
+      options.force = false
       scrollTo(0, 0)
     }
-    const request = requests([form, file], onStart)
-    const order = (verb, url = `${path}/${verb}`, body = manner(form)) => request.act(async () => {
-      if (QUESTIONS[verb] && !confirm(QUESTIONS[verb](props.name))) return
-      await send('POST', url, body, { 'Idempotency-Key': newKey() })
-      onStart()
-    }).then(request.reveal)
+    const order = (verb, url = `${path}/${verb}`, body = manner(options)) => act(async () => {
+      if (!QUESTIONS[verb] || confirm(QUESTIONS[verb](props.name))) onStart(await send('POST', url, body))
+    })
     const cancel = () => order('cancel', `api/jobs/${service.value.operation.id}/cancel`, {})
-    function set() {
-      const stack = form.stack === version.value.stack_version ? null : `${service.value.stack}=${form.stack}`
-      const body = { settings: edited(form.settings, version.value), stack, env_file: form.env_file, ...manner(form) }
-      request.preview('PUT', `${path}/settings`, body, file.value)
-    }
-    const plan = (verb, body) => request.preview('POST', `${path}/${verb}`, { ...body, ...manner(form) })
-    const revert = number => plan('revert', { version: number })
-    const logs = host => request.act(async () => {
+    const set = () => preview(async () => {
+      await draft.refuseConflicts()
+      const body = { ...changesBody(draft), ...manner(options) }
+      if (file.value) body.package = await attach('package', file.value)
+      return { method: 'PUT', path: `${path}/settings`, body }
+    })
+    const propose = (verb, body) =>
+      preview(async () => ({ method: 'POST', path: `${path}/${verb}`, body: { ...body, ...manner(options) } }))
+    const logs = host => act(async () => {
       location.hash = `#/jobs/${(await send('POST', `${path}/logs`, { on: host })).id}`
-    }).then(request.reveal)
+    })
 
     const operates = operator()
     const mayAct = computed(() => operates(service.value.members.map(({ host }) => host)))
     const isWorking = computed(() => isActive(service.value.operation ?? {}) && !service.value.operation.deferred)
     const stack = computed(() => stacks.value.find(it => it.version === service.value.stack_version))
     const choose = ({ target }) => { [file.value] = target.files }
-    return { ...request, service, version, operations, stacks, stack, form, problem, mayAct, isWorking,
-      order, cancel, set, revert, plan, logs, choose, pathOf, clean }
+    return { plan, transfer, failure, isBusy, service, operations, stacks, stack, draft, options, fileField, problem,
+      mayAct, isWorking, order, cancel, set, propose, logs, choose, apply: () => start(onStart), pathOf, explain }
   },
   template: `
     <div class="title">
@@ -144,48 +162,43 @@ export const Service = {
       <template v-for="it in [service.operation].filter(it => it && it.state !== 'SUCCESSFUL')">
         <p class="line"><b>{{ it.kind }}</b> <update-state :state="it.state"></update-state>
           <a v-for="job in it.jobs" :href="'#/jobs/' + job">{{ job === it.id ? 'job' : 'rollback' }} {{ job }}</a></p>
-        <p v-if="it.reason" class="cause">{{ clean(it.reason) }}</p>
+        <p v-if="it.reason" class="cause">{{ explain(it.reason) }}</p>
         <p v-for="{ host, role, reason } in it.unrestored.filter(debt => debt.reason)" class="warning">
-          {{ role }} on {{ host }} is not rolled back: {{ clean(reason) }}</p>
+          {{ role }} on {{ host }} is not rolled back: {{ explain(reason) }}</p>
       </template>
-      <p v-for="note in service.operation?.notes" class="warning">{{ clean(note) }}</p>
+      <p v-for="note in service.operation?.notes" class="warning">{{ explain(note) }}</p>
       <p v-if="service.stale" class="warning">Stale: a restart gives all members their current files.</p>
-      <members :service="service" :stack="stack" :may-act="mayAct" :is-idle="!isBusy && !isWorking" @plan="plan"
+      <members :service="service" :stack="stack" :may-act="mayAct" :is-idle="!isBusy && !isWorking" @plan="propose"
         @logs="logs"></members>
       <section>
         <h2>Settings</h2>
-        <form class="run" @submit.prevent="set">
+        <form v-if="draft.form" class="run" :inert="isBusy" @submit.prevent="set">
           <fieldset :disabled="!mayAct">
-            <setting-fields :values="form.settings" :defaults="version.defaults" :current="version.settings"
-              :is-open="Boolean(stack?.conf)"></setting-fields>
+            <setting-fields :values="draft.form.settings" :defaults="draft.saved.defaults"
+              :current="draft.saved.settings" :is-open="Boolean(stack?.conf)"></setting-fields>
             <div class="fields grid">
-              <label v-if="stacks.some(it => it.version !== version.stack_version)">Version of the stack
-                <select v-model="form.stack" name="stack">
-                  <option v-for="it in new Set([version.stack_version, ...stacks.map(it => it.version)])"
+              <label v-if="stacks.some(it => it.version !== draft.saved.stack_version)">Version of the stack
+                <select v-model="draft.form.stack" name="stack">
+                  <option v-for="it in new Set([draft.saved.stack_version, ...stacks.map(it => it.version)])"
                     >{{ it }}</option>
                 </select></label>
-              <label v-if="version.package">New package <input type="file" name="package" @change="choose"></label>
-              <label>File with secrets <input v-model.trim="form.env_file" name="env_file" placeholder="none"></label>
+              <label v-if="draft.saved.package">New package
+                <input ref="fileField" type="file" name="package" @change="choose"></label>
             </div>
+            <secret-fields :form="draft.form"></secret-fields>
           </fieldset>
           <template v-if="mayAct">
-            <options :form="form"></options>
-            <p class="line">
-              <button :class="{ second: planned }" :disabled="isBusy || isWorking">Preview</button> {{ progress }}</p>
+            <options :form="options"></options>
+            <draft-conflicts :draft="draft"></draft-conflicts>
+            <p class="line"><button :class="{ second: plan }" :disabled="isBusy || isWorking">Preview</button></p>
           </template>
         </form>
-        <div class="outcome">
-          <div v-if="planned" class="panel">
-            <plan :plan="planned.plan" :verb="planned.path.split('/').at(-1)"></plan>
-            <p><button :disabled="isBusy" @click="start">Apply</button></p>
-          </div>
-          <p v-if="failure" class="problem" role="alert">{{ failure }}</p>
-        </div>
+        <plan-outcome v-bind="{ plan, transfer, failure, isBusy }" @apply="apply">Apply</plan-outcome>
       </section>
       <section>
         <h2>History</h2>
         <operations :operations="operations" :current="service.settings_version" :may-revert="mayAct && !isWorking"
-          @revert="revert"></operations>
+          @revert="propose('revert', { version: $event })"></operations>
       </section>
     </template>`,
 }

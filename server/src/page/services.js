@@ -1,6 +1,7 @@
 // The list of services, and that of the stacks.
-import { computed, onUnmounted, ref, shallowRef } from './vendor/vue.js'
-import { attempt, get, live, send } from './api.js'
+import { computed, onUnmounted, shallowRef } from './vendor/vue.js'
+import { get, live, send } from './api.js'
+import { attempt } from './attempt.js'
 import { isAdminOfAll, operator } from './roles.js'
 import { UpdateState } from './rollout.js'
 import { MemberCounts, concernsServices, pathOf } from './service-parts.js'
@@ -9,19 +10,18 @@ import { upload } from './upload.js'
 
 const Stacks = {
   setup() {
-    const [stacks, added, uploading] = [shallowRef([]), ref(''), new AbortController()]
-    const { problem, refresh } = live(async () => { stacks.value = await get('api/stacks') }, () => false)
+    const [stacks, uploading] = [shallowRef([]), new AbortController()]
+    const { problem } = live(async () => { stacks.value = await get('api/stacks') }, () => false)
     onUnmounted(() => uploading.abort())
-    const { failure, isBusy, act } = attempt()
+    const { failure, outcome, isBusy, act } = attempt()
     const add = ({ target }) => act(async () => {
       const [file] = target.files
-      ;[target.value, added.value] = ['', '']
+      target.value = ''
       const stack = await send('POST', 'api/stacks', { artifact: await upload(file, uploading.signal, () => {}) })
-      added.value = `${stack.name} ${stack.version} is ready for use.`
-      refresh()
+      return `${stack.name} ${stack.version} is ready for use.`
     })
     const latest = computed(() => stacks.value.filter(stack => stack.latest))
-    return { latest, problem, failure, isBusy, added, add, isAdminOfAll, clean }
+    return { latest, problem, failure, isBusy, outcome, add, isAdminOfAll, clean }
   },
   template: `
     <section>
@@ -41,7 +41,7 @@ const Stacks = {
         <label>Add a stack <input type="file" name="stack" :disabled="isBusy" @change="add">
           <small>A tar archive of its folder.</small></label>
       </form>
-      <p v-if="added" role="status" class="good">{{ added }}</p>
+      <p v-if="outcome" role="status" class="good">{{ outcome }}</p>
       <p v-if="problem || failure" class="problem" role="alert">{{ problem || failure }}</p>
     </section>`,
 }

@@ -1,6 +1,7 @@
 // The hosts of an update, and the logs of one of them.
 import { computed, onMounted, ref, shallowRef, watch } from './vendor/vue.js'
 import { get, live } from './api.js'
+import { explain } from './flags.js'
 import { TaskLog } from './log.js'
 import { familyOf, hostCounts, hostRows } from './rollout.js'
 import { clean } from './terminal.js'
@@ -67,7 +68,7 @@ export const UpdateHosts = {
       .filter(task => task.state === 'FAILED').map(task => [task.host, task.reason])))
     function reason({ host, state, reason, failed_restores }) {
       const tries = state === 'owed' && failed_restores ? ` (${counted(failed_restores, 'failed restore')})` : ''
-      return clean(reason ?? causes.value.get(host) ?? '') + tries
+      return explain(reason ?? causes.value.get(host) ?? '') + tries
     }
     return { search, chosen, room, rows, counts, filter, found, opened, reason, clean, page }
   },

@@ -1,6 +1,8 @@
 // One update or patch, as it goes on.
 import { computed, shallowRef } from './vendor/vue.js'
-import { ask, attempt, get, live, sleep } from './api.js'
+import { ask, get, live, sleep } from './api.js'
+import { attempt } from './attempt.js'
+import { explain } from './flags.js'
 import { Notes, Packages } from './packages.js'
 import { Settings } from './release.js'
 import { operator } from './roles.js'
@@ -71,7 +73,7 @@ export const Update = {
   setup(props) {
     const path = `api/${props.family}/${encodeURIComponent(props.id)}`
     const [update, job, later] = [shallowRef(), shallowRef(), shallowRef()]
-    const { problem, refresh } = live(async () => {
+    const { problem } = live(async () => {
       const found = await get(path)
       // Read after the update, the job is at least as far as that.
       const own = job.value && !isOpen(job.value) ? job.value : await getJob(found.id)
@@ -90,9 +92,7 @@ export const Update = {
       && (update.value.hosts.some(isHeldByService) || mayRollBack.value && !!update.value.rollback_refusal))
     const { failure, isBusy, act } = attempt()
     const order = (what, question) => act(async () => {
-      if (!confirm(question)) return
-      await ask('POST', `${path}/${what}`)
-      refresh()
+      if (confirm(question)) await ask('POST', `${path}/${what}`)
     })
     function cancel() {
       const then = update.value.no_rollback ? 'Hosts that have it keep it.' : 'Hosts that have it are rolled back.'
@@ -110,7 +110,7 @@ export const Update = {
     const ignoreServices = () => order('rollback?ignore_services=true',
       'Restore the hosts without regard to their services? A service may lose its quorum or its program.')
     return { update, job, later, problem, mayAct, mayCancel, mayRollBack, failure, isBusy, cancel, rollBack,
-      mayIgnore, ignoreServices, ago, clean, isActive, meaning, moment, nounOf, phases, titleOf, took }
+      mayIgnore, ignoreServices, ago, explain, isActive, meaning, moment, nounOf, phases, titleOf, took }
   },
   template: `
     <div class="title">
@@ -136,10 +136,10 @@ export const Update = {
         <span class="quiet">{{ nounOf(update) }} {{ update.id }} by {{ update.author }},
           <span :title="moment(update.created_at) + ' UTC'">{{ ago(update.created_at) }}</span></span>
       </p>
-      <p v-if="update.reason" class="cause">{{ clean(update.reason) }}</p>
-      <p v-if="update.rollback_refusal" class="warning">It was not rolled back: {{ clean(update.rollback_refusal) }}</p>
+      <p v-if="update.reason" class="cause">{{ explain(update.reason) }}</p>
+      <p v-if="update.rollback_refusal" class="warning">It was not rolled back: {{ explain(update.rollback_refusal) }}</p>
       <p v-if="meaning(update)" class="reason">{{ meaning(update) }}</p>
-      <p v-if="job?.state === 'PENDING'" class="warning">{{ clean(job.reason ?? 'It waits for other jobs.') }}</p>
+      <p v-if="job?.state === 'PENDING'" class="warning">{{ explain(job.reason ?? 'It waits for other jobs.') }}</p>
       <p v-for="copy in update.copies" class="warning">
         {{ copy.name }} {{ copy.version }} is still on {{ copy.hosts.join(', ') }}, from the sync in
         <a :href="'#/updates/' + copy.update">update {{ copy.update }}</a>.

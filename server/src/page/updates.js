@@ -1,10 +1,10 @@
 // The list of updates, below a summary of what they have installed.
 import { ref, shallowRef } from './vendor/vue.js'
 import { get, live } from './api.js'
+import { explain } from './flags.js'
 import { HealthSummary, components } from './health.js'
 import { operator } from './roles.js'
 import { UpdateState, hostCounts, titleOf } from './rollout.js'
-import { clean } from './terminal.js'
 import { ago, moment } from './texts.js'
 
 // Each update comes with all its hosts, so pages are short.
@@ -24,7 +24,7 @@ export const UpdateList = {
         hosts: hostCounts(update).map(({ count, word }) => `${count} ${word}`).join(', '),
       }))
     }, event => /^(update|patch)\./.test(event.what))
-    return { updates, hasOlder, problem, ago, clean, moment, titleOf }
+    return { updates, hasOlder, problem, ago, explain, moment, titleOf }
   },
   template: `
     <p v-if="problem" class="problem" role="alert">{{ problem }}</p>
@@ -40,7 +40,7 @@ export const UpdateList = {
             <td class="name">
               <a :href="'#/' + family + '/' + update.id" tabindex="-1">{{ titleOf(update) }}</a></td>
             <td><update-state :state="update.state"></update-state></td>
-            <td class="detail">{{ update.hosts }}<small v-if="update.reason">{{ clean(update.reason) }}</small></td>
+            <td class="detail">{{ update.hosts }}<small v-if="update.reason">{{ explain(update.reason) }}</small></td>
             <td class="author">{{ update.author }}</td>
             <td class="when" :title="moment(update.created_at) + ' UTC'">{{ ago(update.created_at) }}</td>
           </tr>

@@ -1,6 +1,8 @@
 // The form that adds or edits a webhook. The server hides its URL and its authorities, so empty fields keep them.
-import { reactive } from './vendor/vue.js'
-import { attempt, send } from './api.js'
+import { computed } from './vendor/vue.js'
+import { get, send } from './api.js'
+import { attempt } from './attempt.js'
+import { DraftConflicts, useDraft } from './draft.js'
 import { splitList } from './texts.js'
 
 /** The events that a new webhook sends, with their meanings. */
@@ -28,52 +30,51 @@ const NEW_WEBHOOK = {
   schedules: [],
   backoff: 'quick',
   text_only: false,
-  set_aside: false,
+  set_aside: true,
 }
 
 /** @param {string} name */
 export const webhookPath = name => `api/webhooks/${encodeURIComponent(name)}`
 
-export const WebhookForm = {
-  props: { webhook: Object },
-  emits: ['saved', 'cancel'],
-  setup({ webhook }, { emit }) {
-    const before = webhook ?? NEW_WEBHOOK
-    const form = reactive({
-      ...before,
-      events: [...before.events],
-      schedules: before.schedules.join(', '),
-      url: '',
-      ca: '',
-    })
+/** @param {{ what: string }} event */
+export const concernsWebhooks = event => event.what.startsWith('webhook.')
 
-    /** Returns the settings that differ from those before. */
-    function changes() {
-      const { events, backoff, text_only, set_aside, url, ca } = form
-      const settings = Object.entries({ events, schedules: splitList(form.schedules), backoff, text_only, set_aside })
-      const changed = settings.filter(([key, value]) => String(value) !== String(before[key]))
-      return { ...Object.fromEntries(changed), url: url || undefined, ca: ca || undefined }
-    }
+const toForm = ({ name, origin, events, schedules, backoff, text_only, set_aside }) => ({
+  name, origin, events: [...events], schedules: schedules.join(', '), backoff, text_only, set_aside, url: '', ca: '',
+})
+
+export const WebhookForm = {
+  components: { DraftConflicts },
+  props: { name: String },
+  emits: ['saved', 'cancel'],
+  setup({ name }, { emit }) {
+    const draft = useDraft(async () => name ? get(webhookPath(name)) : NEW_WEBHOOK, toForm, concernsWebhooks)
 
     const { failure, isBusy, act } = attempt()
     const save = () => act(async () => {
-      if (!form.events.length) throw new Error('Choose at least one event.')
-      const saved = webhook
-        ? await send('PATCH', webhookPath(webhook.name), changes())
-        : await send('POST', 'api/webhooks', { name: form.name, ...changes() })
+      await draft.refuseConflicts()
+      const { events, schedules, backoff, text_only, set_aside, url, ca } = draft.form
+      if (!events.length) throw new Error('Choose at least one event.')
+
+      const hidden = { url: url || undefined, ca: ca || undefined }
+      const body = { events, schedules: splitList(schedules), backoff, text_only, set_aside, ...hidden }
+      const saved = name
+        ? await send('PATCH', webhookPath(name), body)
+        : await send('POST', 'api/webhooks', { name: draft.form.name, ...body })
       emit('saved', saved)
     })
 
-    return { form, failure, isBusy, save, EVENTS }
+    return { draft, form: computed(() => draft.form), failure, isBusy, save, EVENTS }
   },
   template: `
-    <form class="run panel" autocomplete="off" autocapitalize="off" spellcheck="false" @submit.prevent="save">
+    <form v-if="form" class="run panel" autocomplete="off" autocapitalize="off" spellcheck="false"
+      @submit.prevent="save">
       <div class="fields">
-        <label>Name <input v-model.trim="form.name" name="name" :disabled="Boolean(webhook)" required></label>
+        <label>Name <input v-model.trim="form.name" name="name" :disabled="Boolean(name)" required></label>
         <label class="double">URL
-          <input v-model.trim="form.url" name="url" type="url" :required="!webhook"
-            :placeholder="webhook ? webhook.origin + '/…' : 'the address that your chat or watchdog gives you'">
-          <small>{{ webhook ? 'Leave it empty to keep the saved one.' : 'Only its host is shown again.' }}</small>
+          <input v-model.trim="form.url" name="url" type="url" :required="!name"
+            :placeholder="name ? form.origin + '/…' : 'the address that your chat or watchdog gives you'">
+          <small>{{ name ? 'Leave it empty to keep the saved one.' : 'Only its host is shown again.' }}</small>
         </label>
       </div>
       <fieldset class="event-choices">
@@ -98,9 +99,10 @@ export const WebhookForm = {
           Send only the text, for receivers that refuse other fields</label>
         <label>Certificate authorities
           <textarea v-model="form.ca" name="ca" rows="2"
-            :placeholder="webhook ? 'PEM. Leave it empty to keep them.' : 'PEM. Those of the system by default.'">
+            :placeholder="name ? 'PEM. Leave it empty to keep them.' : 'PEM. Those of the system by default.'">
           </textarea></label>
       </details>
+      <draft-conflicts :draft="draft"></draft-conflicts>
       <p v-if="failure" class="problem" role="alert">{{ failure }}</p>
       <p class="line">
         <button :disabled="isBusy">Save</button>

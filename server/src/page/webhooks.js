@@ -1,9 +1,10 @@
 // The webhooks, each with its health and the messages that it has set aside because the receiver refused them.
 import { ref, shallowRef } from './vendor/vue.js'
-import { ask, attempt, get, live, send } from './api.js'
+import { ask, get, live, send } from './api.js'
+import { attempt } from './attempt.js'
 import { clean } from './terminal.js'
 import { ago, counted, moment } from './texts.js'
-import { WebhookForm, webhookPath } from './webhook-form.js'
+import { WebhookForm, concernsWebhooks, webhookPath } from './webhook-form.js'
 
 const TONES = { starting: 'PENDING', healthy: 'SUCCESSFUL', failing: 'FAILED' }
 
@@ -13,28 +14,25 @@ const OLD_SECRET_LIFETIME = '24h'
 /** The most messages that are listed. Later ones move up as these are sent or discarded. */
 const SET_ASIDE_SHOWN_MAX = 20
 
-/** @param {{ what: string }} event */
-const concernsWebhooks = event => event.what.startsWith('webhook.')
+/** Sends a message. The server responds with success also if the receiver has not taken it. */
+async function deliver(path, noun) {
+  const { delivered, detail } = await send('POST', path)
+  if (!delivered) throw new Error(`The ${noun} was not delivered: ${detail}`)
+  return `The ${noun} was delivered.`
+}
 
 const SetAsideMessages = {
   props: { name: String },
   setup({ name }) {
     const path = `${webhookPath(name)}/set-aside`
     const messages = shallowRef([])
-    const { problem, refresh } = live(async () => {
+    const { problem } = live(async () => {
       messages.value = await get(`${path}?limit=${SET_ASIDE_SHOWN_MAX}`)
     }, concernsWebhooks)
 
     const { failure, isBusy, act } = attempt()
-    const resend = ({ event }) => act(async () => {
-      const { delivered, detail } = await send('POST', `${path}/${event}/send`)
-      refresh(undefined)
-      if (!delivered) throw new Error(`It was not delivered: ${detail}`)
-    })
-    const discard = ({ event }) => act(async () => {
-      await ask('DELETE', `${path}/${event}`)
-      refresh(undefined)
-    })
+    const resend = ({ event }) => act(() => deliver(`${path}/${event}/send`, 'message'))
+    const discard = ({ event }) => act(() => ask('DELETE', `${path}/${event}`))
 
     return { messages, problem, failure, isBusy, resend, discard, ago, clean }
   },
@@ -53,31 +51,20 @@ const SetAsideMessages = {
 const WebhookCard = {
   components: { SetAsideMessages },
   props: { webhook: Object },
-  emits: ['edit', 'changed'],
+  emits: ['edit', 'renewed'],
   setup(props, { emit }) {
     const { name } = props.webhook
     const path = webhookPath(name)
-    const outcome = ref('')
-    const { failure, isBusy, act } = attempt()
+    const { failure, outcome, isBusy, act } = attempt()
 
-    /** @param {() => Promise<unknown>} request */
-    const change = request => act(async () => {
-      outcome.value = ''
-      emit('changed', await request())
-    })
-
-    const test = () => change(async () => {
-      const { delivered, detail } = await send('POST', `${path}/test`)
-      if (!delivered) throw new Error(`The test message was not delivered: ${detail}`)
-      outcome.value = 'The test message was delivered.'
-    })
-    const resume = () => change(() => send('POST', `${path}/resume`))
-    const renewSecret = () => change(async () => {
+    const test = () => act(() => deliver(`${path}/test`, 'test message'))
+    const resume = () => act(() => ask('POST', `${path}/resume`))
+    const renewSecret = () => act(async () => {
       if (!confirm(`Give ${name} a new secret? The old one signs too, for ${OLD_SECRET_LIFETIME}.`)) return
-      return send('PATCH', path, { new_secret: true, keep_old_secret: OLD_SECRET_LIFETIME })
+      emit('renewed', await send('PATCH', path, { new_secret: true, keep_old_secret: OLD_SECRET_LIFETIME }))
     })
-    const endOldSecret = () => change(() => send('PATCH', path, { keep_old_secret: '0s' }))
-    const remove = () => change(async () => {
+    const endOldSecret = () => act(() => ask('PATCH', path, { keep_old_secret: '0s' }))
+    const remove = () => act(async () => {
       if (confirm(`Remove the webhook ${name}? Messages that wait for it are dropped.`)) await ask('DELETE', path)
     })
 
@@ -118,7 +105,7 @@ const WebhookCard = {
         <button class="second danger" :disabled="isBusy" @click="remove">Remove</button>
       </p>
       <p v-if="failure" class="problem" role="alert">{{ clean(failure) }}</p>
-      <div class="good" role="status">{{ outcome }}</div>
+      <div class="good" role="status">{{ webhook.state === 'failing' ? '' : outcome }}</div>
     </section>`,
 }
 
@@ -126,7 +113,7 @@ export const Webhooks = {
   components: { WebhookCard, WebhookForm },
   setup() {
     const webhooks = shallowRef()
-    const { problem, refresh } = live(async () => { webhooks.value = await get('api/webhooks') }, concernsWebhooks)
+    const { problem } = live(async () => { webhooks.value = await get('api/webhooks') }, concernsWebhooks)
 
     /** The name of the webhook whose form is open, or an empty text for a new one. */
     const edited = ref()
@@ -134,20 +121,18 @@ export const Webhooks = {
     const withSecret = shallowRef()
 
     /** @param {{ secret?: string }} [response] */
-    function showChange(response) {
-      if (response?.secret) {
-        withSecret.value = response
-        scrollTo(0, 0)
-      }
-      refresh(undefined)
+    function showSecret(response) {
+      if (!response?.secret) return
+      withSecret.value = response
+      scrollTo(0, 0)
     }
 
     function closeForm(response) {
       edited.value = undefined
-      showChange(response)
+      showSecret(response)
     }
 
-    return { webhooks, problem, edited, withSecret, showChange, closeForm }
+    return { webhooks, problem, edited, withSecret, showSecret, closeForm }
   },
   template: `
     <div class="title">
@@ -162,9 +147,9 @@ export const Webhooks = {
     </div>
     <webhook-form v-if="edited === ''" @saved="closeForm" @cancel="closeForm"></webhook-form>
     <template v-for="webhook in webhooks" :key="webhook.name">
-      <webhook-form v-if="edited === webhook.name" :webhook="webhook" @saved="closeForm" @cancel="closeForm">
+      <webhook-form v-if="edited === webhook.name" :name="webhook.name" @saved="closeForm" @cancel="closeForm">
       </webhook-form>
-      <webhook-card v-else :webhook="webhook" @edit="edited = webhook.name" @changed="showChange"></webhook-card>
+      <webhook-card v-else :webhook="webhook" @edit="edited = webhook.name" @renewed="showSecret"></webhook-card>
     </template>
     <p v-if="webhooks?.length === 0 && edited === undefined" class="empty">There is no webhook.</p>`,
 }

@@ -21,18 +21,21 @@ export const joinWords = words =>
 /**
  * Throws an error for an open quote, and for the syntax of a shell outside quotes.
  * @param {string} line
+ * @param {string} remedy What to do about the syntax of a shell.
  * @returns {string[]}
  */
-export function splitWords(line) {
+export function splitWords(line, remedy = 'put it in quotes') {
   const words = []
   let isInWord = false
 
-  for (const [piece, spaces, singleQuoted, doubleQuoted, escaped] of line.matchAll(PIECE)) {
+  for (const match of line.matchAll(PIECE)) {
+    const [piece, spaces, singleQuoted, doubleQuoted, escaped] = match
     if (piece === "'" || piece === '"') throw new Error(`the quote ${piece} is not closed`)
-    if (piece === '\\') throw new Error('it ends with \\: remove that, or put it in quotes')
-    if (SHELL_SYNTAX.test(piece)) {
-      throw new Error(`no shell reads the ${piece} here: choose "Shell line", or put it in quotes to pass it as text`)
+    // A pasted command of several lines has lost its line breaks, and kept the backslashes before them.
+    if (piece === '\\' || escaped === ' ' && /^\s*-/.test(line.slice(match.index + 2))) {
+      throw new Error('a line ends with \\: remove that, or put it in quotes')
     }
+    if (SHELL_SYNTAX.test(piece)) throw new Error(`no shell reads the ${piece} here: ${remedy} to pass it as text`)
 
     if (!spaces) {
       const text = singleQuoted ?? doubleQuoted?.replace(/\\(["\\$`])/g, '$1') ?? escaped ?? piece

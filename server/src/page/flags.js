@@ -1,0 +1,38 @@
+// The server words its remedies for the command line. This file puts the page's controls in place of their flags.
+import { clean } from './terminal.js'
+
+/** The beginning of the label of each flag's control. */
+const LABELS = new Map(Object.entries({
+  cluster: 'Cluster',
+  force: 'Force',
+  'ignore-services': 'Ignore services',
+  inherit: 'Keep each host\'s services and check',
+  into: 'Folder',
+  'keep-owners': 'Keep the owners',
+  'keep-top': 'Keep a top folder',
+  'no-rollback': 'Never roll back',
+  on: 'Hosts',
+  'outside-links': 'Accept links that lead out',
+  package: 'Package',
+  param: 'Save a value',
+  previous: 'Files of installed versions',
+  repack: 'Rebuild installed Debian packages',
+  role: 'Hosts',
+  shared: 'Shared paths',
+  'skip-absent': 'Skip hosts that are not connected',
+  stack: 'Version of the stack',
+  unset: 'Unset',
+  use: 'Service of',
+}))
+
+/**
+ * A whole command in backticks, which stays, or a flag with its placeholder and its name in the API. The word before
+ * a flag tells it from those in the output of other programs.
+ */
+const FLAG = /`[^`]*`|(?<=(?:\b(?:add|and|needs|or|see|unless|use|with|without)|[,:]) )--([a-z-]+)(?: \S*[A-Z]{4,})?(?: \(`\w+`\))?/g
+
+/** @param {string} text An error, a warning or a reason from the server. */
+export const explain = text => clean(text)
+  .replace(/add --param \S+=VALUE/, 'enter a value for it')
+  .replace(/add --replace \(`replace`\)/, 'edit that one')
+  .replace(FLAG, (whole, flag) => LABELS.has(flag) ? `"${LABELS.get(flag)}"` : whole)
