@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom};
+use std::path::PathBuf;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +31,7 @@ use crate::files::sink::STALL_TIMEOUT;
 use crate::files::{disk_problem, is_disk_full, read_chunk, run_blocking};
 use crate::relay;
 use crate::secret;
+use crate::store::Store;
 
 /// The largest number of hosts that download an artifact at the same time. Each one costs the buffers of a connection.
 const DOWNLOADS_MAX: usize = 32;
@@ -68,6 +70,23 @@ impl TransferService {
             .map_err(unavailable_status)?;
         host.ok_or_else(|| Status::unauthenticated("the server does not know this host's key: enrol the host again"))
     }
+
+    /// Returns the path of a file that a running task of the host may download: an artifact that the task uses, or the
+    /// archive that another member of a service has rescued for it.
+    async fn permitted_path(&self, sha256: Digest, host: String) -> Result<PathBuf, Status> {
+        let artifact = self.app.artifacts.path(&sha256);
+        let data_folder = self.app.data_folder.clone();
+        let find = move |store: &Store| {
+            if store.is_artifact_used_on(&sha256, &host)? {
+                return Ok(Some(artifact));
+            }
+            let task = store.rescue_task_for(&sha256, &host)?;
+            Ok(task.map(|task| fetched::content_path(&fetched::task_folder(&data_folder, &task))))
+        };
+
+        let path = self.app.read(find).await.map_err(unavailable_status)?;
+        path.ok_or_else(|| Status::permission_denied("no running task of this host uses the artifact"))
+    }
 }
 
 #[tonic::async_trait]
@@ -79,19 +98,7 @@ impl Transfer for TransferService {
         let FetchRequest { sha256, offset } = request.into_inner();
         let sha256: Digest = sha256.parse().map_err(Status::invalid_argument)?;
 
-        let name = sha256.clone();
-        let path = self.app.artifacts.path(&sha256);
-        let is_used = self
-            .app
-            .read(move |store| store.is_artifact_used_on(&name, &host))
-            .await
-            .map_err(unavailable_status)?;
-        if !is_used {
-            return Err(Status::permission_denied(
-                "no running task of this host uses the artifact",
-            ));
-        }
-
+        let path = self.permitted_path(sha256, host).await?;
         let open = move || {
             let mut file = File::open(path)?;
             let size = file.metadata()?.len();
@@ -119,7 +126,7 @@ impl Transfer for TransferService {
 
         let task = self
             .app
-            .read(move |store| store.running_get_task(&host, order))
+            .read(move |store| store.running_upload_task(&host, order))
             .await
             .map_err(unavailable_status)?;
         let task = task.ok_or_else(|| Status::permission_denied("this order is no running `get` of this host"))?;

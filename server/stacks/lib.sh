@@ -67,3 +67,6 @@ ask() {
     # shellcheck disable=SC2016
     timeout 4 bash -c 'exec 3<>"/dev/tcp/$1/$2" && printf %b "$3" >&3 && cat <&3' _ "$@" 2>/dev/null
 }
+
+# Ends a script unless the user has accepted a loss: require_accept_loss 'writes after 12:00 are lost'
+require_accept_loss() { [ -n "${HEARSAY_ACCEPT_LOSS:-}" ] || fail "$*: accept that with --accept-loss"; }

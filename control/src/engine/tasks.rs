@@ -12,6 +12,7 @@ use crate::model::options::Work;
 use crate::model::step::Step;
 use crate::model::time::{Now, Time};
 use crate::services::lineage;
+use crate::services::repair::Findings;
 use crate::session::{Order, ToHost};
 
 /// The time that the server waits for an action after its timeout or its cancellation, before it gives up on the
@@ -118,6 +119,11 @@ impl Engine {
             .filter(|previous| previous.row.action.step().is_some_and(Step::is_survey));
         let survey = survey_stage
             .and_then(|previous| Some((lineage::VARIABLE.to_owned(), previous.tasks.first()?.reason.clone()?)));
+        let findings = job.stages[..place.stage]
+            .iter()
+            .filter(|earlier| matches!(earlier.row.action.step(), Some(Step::Service(step)) if step.verb.has_finding()))
+            .flat_map(|earlier| &earlier.tasks)
+            .filter_map(|task| task.reason.as_deref());
 
         let order = Order {
             number,
@@ -126,6 +132,7 @@ impl Engine {
                 .map(|(name, value)| (name.to_owned(), value.to_string()))
                 .into_iter()
                 .chain(survey)
+                .chain(Findings::variable(findings))
                 .collect(),
             timeout_seconds: u32::try_from(stage.row.timeout.as_secs()).unwrap_or(u32::MAX),
             // An exclusive order waits at the host for other exclusive orders.

@@ -14,19 +14,21 @@
 //! [`Manner`] holds an operation's time limits and flags. A [`Debt`] is a member that must be restored if its operation
 //! fails, and a `Switch` is the point in an operation after which nothing is rolled back.
 //!
-//! The module `lineage` checks that a Redis primary has all the data of a replica.
+//! The module `lineage` checks that a Redis primary has all the data of a replica, and `repair` decides how
+//! members start whose storage is empty.
 
 pub mod draft;
 pub mod lineage;
 pub mod member;
 mod operation;
+pub mod repair;
 mod report;
 mod script;
 mod service;
 mod signal;
 pub mod stack;
 
-pub use crate::model::step::service::Manner;
+pub use crate::model::step::service::{Manner, OldData};
 pub(crate) use operation::Switch;
 pub use operation::{Debt, Kind, Operation};
 pub use report::{Facts, MEMBERS_PER_HOST_MAX, Report, State};

@@ -171,6 +171,9 @@ impl Operation {
             pass: Pass::All,
             folders: self.folders.get(role).cloned().unwrap_or_default(),
             subject: None,
+            newcomers: Vec::new(),
+            leaving: Vec::new(),
+            layout: None,
         }
     }
 

@@ -1,5 +1,5 @@
 //! The optional scripts that a role may have in a stack (a folder that describes how to run some software as a
-//! service). They run only if the stack's `stack.toml` has a `format` of 2 or more. A *member* is one role of a service
+//! service). Each runs only from a certain `format` of the stack's `stack.toml`. A *member* is one role of a service
 //! on one host.
 
 use serde::{Deserialize, Serialize};
@@ -24,6 +24,12 @@ pub enum Script {
     Promote,
     /// Succeeds if the member may start by itself, as after a crash or a reboot.
     Guard,
+    /// Fails if the operation should be refused before it changes anything.
+    Allow,
+    /// Undoes what `safe.sh` has done to drain a member that does not stop after all.
+    Resume,
+    /// Provides the files that take the place of another member's lost storage.
+    Rescue,
 }
 
 impl Script {
@@ -37,7 +43,19 @@ impl Script {
         Self::Reload,
         Self::Promote,
         Self::Guard,
+        Self::Allow,
+        Self::Resume,
+        Self::Rescue,
     ];
+
+    /// Returns the `format` of `stack.toml` from which the script runs.
+    #[must_use]
+    pub fn format(self) -> u32 {
+        match self {
+            Self::Allow | Self::Resume | Self::Rescue => 4,
+            _ => 2,
+        }
+    }
 
     /// Returns the script's file name.
     #[must_use]
@@ -51,6 +69,9 @@ impl Script {
             Self::Reload => "reload.sh",
             Self::Promote => "promote.sh",
             Self::Guard => "guard.sh",
+            Self::Allow => "allow.sh",
+            Self::Resume => "resume.sh",
+            Self::Rescue => "rescue.sh",
         }
     }
 }

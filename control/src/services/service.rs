@@ -14,6 +14,7 @@ use super::report::{Report, State};
 use super::stack::{Settings, Stack};
 use crate::model::digest::Digest;
 use crate::model::job::JobId;
+use crate::model::text;
 use crate::model::time::Time;
 
 /// The state that users last requested for a service.
@@ -182,7 +183,47 @@ pub fn member_key(host: &str, role: &str) -> String {
     format!("{host}/{role}")
 }
 
+/// Returns the name of the secret in which the server keeps the password that it generates for a service.
+#[must_use]
+fn password_name(cluster: &str, service: &str) -> String {
+    let name = format!("{cluster}.{service}.password");
+    if name.len() <= text::NAME_MAX && !cluster.contains('.') {
+        return name;
+    }
+
+    // A hash (FNV-1a) tells apart the services whose names would be cut off, or would run together.
+    let key = member_key(cluster, service);
+    let hash = key.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    });
+    format!("{service:.32}-{hash:016x}.password")
+}
+
 impl Recipe {
+    /// Lets the recipe refer to the generated password, if its stack needs a password and the user has given none.
+    pub(super) fn with_password(mut self, cluster: &str, service: &str) -> Self {
+        if let Some(variable) = self.stack.manifest.password.clone().filter(|_| self.env_file.is_none()) {
+            self.secrets
+                .entry(variable)
+                .or_insert_with(|| password_name(cluster, service));
+        }
+        self
+    }
+
+    /// Removes the reference to the generated password, if there is one.
+    pub(super) fn drop_generated_password(&mut self, cluster: &str, service: &str) {
+        if let Some((variable, _)) = self.generated_password(cluster, service) {
+            self.secrets.remove(&variable.clone());
+        }
+    }
+
+    /// Returns the variable and the name of the secret with the generated password, if the recipe refers to it.
+    #[must_use]
+    pub fn generated_password(&self, cluster: &str, service: &str) -> Option<(&String, &String)> {
+        let reference = self.secrets.get_key_value(self.stack.manifest.password.as_ref()?);
+        reference.filter(|(_, name)| **name == password_name(cluster, service))
+    }
+
     /// Returns all settings: the stack's defaults, overridden by the values that users have chosen.
     #[must_use]
     pub fn settings(&self) -> Settings {

@@ -29,10 +29,13 @@ const TEXT_BYTES_MAX: usize = 4096;
 const CHECK_TIMEOUT_MAX: Duration = Duration::from_secs(300);
 
 /// The newest format of `stack.toml`.
-pub const FORMAT: u32 = 3;
+pub const FORMAT: u32 = 4;
 
 /// The folder at the top of a stack of format 3 whose files serve each role that has no file of the same name.
 pub const SHARED_SCRIPTS: &str = "scripts";
+
+/// The folder at the top of a stack of format 4 with the templates of the clients' settings.
+pub const CLIENT_TEMPLATES: &str = "client";
 
 /// The prefix in the name of a pass-through setting, which the templates pass to the software unchanged.
 pub(crate) const CONF: &str = "conf.";
@@ -70,9 +73,37 @@ pub struct Manifest {
     /// Present if the templates pass settings named `conf.NAME` to the software.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conf: Option<Conf>,
+    /// The variable in which the scripts get the service's password. The server generates one unless the user gives it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<String>,
+    /// The conditions under which a service of this stack is unsafe.
+    #[serde(default, rename = "unsafe", skip_serializing_if = "Vec::is_empty")]
+    pub hazards: Vec<Hazard>,
     /// The roles, in starting order.
     #[serde(rename = "role")]
     pub roles: Vec<Role>,
+}
+
+/// A condition under which a service may lose or expose data.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Hazard {
+    /// The condition, as an expression of the template language.
+    pub when: String,
+    /// A template of one line, which names the danger and the remedy.
+    pub text: String,
+}
+
+/// What a member does to the others if it starts with empty storage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum WhenEmpty {
+    /// It copies their data.
+    Copies,
+    /// It copies their data, unless the empty members of its role are a majority, and outvote them.
+    Votes,
+    /// They follow it, and so drop their data.
+    Leads,
 }
 
 /// The restrictions on pass-through settings, whose names begin with `conf.`.
@@ -115,6 +146,12 @@ pub struct Role {
     /// The role whose members can be promoted to this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<String>,
+    /// What an empty member does to the others. [`Manifest::when_empty`] has the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub when_empty: Option<WhenEmpty>,
+    /// The other role whose `rescue.sh` provides the data if this role's storage is lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rescue_by: Option<String>,
     /// Time limit for `check.sh`.
     #[serde(default, with = "duration::option", skip_serializing_if = "Option::is_none")]
     pub check_timeout: Option<Duration>,
@@ -205,6 +242,8 @@ impl Manifest {
             ));
         }
 
+        self.check_format_4_options()?;
+
         let mut names = BTreeSet::new();
         for role @ Role { name, min, max, user, .. } in &self.roles {
             check_role(name)?;
@@ -290,6 +329,56 @@ impl Manifest {
             return Err("`leave_by` names another role, which needs leave.sh".to_owned());
         }
         Ok(())
+    }
+
+    /// Validates the keys that came with format 4.
+    fn check_format_4_options(&self) -> Result<(), String> {
+        let keys = [
+            ("password", self.password.is_some()),
+            ("unsafe", !self.hazards.is_empty()),
+            ("when_empty", self.roles.iter().any(|role| role.when_empty.is_some())),
+            ("rescue_by", self.roles.iter().any(|role| role.rescue_by.is_some())),
+        ];
+        if let Some((key, _)) = keys.into_iter().find(|(_, is_used)| *is_used && self.format < Some(4)) {
+            return Err(format!("`{key}` needs `format = 4` at the top of the file"));
+        }
+
+        if let Some(variable) = &self.password {
+            check_identifier("`password`", variable)?;
+        }
+        if self.format >= Some(4) && self.role(CLIENT_TEMPLATES).is_ok() {
+            return Err(format!(
+                "role {CLIENT_TEMPLATES}: this is the name of the folder of the clients' templates: rename the role"
+            ));
+        }
+
+        for role in &self.roles {
+            let Some(rescuer) = &role.rescue_by else { continue };
+            let rescuer = self.role(rescuer)?;
+            let can_rescue = rescuer.name != role.name && rescuer.max == Some(1) && rescuer.has(Script::Rescue);
+            if !can_rescue || self.when_empty(role) != WhenEmpty::Leads {
+                return Err(format!(
+                    "role {}: `rescue_by` is for a role that leads, and names another with `max = 1` and rescue.sh",
+                    role.name
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns what an empty member of a role does to the others.
+    ///
+    /// Without the role's own word, the first role is taken to be the one on which the others depend. That also
+    /// protects the services whose stacks are older than the key.
+    #[must_use]
+    pub fn when_empty(&self, role: &Role) -> WhenEmpty {
+        let is_first = self.roles.first().is_some_and(|first| first.name == role.name);
+        match role.when_empty {
+            Some(declared) => declared,
+            None if role.successor.is_some() || (is_first && role.max == Some(1)) => WhenEmpty::Leads,
+            None if is_first => WhenEmpty::Votes,
+            None => WhenEmpty::Copies,
+        }
     }
 
     /// Returns the role whose `leave.sh` takes out a member of `role`, or `None` if such a member leaves without a
@@ -378,7 +467,7 @@ impl Conf {
             ));
         }
 
-        let text = if value.is_number() || value.is_boolean() {
+        let text = if value.is_boolean() {
             value.to_string().into()
         } else {
             value.clone()
@@ -391,6 +480,8 @@ impl Conf {
 fn convert_setting(name: &str, default: &Value, value: &Value) -> Result<Value, String> {
     let trimmed = value.as_str().map(str::trim);
     let (converted, expected_type) = match default {
+        // A later version of a stack may turn a number into a string, in order to allow a word such as `auto`.
+        Value::String(_) if value.is_number() => (Some(value.to_string().into()), "a string"),
         Value::String(_) => (value.is_string().then(|| value.clone()), "a string"),
         Value::Bool(_) => {
             let parsed = trimmed.and_then(|text| text.to_ascii_lowercase().parse().ok());

@@ -10,6 +10,7 @@ use std::time::Duration;
 use control::model::digest::Digest;
 use control::model::step::service::{ServiceStep, Verb};
 use control::services::member::{self, Record, Release, Verdict};
+use control::services::repair::Findings;
 
 /// The names of a member's service and host.
 type MemberKey = (String, String);
@@ -55,6 +56,10 @@ pub(crate) struct SimulatedSite<'a> {
     pub(crate) accesses_left: u32,
     /// The step's virtual clock, which advances only when the step sleeps.
     pub(crate) now: Duration,
+    /// What the server has passed on from the earlier steps.
+    pub(crate) findings: Findings,
+    /// What this step reports if it succeeds.
+    pub(crate) result: String,
 }
 
 impl Machines {
@@ -132,9 +137,25 @@ impl member::Site for SimulatedSite<'_> {
         self.access_member().verdict = verdict.clone();
     }
 
-    /// Reports that the role has `init.sh`, and whether the storage is empty.
-    fn storage(&mut self, _: &Release) -> Result<(bool, bool), String> {
-        Ok((true, !self.access_member().has_data))
+    fn is_empty(&mut self) -> Result<bool, String> {
+        Ok(!self.access_member().has_data)
+    }
+
+    fn has_init_script(&self, _: &Release) -> bool {
+        true
+    }
+
+    fn host(&self) -> String {
+        self.key.1.clone()
+    }
+
+    fn findings(&self) -> Findings {
+        self.findings.clone()
+    }
+
+    fn report(&mut self, result: &str) -> Result<(), String> {
+        result.clone_into(&mut self.result);
+        Ok(())
     }
 
     fn init(&mut self, _: &Release, _: Duration) -> Result<(), String> {

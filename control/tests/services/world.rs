@@ -23,6 +23,7 @@ use control::model::time::{Now, Time};
 use control::model::update::State;
 use control::services::draft::{Draft, Request};
 use control::services::member::{self, Release, Rendered};
+use control::services::repair::{self, Findings};
 use control::services::stack::Stack;
 use control::services::{Kind, Operation, Service, member_key};
 use control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
@@ -49,6 +50,8 @@ pub(crate) struct World {
     /// The orders that have reached their hosts and have not run yet, oldest first. Each has its host, its number and
     /// its step.
     pub(crate) orders: Vec<(String, u64, ServiceStep)>,
+    /// The findings that each order has carried, by its host and number.
+    findings: BTreeMap<(String, u64), Findings>,
     /// The hosts that are disconnected.
     pub(crate) disconnected: Vec<String>,
     pub(crate) machines: Machines,
@@ -131,6 +134,9 @@ impl World {
                     let Action::Step(Step::Service(step)) = Work::from_json(&order.action).unwrap().action else {
                         panic!("{order:?}")
                     };
+                    let findings = order.variables.iter().find(|(name, _)| *name == repair::VARIABLE);
+                    let findings = findings.map_or_default(|(_, text)| Findings::parse(text));
+                    self.findings.insert((host.clone(), order.number), findings);
                     self.orders.push((host, order.number, *step));
                 }
                 Effect::Answer { answer, .. } => last_answer = answer,
@@ -418,6 +424,8 @@ impl World {
             is_cancelled,
             accesses_left: accesses_max,
             now: Duration::ZERO,
+            findings: self.findings[&(host.clone(), order)].clone(),
+            result: String::new(),
         };
         let step_result = catch_unwind(AssertUnwindSafe(|| {
             if step.verb == Verb::Prepare {
@@ -428,7 +436,7 @@ impl World {
         }));
 
         let (outcome, exit_code, reason) = match step_result {
-            Ok(Ok(())) => (Outcome::Successful, 0, String::new()),
+            Ok(Ok(())) => (Outcome::Successful, 0, site.result),
             Ok(Err(Failure::Failed(reason))) => (Outcome::Failed, -1, reason),
             // The exit code `LATER` asks the server to repeat the step later.
             Ok(Err(_)) => (Outcome::Failed, LATER.into(), String::new()),

@@ -71,6 +71,8 @@ struct StackRole {
     grow: bool,
     #[serde(default)]
     shrink: bool,
+    /// The role that keeps a copy of this role's data, and so gets a host by default.
+    rescue_by: Option<String>,
     /// True if `--on` gives the role no hosts.
     #[serde(default)]
     optional: bool,
@@ -218,14 +220,18 @@ fn stack_table(stacks: &[Stack]) -> String {
 
 /// Returns the text of `stack show`: a heading, a table of roles and a table of settings.
 fn describe(stack: &Stack) -> String {
-    let role = |StackRole { name, min, max, grow, shrink, optional, successor }: &StackRole| {
+    let role = |StackRole {
+                    name, min, max, grow, shrink, optional, successor, ..
+                }: &StackRole| {
+        let is_rescuer = stack.role.iter().any(|other| other.rescue_by.as_ref() == Some(name));
         let hosts = match max {
             Some(max) if max == min => max.to_string(),
             Some(max) => format!("{min} to {max}"),
             None => format!("{min} or more"),
         };
         let abilities = [
-            (optional, ", only by --role"),
+            (&(*optional && !is_rescuer), ", only by --role"),
+            (&(*optional && is_rescuer), ", unless --without names it"),
             (grow, ", can grow"),
             (shrink, ", can shrink"),
         ]

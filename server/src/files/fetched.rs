@@ -42,7 +42,12 @@ pub(crate) fn task_folder(data: &Path, task: &Task) -> PathBuf {
 
 pub(crate) fn open(folder: &Path) -> io::Result<(File, FileAttributes)> {
     let attributes = serde_json::from_slice(&fs::read(folder.join("about"))?)?;
-    Ok((File::open(folder.join("file"))?, attributes))
+    Ok((File::open(content_path(folder))?, attributes))
+}
+
+/// Returns the path of the file that a task has sent.
+pub(crate) fn content_path(folder: &Path) -> PathBuf {
+    folder.join("file")
 }
 
 pub(crate) fn remove(folder: &Path) -> io::Result<()> {

@@ -4,7 +4,7 @@
 use std::sync::LazyLock;
 
 use control::model::digest::Digest;
-use control::services::stack::Stack;
+use control::services::stack::{Role, Stack};
 use tar::{Builder, Header};
 
 use super::digest;
@@ -13,42 +13,8 @@ use super::folder::StackFolder;
 /// The path and the content of each file of a stack.
 type EmbeddedFiles = &'static [(&'static str, &'static str)];
 
-macro_rules! files {
-    ($stack:literal: $($path:literal),*) => {
-        &[$(($path, include_str!(concat!("../../stacks/", $stack, "/", $path)))),*]
-    };
-}
-
-/// The files of each built-in stack. A test compares this list with the folder.
-pub(super) const STACKS: [EmbeddedFiles; 6] = [
-    files!("hdfs": "checkpoints.sh", "datanode/check.sh", "datanode/install.sh", "datanode/run.sh", "datanode/safe.sh",
-        "hadoop.sh", "hdfs.sh", "lib.sh", "namenode/check.sh", "namenode/exclude.sh", "namenode/init.sh",
-        "namenode/install.sh", "namenode/layout.sh", "namenode/leave.sh", "namenode/reload.sh", "namenode/run.sh",
-        "namenode/safe.sh", "secondarynamenode/check.sh", "secondarynamenode/install.sh", "secondarynamenode/run.sh",
-        "stack.toml", "templates/core-site.xml.j2", "templates/env.j2", "templates/hdfs-site.xml.j2",
-        "templates/log4j.properties.j2"),
-    files!("kafka": "broker/check.sh", "broker/init.sh", "broker/install.sh", "broker/minimum.sh", "broker/run.sh",
-        "broker/safe.awk", "broker/safe.sh", "controller/check.sh", "controller/init.sh", "controller/install.sh",
-        "controller/leader.sh", "controller/quorum.sh", "controller/run.sh", "controller/safe.sh", "kafka.sh", "lib.sh",
-        "protocol.awk", "protocol.sh", "stack.toml", "templates/env.j2", "templates/server.properties.j2"),
-    files!("postgres": "lib.sh", "postgres.sh", "primary/check.sh", "primary/guard.sh", "primary/init.sh",
-        "primary/leader.sh", "primary/promote.sh", "primary/reload.sh", "primary/run.sh", "primary/safe.sh",
-        "replication.sh", "scripts/install.sh", "scripts/rotate.sh", "stack.toml", "standby/check.sh",
-        "standby/init.sh", "standby/reload.sh", "standby/run.sh", "standby/safe.sh", "templates/env.j2",
-        "templates/pg_hba.conf.j2", "templates/postgresql.conf.j2"),
-    files!("redis": "lib.sh", "primary/check.sh", "primary/guard.sh", "primary/install.sh", "primary/leader.sh",
-        "primary/promote.sh", "primary/reload.sh", "primary/rotate.sh", "primary/run.sh", "primary/safe.sh", "redis.sh",
-        "replica/check.sh", "replica/install.sh", "replica/reload.sh", "replica/rotate.sh", "replica/run.sh",
-        "replica/safe.sh", "stack.toml", "templates/env.j2", "templates/redis.conf.j2", "users.sh"),
-    files!("yarn": "hadoop.sh", "lib.sh", "nodemanager/check.sh", "nodemanager/install.sh", "nodemanager/run.sh",
-        "nodemanager/safe.sh", "resourcemanager/check.sh", "resourcemanager/install.sh", "resourcemanager/run.sh",
-        "resourcemanager/safe.sh", "resourcemanager/templates/capacity-scheduler.xml.j2", "stack.toml",
-        "templates/core-site.xml.j2", "templates/env.j2", "templates/hdfs-site.xml.j2", "templates/log4j.properties.j2",
-        "templates/yarn-site.xml.j2"),
-    files!("zookeeper": "lib.sh", "server/admit.sh", "server/check.sh", "server/install.sh", "server/join.sh",
-        "server/leader.sh", "server/leave.sh", "server/reload.sh", "server/run.sh", "server/safe.sh",
-        "server/templates/env.j2", "server/templates/zoo.cfg.j2", "stack.toml", "zookeeper.sh"),
-];
+/// The files of each built-in stack, which `build.rs` has listed.
+const STACKS: &[EmbeddedFiles] = include!(concat!(env!("OUT_DIR"), "/stacks.rs"));
 
 /// Returns all built-in stacks with their tar archives.
 pub(crate) fn all() -> &'static [(Stack, Vec<u8>)] {
@@ -58,9 +24,25 @@ pub(crate) fn all() -> &'static [(Stack, Vec<u8>)] {
             (Stack::new(folder.manifest, digest(&archive)), archive)
         };
 
-        STACKS.into_iter().map(pack).map(load).collect()
+        STACKS.iter().copied().map(pack).map(load).collect()
     });
     &ALL
+}
+
+/// Returns the stack that describes a service of `stack` to its users: when it is unsafe, and what its clients need.
+///
+/// A format before 4 has no such descriptions, so an older version of a built-in stack gets those of the current one.
+pub(crate) fn describing(stack: &Stack) -> &Stack {
+    let own = &stack.manifest;
+    let is_later_version = |current: &&Stack| {
+        let has_role = |role: &Role| current.manifest.role(&role.name).is_ok();
+        own.format < Some(4) && current.manifest.name == own.name && own.roles.iter().all(has_role)
+    };
+    all()
+        .iter()
+        .map(|(current, _)| current)
+        .find(is_later_version)
+        .unwrap_or(stack)
 }
 
 /// Returns the archive with the SHA-256 `artifact`, if it belongs to a built-in stack.

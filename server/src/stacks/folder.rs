@@ -8,7 +8,7 @@ use std::io::{self, BufRead, Read};
 use std::path::Component;
 
 use control::services::Script;
-use control::services::stack::{Manifest, Role, SHARED_SCRIPTS};
+use control::services::stack::{CLIENT_TEMPLATES, Manifest, Role, SHARED_SCRIPTS};
 use flate2::bufread::MultiGzDecoder;
 use tar::{Archive, EntryType};
 
@@ -56,7 +56,8 @@ impl StackFolder {
             format!("{MANIFEST_FILE}:{line}: {}", error.message())
         })?;
 
-        let optional = if manifest.format >= Some(2) { Script::ALL } else { &[] };
+        let mut optional = Script::ALL.to_vec();
+        optional.retain(|script| manifest.format >= Some(script.format()));
         let shared_prefix = format!("{SHARED_SCRIPTS}/");
         let shares_scripts = manifest.format >= Some(3) && files.keys().any(|path| path.starts_with(&shared_prefix));
         for role in &mut manifest.roles {
@@ -84,7 +85,7 @@ impl StackFolder {
             .check()
             .map_err(|detail| format!("{MANIFEST_FILE}: {detail}"))?;
         for role in &manifest.roles {
-            check_role(&files, role, optional, manifest.format)?;
+            check_role(&files, role, &optional, manifest.format)?;
         }
         for (path, content) in files.iter().filter(|(path, _)| path.ends_with(".sh")) {
             base::text::check_script(path, content.as_deref().unwrap_or_default())?;
@@ -93,7 +94,7 @@ impl StackFolder {
         Ok(Self { manifest, files })
     }
 
-    /// Returns a warning for each optional script that is ignored because the stack does not declare format 2.
+    /// Returns a warning for each optional script that is ignored because the stack declares an earlier format.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let role_scripts = self
             .manifest
@@ -104,8 +105,11 @@ impl StackFolder {
             role_scripts.filter(|(role, script)| has_script(&self.files, role, script.file()) && !role.has(*script));
         ignored
             .map(|(role, script)| {
-                let file = script.file();
-                format!("{}/{file} runs only with `format = 2` in {MANIFEST_FILE}", role.name)
+                let (file, format) = (script.file(), script.format());
+                format!(
+                    "{}/{file} runs only with `format = {format}` in {MANIFEST_FILE}",
+                    role.name
+                )
             })
             .collect()
     }
@@ -113,12 +117,25 @@ impl StackFolder {
     /// Returns the templates that all roles share, and those of `role`. A role's template replaces a shared one with
     /// the same name.
     pub(super) fn templates(&self, role: &str) -> Result<Vec<Template<'_>>, String> {
+        self.templates_in(&["templates/", &format!("{role}/templates/")])
+    }
+
+    /// Returns the templates of the clients' settings.
+    pub(super) fn client_templates(&self) -> Result<Vec<Template<'_>>, String> {
+        if self.manifest.format < Some(4) {
+            return Ok(Vec::new());
+        }
+        self.templates_in(&[&format!("{CLIENT_TEMPLATES}/")])
+    }
+
+    /// Returns the templates in some folders. One in a later folder replaces an earlier one with the same name.
+    fn templates_in(&self, folders: &[&str]) -> Result<Vec<Template<'_>>, String> {
         let mut templates = BTreeMap::new();
-        for folder in ["templates/".to_owned(), format!("{role}/templates/")] {
+        for folder in folders {
             for (path, content) in &self.files {
                 // Skip the hidden files and backups that editors and file managers leave behind.
                 let is_ignored = |name: &str| (name.starts_with('.') && !name.ends_with(".j2")) || name.ends_with('~');
-                let Some(name) = path.strip_prefix(&folder).filter(|name| !is_ignored(name)) else {
+                let Some(name) = path.strip_prefix(folder).filter(|name| !is_ignored(name)) else {
                     continue;
                 };
 

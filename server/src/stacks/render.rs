@@ -3,19 +3,21 @@
 //! rendered files of all members.
 
 use std::collections::BTreeMap;
+use std::error::Error as _;
 use std::io;
 
 use control::services::draft::Draft;
 use control::services::member::{Bundle, Rendered};
-use control::services::member_key;
+use control::services::stack::Hazard;
+use control::services::{Service, member_key};
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::{Serde, ValueKind};
 use minijinja::{AutoEscape, Environment, ErrorKind, UndefinedBehavior, Value};
 use serde::Serialize;
 use similar::TextDiff;
 
-use super::digest;
-use super::folder::StackFolder;
+use super::folder::{StackFolder, Template};
+use super::{builtin, digest};
 
 /// The maximum number of template instructions that may run for one file.
 const INSTRUCTIONS_MAX: u64 = 1_000_000;
@@ -53,63 +55,48 @@ impl io::Write for BoundedBuffer {
     }
 }
 
+/// The path of each of some templates, and the path of the file that it renders.
+type Targets = Vec<(String, String)>;
+
 /// The compiled templates of a stack.
 pub(crate) struct Templates {
     environment: Environment<'static>,
-    /// For each role, the path of each template and the path of the file that it renders.
-    roles: BTreeMap<String, Vec<(String, String)>>,
+    /// The templates of each role.
+    roles: BTreeMap<String, Targets>,
+    /// The templates of the clients' settings.
+    client: Targets,
 }
 
 impl Templates {
     /// Compiles all templates.
     pub(crate) fn new(folder: &StackFolder) -> Result<Self, String> {
-        let mut environment = Environment::new();
-        let syntax = SyntaxConfig::builder()
-            .keep_trailing_newline(true)
-            .trim_blocks(true)
-            .lstrip_blocks(true)
-            .build();
-        environment.set_syntax(syntax.map_err(|error| error.to_string())?);
-        environment.set_undefined_behavior(UndefinedBehavior::Strict);
-        environment.set_auto_escape_callback(|_| AutoEscape::None);
-        environment.set_fuel(Some(INSTRUCTIONS_MAX));
-        environment.set_debug(true);
-
-        // Configuration files spell booleans in lower case.
-        environment.set_formatter(|out, state, value| match value.kind() {
-            ValueKind::Bool => Ok(out.write_str(if value.is_true() { "true" } else { "false" })?),
-            _ => minijinja::escape_formatter(out, state, value),
-        });
-        // `quote` makes a value one word for the shell.
-        environment.add_filter("quote", |value: Value| {
-            filter_input_text(&value).map(|text| format!("'{}'", text.replace('\'', r"'\''")))
-        });
-        environment.add_filter("xml", |value: Value| {
-            let escape = |text: String| text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-            filter_input_text(&value).map(|text| escape(text).replace('"', "&quot;"))
-        });
-
-        let mut roles = BTreeMap::<_, Vec<_>>::new();
-        for role in &folder.manifest.roles {
-            let paths = roles.entry(role.name.clone()).or_default();
-            for template in folder.templates(&role.name)? {
-                paths.push((template.path.to_owned(), template.target.to_owned()));
-                environment
-                    .add_template_owned(template.path.to_owned(), template.source)
-                    .map_err(|error| describe_error(&error))?;
-            }
+        let mut environment = new_environment();
+        for hazard in &folder.manifest.hazards {
+            let source = hazard_template(hazard);
+            let compiled = environment.template_from_named_str("stack.toml: `unsafe`", &source);
+            compiled.map_err(|error| describe_error(&error))?;
         }
 
-        Ok(Self { environment, roles })
+        let mut compile = |templates: Vec<Template<'_>>| -> Result<Targets, String> {
+            let add = |Template { path, target, source }| {
+                let added = environment.add_template_owned(path.to_owned(), source);
+                added.map_err(|error| describe_error(&error))?;
+                Ok((path.to_owned(), target.to_owned()))
+            };
+            templates.into_iter().map(add).collect()
+        };
+
+        let client = compile(folder.client_templates()?)?;
+        let mut roles = BTreeMap::new();
+        for role in &folder.manifest.roles {
+            roles.insert(role.name.clone(), compile(folder.templates(&role.name)?)?);
+        }
+        Ok(Self { environment, roles, client })
     }
 
     /// Renders the files of all members of `draft`, which is the service as it will be after an operation.
     pub(crate) fn render(mut self, draft: &Draft) -> Result<Bundle, String> {
-        let mut variables = draft.shared_variables();
-        // The ID derives from the cluster and the name, so it stays the same if the service is added again on the
-        // storage that was kept.
-        let id_digest = digest(member_key(&draft.cluster, &draft.name).as_bytes());
-        variables["service"]["id"] = id_digest.as_str()[..32].into();
+        let variables = with_service_id(draft.shared_variables(), &draft.cluster, &draft.name);
         for (name, value) in variables.as_object().into_iter().flatten() {
             self.environment.add_global(name.clone(), Value::from(Serde(value)));
         }
@@ -118,31 +105,15 @@ impl Templates {
         let mut total_bytes = 0;
         for (member, host) in draft.member_variables() {
             let context = Value::from(Serde(&serde_json::json!({ "host": host })));
-            let mut files = BTreeMap::new();
-            for (path, target) in self.roles.get(&member.role).into_iter().flatten() {
-                let mut output = BoundedBuffer::default();
-                let template = self
-                    .environment
-                    .get_template(path)
-                    .map_err(|error| describe_error(&error))?;
-                template
-                    .render_captured_to(context.clone(), &mut output)
-                    .map_err(|error| match error.kind() {
-                        ErrorKind::WriteFailure => {
-                            format!("{path} renders more than {} MiB: shorten it", FILE_BYTES_MAX >> 20)
-                        }
-                        _ => format!("{} (for {})", describe_error(&error), member.host),
-                    })?;
+            let targets = self.roles.get(&member.role).map_or(&[][..], Vec::as_slice);
+            let files = self.render_files(targets, &context, &member.host)?;
 
-                total_bytes += output.0.len();
-                if total_bytes > BUNDLE_BYTES_MAX {
-                    return Err(format!(
-                        "all members' files have more than {} MiB: shorten them",
-                        BUNDLE_BYTES_MAX >> 20
-                    ));
-                }
-
-                files.insert(target.clone(), String::from_utf8_lossy(&output.0).into_owned());
+            total_bytes += files.values().map(String::len).sum::<usize>();
+            if total_bytes > BUNDLE_BYTES_MAX {
+                return Err(format!(
+                    "all members' files have more than {} MiB: shorten them",
+                    BUNDLE_BYTES_MAX >> 20
+                ));
             }
 
             // The variable `uses` describes the other services that this one uses.
@@ -151,6 +122,107 @@ impl Templates {
 
         Ok(Bundle::new(members))
     }
+
+    /// Renders the files with which clients reach a service. `services` must include those that it uses.
+    pub(crate) fn render_client(&self, service: &Service, services: &[Service]) -> Result<Files, String> {
+        self.render_files(&self.client, &service_context(service, services), "clients")
+    }
+
+    /// Renders some templates. `reader` says in errors whom the files are for.
+    fn render_files(&self, targets: &[(String, String)], context: &Value, reader: &str) -> Result<Files, String> {
+        let render = |(path, target): &(String, String)| {
+            let mut output = BoundedBuffer::default();
+            let template = self
+                .environment
+                .get_template(path)
+                .map_err(|error| describe_error(&error))?;
+            template
+                .render_captured_to(context.clone(), &mut output)
+                .map_err(|error| match error.source().and_then(|source| source.downcast_ref()) {
+                    Some(Refusal(text)) => text.clone(),
+                    None if error.kind() == ErrorKind::WriteFailure => {
+                        format!("{path} renders more than {} MiB: shorten it", FILE_BYTES_MAX >> 20)
+                    }
+                    None => format!("{} (for {reader})", describe_error(&error)),
+                })?;
+            Ok((target.clone(), String::from_utf8_lossy(&output.0).into_owned()))
+        };
+        targets.iter().map(render).collect()
+    }
+}
+
+/// The content of each rendered file, by its path.
+pub(crate) type Files = BTreeMap<String, String>;
+
+/// The text with which a template has called `refuse`.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Refusal(String);
+
+/// Returns the texts of the conditions under which a service is unsafe, as far as they hold. `services` must include
+/// those that it uses.
+pub(crate) fn find_hazards(service: &Service, services: &[Service]) -> Vec<String> {
+    let hazards = &builtin::describing(&service.version().recipe.stack).manifest.hazards;
+    let environment = new_environment();
+    let context = service_context(service, services);
+
+    // A condition fails if it needs a setting that this version of the stack lacks.
+    let render = |hazard| environment.render_str(&hazard_template(hazard), &context).ok();
+    hazards
+        .iter()
+        .filter_map(render)
+        .filter(|text| !text.is_empty())
+        .collect()
+}
+
+/// Returns a template that renders a hazard's text if its condition holds.
+fn hazard_template(Hazard { when, text }: &Hazard) -> String {
+    format!("{{% if {when} %}}{text}{{% endif %}}")
+}
+
+fn service_context(service: &Service, services: &[Service]) -> Value {
+    let variables = with_service_id(service.variables(services), &service.cluster, &service.name);
+    Value::from(Serde(&variables))
+}
+
+/// Adds `service.id` to the variables. It derives from the cluster and the name, so it stays the same if the service is
+/// added again on the storage that was kept.
+fn with_service_id(mut variables: serde_json::Value, cluster: &str, name: &str) -> serde_json::Value {
+    variables["service"]["id"] = digest(member_key(cluster, name).as_bytes()).as_str()[..32].into();
+    variables
+}
+
+/// Returns an environment with the syntax, the limits, the filters and the functions that stacks may use.
+fn new_environment() -> Environment<'static> {
+    let mut environment = Environment::new();
+    let syntax = SyntaxConfig::builder()
+        .keep_trailing_newline(true)
+        .trim_blocks(true)
+        .lstrip_blocks(true)
+        .build();
+    environment.set_syntax(syntax.expect("the delimiters are the default ones"));
+    environment.set_undefined_behavior(UndefinedBehavior::Strict);
+    environment.set_auto_escape_callback(|_| AutoEscape::None);
+    environment.set_fuel(Some(INSTRUCTIONS_MAX));
+    environment.set_debug(true);
+
+    // Configuration files spell booleans in lower case.
+    environment.set_formatter(|out, state, value| match value.kind() {
+        ValueKind::Bool => Ok(out.write_str(if value.is_true() { "true" } else { "false" })?),
+        _ => minijinja::escape_formatter(out, state, value),
+    });
+    // `quote` makes a value one word for the shell.
+    environment.add_filter("quote", |value: Value| {
+        filter_input_text(&value).map(|text| format!("'{}'", text.replace('\'', r"'\''")))
+    });
+    environment.add_filter("xml", |value: Value| {
+        let escape = |text: String| text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+        filter_input_text(&value).map(|text| escape(text).replace('"', "&quot;"))
+    });
+    environment.add_function("refuse", |text: String| -> Result<Value, minijinja::Error> {
+        Err(minijinja::Error::from(ErrorKind::InvalidOperation).with_source(Refusal(text)))
+    });
+    environment
 }
 
 /// Converts the input of a filter to text. An undefined value is an error, and booleans are in lower case.

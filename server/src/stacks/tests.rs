@@ -115,24 +115,8 @@ fn web_stack(files: &[(&str, &str)]) -> Vec<u8> {
 }
 
 #[test]
-fn all_files_of_the_folder_are_built_in() {
+fn the_stacks_that_have_met_only_stand_ins_say_so() {
     let current = builtin::all();
-
-    for ((stack, _), files) in current.iter().zip(builtin::STACKS) {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("stacks")
-            .join(&stack.manifest.name);
-        let found = Command::new("find")
-            .args(["-L", ".", "-type", "f"])
-            .current_dir(folder)
-            .output()
-            .unwrap()
-            .stdout;
-        let mut found: Vec<&str> = str::from_utf8(&found).unwrap().lines().map(|line| &line[2..]).collect();
-        found.sort_unstable();
-        assert_eq!(found, files.iter().map(|(path, _)| *path).collect::<Vec<_>>());
-    }
-
     let untested = current.iter().filter(|(stack, _)| stack.manifest.untested);
     assert_eq!(
         untested.map(|(stack, _)| &stack.manifest.name).collect::<Vec<_>>(),
@@ -267,7 +251,9 @@ fn shared_scripts_count_only_in_format_3() {
         (2, "min = 0\noptional = true", &[], "`optional` needs `format = 3`"),
         (3, "optional = true", &[], "needs `min = 0`"),
         (3, "leave_by = 'front'", &[("front/leave.sh", "")], "names another role"),
-        (4, "", &[], "must be 1 to 3"),
+        (3, "when_empty = 'votes'", &[], "`when_empty` needs `format = 4`"),
+        (4, "rescue_by = 'front'", &[], "is for a role that leads"),
+        (5, "", &[], "must be 1 to 4"),
     ] {
         let error = StackFolder::read(archive(format, more, files).as_slice()).unwrap_err();
         assert!(error.contains(expected), "{expected}: {error}");

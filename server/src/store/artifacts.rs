@@ -8,7 +8,9 @@ use control::model::action::Action;
 use control::model::digest::Digest;
 use control::model::job::{JobId, Stage, State, Task};
 use control::model::step::Step;
+use control::model::step::service::Verb;
 use control::model::time::Time;
+use control::services::repair::Findings;
 use serde::Serialize;
 
 use super::database::{Database, SqlRow, params};
@@ -162,17 +164,25 @@ impl Store {
         Ok(row.is_some())
     }
 
-    /// Returns whether a task's action is `get`, which fetches files from the host.
-    pub(crate) fn is_get_task(&self, task: &Task) -> Result<bool> {
+    fn action_of(&self, task: &Task) -> Result<Option<Action>> {
         let sql = "SELECT action FROM stage WHERE job_id = ?1 AND number = ?2";
-        let action: Option<Action> = self.query_one(sql, params![sql_int(task.job), task.stage], |row| {
+        self.query_one(sql, params![sql_int(task.job), task.stage], |row| {
             self.0.decrypt_json(row, 0)
-        })?;
-        Ok(action.is_some_and(|action| matches!(action, Action::Step(Step::Get(_)))))
+        })
     }
 
-    /// Returns the task that was sent to `host` under the order number `order`, if it is a running `get`.
-    pub(crate) fn running_get_task(&self, host: &str, order: u64) -> Result<Option<Task>> {
+    /// Returns whether a task's action is `get`, which fetches files from the host.
+    pub(crate) fn is_get_task(&self, task: &Task) -> Result<bool> {
+        Ok(matches!(self.action_of(task)?, Some(Action::Step(Step::Get(_)))))
+    }
+
+    /// Returns whether a task runs the step of a service that has this verb.
+    fn has_verb(&self, task: &Task, verb: Verb) -> Result<bool> {
+        Ok(matches!(self.action_of(task)?, Some(Action::Step(Step::Service(step))) if step.verb == verb))
+    }
+
+    /// Returns the task that was sent to `host` under the order number `order`, if it is running and sends a file.
+    pub(crate) fn running_upload_task(&self, host: &str, order: u64) -> Result<Option<Task>> {
         let sql = format!("SELECT {TASK_COLUMNS} FROM task WHERE host = ?1 AND order_number = ?2 AND state = ?3");
         let Some(task) = self.query_one(
             &sql,
@@ -182,7 +192,20 @@ impl Store {
         else {
             return Ok(None);
         };
-        Ok(self.is_get_task(&task)?.then_some(task))
+        Ok((self.is_get_task(&task)? || self.has_verb(&task, Verb::Rescue)?).then_some(task))
+    }
+
+    /// Returns the task that has sent this archive of rescued files, if a task of the same job is running on `host`.
+    pub(crate) fn rescue_task_for(&self, sha256: &Digest, host: &str) -> Result<Option<Task>> {
+        let sql = format!(
+            "SELECT {TASK_COLUMNS} FROM task WHERE reason = ?1
+             AND job_id IN (SELECT job_id FROM task WHERE host = ?2 AND state = ?3) LIMIT 1"
+        );
+        let parameters = params![Findings::rescue_word(sha256), host, State::Running.name()];
+        let Some(task) = self.query_one(&sql, parameters, rows::read_task)? else {
+            return Ok(None);
+        };
+        Ok(self.has_verb(&task, Verb::Rescue)?.then_some(task))
     }
 
     /// Returns whether a job is open, or ended after this time.

@@ -90,6 +90,15 @@ impl Store {
         })
     }
 
+    /// Returns the value of the secret with a service's generated password, if it exists and can be decrypted.
+    pub(crate) fn password(&self, secret: &str, cluster: &str) -> Result<Option<String>> {
+        let found = self.secrets_with_values()?.remove(secret);
+        // Somebody may have given the name to a secret that is for other clusters too.
+        Ok(found
+            .filter(|found| found.clusters.iter().eq([cluster]))
+            .and_then(|found| found.value))
+    }
+
     pub(crate) fn services(&self) -> Result<Vec<Service>> {
         self.query_all("SELECT content FROM service ORDER BY cluster, name", &[], |row| {
             read_json(row, 0)

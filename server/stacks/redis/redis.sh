@@ -14,11 +14,7 @@ program() {
 }
 
 install() {
-    case $ADDRESS in
-    127.* | ::1 | localhost) ;;
-    *) [ -n "${REDIS_PASSWORD:-}" ] ||
-        fail "Redis at $ADDRESS needs a password: give REDIS_PASSWORD with --secret or --env-file" ;;
-    esac
+    [ -n "${REDIS_PASSWORD:-}" ] || fail 'Redis needs a password: add REDIS_PASSWORD to the env file, or use --secret'
     [ -z "$HEARSAY_PACKAGE" ] || [ -z "$SOFTWARE" ] || fail 'both --package and the setting home choose a version'
     if ! program server >/dev/null || ! program cli >/dev/null; then
         [ -z "$HEARSAY_PACKAGE$SOFTWARE" ] ||

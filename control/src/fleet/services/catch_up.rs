@@ -135,11 +135,7 @@ impl Fleet {
         let mut stages: Vec<StageHosts> = departed.iter().map(dismiss).collect();
 
         // No other member has to run a script to be informed of the catch-up.
-        let participants = Participants {
-            operation: &operation,
-            members,
-            informed: Vec::new(),
-        };
+        let participants = Participants::new(&operation, members, Vec::new());
         stages.push(participants.prepare_stage());
         stages.extend(participants.stages_by_role(Verb::Follow, &participants.members));
         if also_start {

@@ -5,7 +5,7 @@
 //! more.
 //!
 //! A `Draft` is the service as it should be after the operation, and its *stack* is the template that it was made from.
-//! An operation's `manner` holds the options of its command, such as `force`.
+//! An operation's `manner` holds the options of its command, such as `accept_loss`.
 
 use super::Fleet;
 use super::plan::is_full_member;
@@ -25,13 +25,8 @@ impl Fleet {
         operation: &Operation,
         members: &[&Member],
     ) {
-        // A copy of the built-in stack may have any name, so Redis is recognised by a setting and a role. The hosts
-        // know for certain whether the stack is such a copy.
-        let manifest = &draft.version.recipe.stack.manifest;
-        let is_redis = manifest.settings.contains_key("appendfsync") && manifest.role("primary").is_ok();
-
         // A change of a stopped service has a single stage, which only prepares, so it needs no comparison.
-        if !is_redis
+        if !is_redis(draft)
             || matches!(operation.kind, Kind::Stop | Kind::Remove | Kind::Shrink | Kind::Promote)
             || stages.len() < 2
         {
@@ -54,7 +49,7 @@ impl Fleet {
         }
         let replicas = members.iter().filter(|member| member.role == "replica");
 
-        // An unasked member can neither compare its data nor move it to a separate folder, as `force` would have it do.
+        // An unasked member can neither compare its data nor move it to a separate folder, as `accept_loss` asks.
         let is_unasked = |member: &&Member| host_row(member).is_some() && !is_present(member);
         // Removing a service keeps its members' data folders. So if adding a service was refused, a member that was
         // never initialised may still hold the data of a removed one.
@@ -83,4 +78,11 @@ impl Fleet {
         }
         stages.retain(|(_, hosts)| !hosts.is_empty());
     }
+}
+
+/// Returns whether the service seems to be Redis. A copy of the built-in stack may have any name, so this goes by a
+/// setting and a role. The hosts know for certain whether the stack is such a copy.
+pub(super) fn is_redis(draft: &Draft) -> bool {
+    let manifest = &draft.version.recipe.stack.manifest;
+    manifest.settings.contains_key("appendfsync") && manifest.role("primary").is_ok()
 }

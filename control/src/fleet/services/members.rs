@@ -7,7 +7,7 @@
 
 use super::{Services, service_key};
 use crate::model::job::{self, JobId, Task};
-use crate::model::step::service::Verb;
+use crate::model::step::service::{Pass, ServiceStep, Verb};
 use crate::services::{Kind, Member, Operation, Service};
 
 /// The maximum number of former members that a service remembers, in order to stop them when their hosts connect again.
@@ -19,10 +19,13 @@ impl Services {
     ///
     /// `initialised` says that the member's storage is set up. A new member is `joining` until the service has accepted
     /// it.
-    pub(super) fn note_progress(&mut self, task: &Task, verb: Verb, role: &str) {
+    pub(super) fn note_progress(&mut self, task: &Task, step: &ServiceStep) {
         let row = &self.open_operations[&task.job].row;
         let is_done = task.state == job::State::Successful;
+        let ServiceStep { verb, pass, ref role, .. } = *step;
         let change: fn(&mut Member) = match verb {
+            // The step may have left this member for the last pass.
+            _ if pass == Pass::First => return,
             Verb::Init if is_done => |member| member.initialised = true,
             // Once the order to join has been issued, the other members may know this one, so only `shrink` may drop
             // it.
@@ -36,7 +39,7 @@ impl Services {
 
         let key = service_key(row);
         let ends_rotation = verb == Verb::Settle && row.kind.is_rolling();
-        self.change_member(&key, |member| member.host == task.host && member.role == role, change);
+        self.change_member(&key, |member| member.host == task.host && member.role == *role, change);
         if ends_rotation {
             self.note_missed_rotation(&key);
         }

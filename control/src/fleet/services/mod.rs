@@ -7,8 +7,8 @@
 //! cases are in `tests/services/`.
 //!
 //! `requests` begins an operation, `plan` and `stages` build its job, `members` updates the list of members, and
-//! `rollback` undoes a failure. `comparison` lets Redis members compare their data, and `voters` protects the data of a
-//! quorum. `catch_up` applies what a host has missed while it was absent, and `dependencies` checks the services that
+//! `rollback` undoes a failure. `comparison` lets Redis members compare their data, and `repair` protects it from empty
+//! members. `catch_up` applies what a host has missed while it was absent, and `dependencies` checks the services that
 //! use each other. `placement` tells updates where the members are.
 //!
 //! An exclusive job waits for earlier exclusive jobs on its hosts. A host's *facts* are what its agent reports.
@@ -19,11 +19,11 @@ mod dependencies;
 mod members;
 mod placement;
 mod plan;
+mod repair;
 mod requests;
 mod rollback;
 mod secrets;
 mod stages;
-mod voters;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -35,7 +35,7 @@ use crate::engine;
 use crate::model::event_detail::MemberSubject;
 use crate::model::host::Host;
 use crate::model::job::{self, Job, JobId, Task};
-use crate::model::step::service::Verb;
+use crate::model::step::service::{ServiceStep, Verb};
 use crate::model::step::{Step, Ticket};
 use crate::model::time::Now;
 use crate::model::update::State;
@@ -173,7 +173,8 @@ impl Services {
     }
 
     /// Reacts to a change of a task in an operation's own job: notes its debt, its progress and its failure.
-    fn on_task(&mut self, task: &Task, verb: Verb, role: &str) {
+    fn on_task(&mut self, task: &Task, step: &ServiceStep) {
+        let (verb, role) = (step.verb, step.role.as_str());
         let id = task.job;
         let host = &task.host;
 
@@ -197,7 +198,7 @@ impl Services {
             self.change_operation(id, |row| row.debts.push(debt));
         }
 
-        self.note_progress(task, verb, role);
+        self.note_progress(task, step);
         if verb == Verb::Promote && task.state == job::State::Successful {
             let note = task.reason.clone().filter(|note| !note.is_empty());
             self.change_operation(id, |row| row.notes = note.into_iter().collect());
@@ -293,7 +294,7 @@ impl Fleet {
                     return;
                 };
                 if task.job == id {
-                    self.services.on_task(task, step.verb, &step.role);
+                    self.services.on_task(task, step);
                 } else if step.verb == Verb::Undo && !task.state.is_open() {
                     self.services.on_undo_ended(id, task, &step.role);
                 }

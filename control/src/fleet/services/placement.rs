@@ -6,7 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{Fleet, ServiceKey, service_key, voters};
+use super::{Fleet, ServiceKey, service_key};
+use crate::services::stack::WhenEmpty;
 use crate::services::{Member, Service, State, Wanted};
 
 /// The smallest number of voters of which one may stop, because the others are still a majority.
@@ -101,5 +102,15 @@ fn is_indispensable(service: &Service, member: &Member) -> bool {
     }
 
     let peers = service.members.iter().filter(|other| other.role == member.role);
-    voters::voting_role(service.stack()) == Some(&member.role) && peers.count() < VOTERS_WITH_A_SPARE_MIN
+    is_voter(service, member) && peers.count() < VOTERS_WITH_A_SPARE_MIN
+}
+
+/// Returns whether a member is known to belong to a quorum. The default of `when_empty` is only a precaution.
+fn is_voter(service: &Service, member: &Member) -> bool {
+    let role = service.version().recipe.stack.manifest.role(&member.role);
+    role.is_ok_and(|role| role.when_empty == Some(WhenEmpty::Votes))
+        || matches!(
+            (service.stack(), &*member.role),
+            ("zookeeper", "server") | ("kafka", "controller")
+        )
 }

@@ -10,6 +10,7 @@
 //! load the new list of members. `row` is the saved operation, which has *skipped* the absent or removed hosts.
 
 use super::Fleet;
+use super::repair::is_fresh;
 use super::stages::{Participants, service_stage};
 use crate::engine::StageHosts;
 use crate::model::step::service::{ServiceStep, Subject, Verb};
@@ -38,7 +39,7 @@ pub(super) fn informed_members(draft: &Draft) -> impl Iterator<Item = &Member> {
             Kind::Start | Kind::Restart if draft.named_ids.is_empty() => &[][..],
             Kind::Start if draft.has_changed_address => &[Script::Rotate, Script::Reload],
             Kind::Start | Kind::Restart => &[Script::Rotate],
-            kind if kind.changes_member_set() => &[Script::Rotate, Script::Reload, Script::Leave],
+            kind if kind.changes_member_set() => &[Script::Rotate, Script::Reload, Script::Leave, Script::Allow],
             _ => &[],
         };
         scripts
@@ -107,11 +108,11 @@ impl Fleet {
     ) -> Result<(Vec<StageHosts>, Option<Switch>), String> {
         let is_present = |member: &&Member| !row.skipped.contains(&member.host);
         let others = informed_members(draft).filter(is_present).collect();
-        let participants = Participants {
-            operation: row,
-            members: chosen_members(draft).filter(is_present).collect(),
-            informed: others,
-        };
+        let mut participants = Participants::new(row, chosen_members(draft).filter(is_present).collect(), others);
+        if let Some(layout) = self.layout(draft, &participants.members) {
+            participants.inspected = self.reachable_members(draft, &layout);
+            participants.layout = Some(layout);
+        }
         let is_stopped = draft
             .based_on
             .as_ref()
@@ -139,7 +140,7 @@ impl Fleet {
                 if draft.has_changed_address {
                     stages.extend(participants.reload_stages());
                 }
-                stages.extend(participants.start_stages(&participants.members));
+                stages.extend(participants.start_stages(&participants.members, !is_fresh(draft)));
                 stages.extend(participants.missed_rotation_stages());
             }
             Kind::Grow | Kind::Shrink | Kind::Replace => {
@@ -150,20 +151,24 @@ impl Fleet {
             }
             Kind::Promote => {
                 let [before, after] = promotion_stages(draft, &participants);
+                stages.extend(participants.stages_by_role(Verb::Revive, &self.revived_members(draft, &participants)));
                 stages.extend(before);
                 after_switch = after;
             }
             _ if is_stopped => {}
-            _ => stages.extend(participants.rolling_stages()),
+            _ => stages.extend(participants.rolling_stages(&self.revived_members(draft, &participants))),
         }
 
         // The next two calls insert their stages after the preparation, so they must come before the catch-up stages
         // are put in front. In those, members learn of a promotion or removal that their absent host has missed.
-        //
-        // The comparison checks that no Redis replica has more data than its primary. The backup copies the data of
-        // *voters*, the ZooKeeper servers and Kafka controllers, before the operation may start an empty one.
         self.insert_comparison_stages(&mut stages, draft, row, &participants.members);
-        self.insert_voter_backup_stage(&mut stages, draft, row);
+        if !matches!(row.kind, Kind::Stop | Kind::Remove) && stages.len() > 1 {
+            let after_preparation = usize::from(!participants.all_members().is_empty());
+            stages.splice(
+                after_preparation..after_preparation,
+                participants.protecting_stages(draft),
+            );
+        }
         stages.splice(..0, self.preceding_catch_up_stages(draft, row));
 
         let switch = Switch {
@@ -176,7 +181,36 @@ impl Fleet {
         Ok((stages, has_switch.then_some(switch)))
     }
 
-    fn is_member_healthy(&self, draft: &Draft, member: &Member) -> bool {
+    /// Returns the members that a change or a promotion starts first, if they do not run.
+    fn revived_members<'a>(&self, draft: &Draft, participants: &Participants<'a>) -> Vec<&'a Member> {
+        let target = &participants.operation.target;
+        let first_role = target
+            .version
+            .recipe
+            .stack
+            .manifest
+            .roles
+            .first()
+            .map(|role| &role.name);
+        let present = draft.based_on.as_ref().map(|service| &service.deployment);
+        let changes = |member: &Member| {
+            let fingerprint = present.and_then(|present| present.fingerprints.get(&member.key()));
+            draft.kind == Kind::Restart || fingerprint != target.fingerprints.get(&member.key())
+        };
+
+        let mut members = participants.members.clone();
+        members.retain(|member| match draft.kind {
+            _ if self.engine.check_current_agents([&member.host], "", "").is_err() => false,
+            // A member that has missed a promotion would start in its former role.
+            _ if member.behind => false,
+            Kind::Promote => demoted_member(draft).is_some_and(|demoted| demoted.id != member.id),
+            // The change itself begins by starting those of the first role, with their new files.
+            _ => Some(&member.role) != first_role || !changes(member),
+        });
+        members
+    }
+
+    pub(super) fn is_member_healthy(&self, draft: &Draft, member: &Member) -> bool {
         draft
             .based_on
             .as_ref()
@@ -214,7 +248,8 @@ impl Fleet {
             let verbs = [Verb::Join, Verb::Replace, Verb::Admit, Verb::Await];
             stages.extend(verbs.map(|verb| single_member_stage(row, verb, member, None)));
         }
-        stages.extend(participants.start_stages(&plain));
+        let may_have_data = false;
+        stages.extend(participants.start_stages(&plain, may_have_data));
 
         for member in leaving_last {
             let staying = [&participants.informed[..], &participants.members].concat();

@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::comparison::is_redis;
 use super::plan::{chosen_members, demoted_member, informed_members};
 use super::secrets::add_secrets;
 use super::{Begin, Fleet, OpenOperation, ServiceChange, ServiceKey, service_key};
@@ -189,6 +190,7 @@ impl Fleet {
                     }
                     service.wanted = Wanted::Running;
                 }
+                Kind::Promote => service.wanted = Wanted::Running,
                 _ if stops_service => service.wanted = Wanted::Stopped,
                 _ => {}
             }
@@ -231,7 +233,51 @@ impl Fleet {
         }
 
         self.check_dependencies(draft)?;
+        self.check_promotion(draft)?;
         Ok((open.map(|open| open.row.id), self.check_member_hosts(draft)?))
+    }
+
+    /// Refuses a promotion that may lose data, where the stack's `promote.sh` would not do so before anything changes.
+    fn check_promotion(&self, draft: &Draft) -> Result<(), Refusal> {
+        let Some((service, demoted)) = draft.based_on.as_ref().zip(demoted_member(draft)) else {
+            return Ok(());
+        };
+
+        // A script of a format before 4 does not know `accept_loss`, and takes `force` for it.
+        let is_unaware = draft.version.recipe.stack.manifest.format < Some(4);
+        let host = &demoted.host;
+        let cause = match service.wanted {
+            _ if draft.manner.accept_loss => return Ok(()),
+            Wanted::Stopped => format!("{} is stopped, so {host} cannot hand over", service.name),
+            _ if is_unaware && !self.is_member_healthy(draft, demoted) => {
+                format!("{host} may not be able to hand over")
+            }
+            _ if is_unaware && draft.manner.force => format!("--force goes on even if {host} does not hand over"),
+            Wanted::Running => return Ok(()),
+        };
+        Err(conflict(&format!(
+            "{cause}, and writes that only it has would be lost: accept that with --accept-loss"
+        )))
+    }
+
+    /// Refuses an operation that relies on protections which the agents of some members lack.
+    fn check_agent_versions(&self, draft: &Draft) -> Result<(), Refusal> {
+        let is_start = matches!(draft.kind, Kind::Add | Kind::Start);
+        let initialises = chosen_members(draft).any(|member| !member.initialised)
+            || (draft.manner.repairs_storage() && (is_start || is_redis(draft)));
+        let work = match draft.kind {
+            Kind::Stop | Kind::Remove => return Ok(()),
+            _ if draft.version.recipe.stack.manifest.format >= Some(4) => "this version of the stack",
+            Kind::Shrink | Kind::Promote => return Ok(()),
+            _ if initialises => "protecting the data in this operation",
+            _ => return Ok(()),
+        };
+
+        let hosts: BTreeSet<&String> = draft.members.iter().map(|member| &member.host).collect();
+        let connected = hosts
+            .into_iter()
+            .filter(|host| self.engine.absent_since(host).is_none());
+        self.engine.check_current_agents(connected, work, "")
     }
 
     /// Refuses the operation if the hosts of its members cannot take part. Otherwise returns the absent and removed
@@ -294,6 +340,7 @@ impl Fleet {
             "try again in a moment",
         )?;
         self.engine.check_agents(present.iter().copied(), Some("a service"))?;
+        self.check_agent_versions(draft)?;
 
         let others = self
             .services

@@ -13,9 +13,10 @@ use std::time::Duration;
 
 use crate::engine::StageHosts;
 use crate::fleet::requests::step_stage;
-use crate::model::action::{Action, Exec};
 use crate::model::step::Step;
 use crate::model::step::service::{Pass, ServiceStep, Verb};
+use crate::services::repair::Layout;
+use crate::services::stack::WhenEmpty;
 use crate::services::{Debt, Kind, Manner, Member, Operation, Script};
 
 /// The maximum number of hosts that prepare at once. It is limited because they all download from the server.
@@ -35,20 +36,39 @@ pub(super) struct Participants<'a> {
     pub(super) members: Vec<&'a Member>,
     /// The members that are only informed of the operation, by running one of their scripts.
     pub(super) informed: Vec<&'a Member>,
+    /// The whole service, if the operation is a start that may initialise storage.
+    pub(super) layout: Option<Layout>,
+    /// The members that report what their storage holds, in such a start.
+    pub(super) inspected: Vec<&'a Member>,
 }
 
 impl<'a> Participants<'a> {
-    fn all_members(&self) -> Vec<&'a Member> {
+    /// Returns the participants of an operation that repairs no storage.
+    pub(super) fn new(operation: &'a Operation, members: Vec<&'a Member>, informed: Vec<&'a Member>) -> Self {
+        Self {
+            operation,
+            members,
+            informed,
+            layout: None,
+            inspected: Vec::new(),
+        }
+    }
+
+    pub(super) fn all_members(&self) -> Vec<&'a Member> {
         [&self.members[..], &self.informed].concat()
     }
 
     /// Returns the stage in which all hosts store the new files and install the software. Its role is empty, because
     /// the step covers all roles of a host.
     pub(super) fn prepare_stage(&self) -> StageHosts {
-        verb_stage(
+        let newcomers = self.members.iter().filter(|member| !member.initialised);
+        let step = ServiceStep {
+            newcomers: newcomers.map(|member| member.key()).collect(),
+            ..self.operation.step(Verb::Prepare, "")
+        };
+        service_stage(
             self.operation,
-            Verb::Prepare,
-            "",
+            step,
             self.all_members().into_iter().map(|member| &member.host),
         )
     }
@@ -60,12 +80,26 @@ impl<'a> Participants<'a> {
 
     /// Like `stages_by_role`, but `pass` restricts the step to some of the members, such as the slow ones.
     fn stages_in_pass(&self, verb: Verb, pass: Pass, members: &[&Member]) -> Vec<StageHosts> {
+        self.stages_with(verb, members, |step| step.pass = pass)
+    }
+
+    /// Like `stages_by_role`, but `adjust` changes each step.
+    pub(super) fn stages_with(
+        &self,
+        verb: Verb,
+        members: &[&Member],
+        adjust: impl Fn(&mut ServiceStep),
+    ) -> Vec<StageHosts> {
         let role_stage = |role| {
             let hosts = members
                 .iter()
                 .filter(|member| member.role == role)
                 .map(|member| &member.host);
-            let step = ServiceStep { pass, ..self.operation.step(verb, role) };
+            let mut step = ServiceStep {
+                layout: self.layout.clone(),
+                ..self.operation.step(verb, role)
+            };
+            adjust(&mut step);
             service_stage(self.operation, step, hosts)
         };
         role_names(self.operation)
@@ -75,7 +109,7 @@ impl<'a> Participants<'a> {
     }
 
     /// Returns the members whose role has a script.
-    fn members_with_script(&self, script: Script, members: &[&'a Member]) -> Vec<&'a Member> {
+    pub(super) fn members_with_script(&self, script: Script, members: &[&'a Member]) -> Vec<&'a Member> {
         members
             .iter()
             .copied()
@@ -107,32 +141,46 @@ impl<'a> Participants<'a> {
         )
     }
 
-    /// Returns the stages that initialise and start members, role by role. All members of a role start before any of
+    /// Returns the stages that initialise and start members, role by role. The members of a role start before any of
     /// them is checked, because a quorum can only form that way.
-    pub(super) fn start_stages(&self, members: &[&Member]) -> Vec<StageHosts> {
-        let Operation { kind, manner, .. } = self.operation;
-        let role_stages = |role| {
-            let in_role: Vec<&Member> = members.iter().copied().filter(|member| member.role == role).collect();
-            let is_new = |member: &&Member| !member.initialised || (*kind == Kind::Start && manner.force);
-            let to_initialise: Vec<&Member> = in_role.iter().copied().filter(is_new).collect();
-            // `Replace` also restarts a member that runs with other files, and `Await` waits until it is healthy.
-            let start = if *kind == Kind::Add { Verb::Replace } else { Verb::Start };
-            [
-                self.stages_by_role(Verb::Init, &to_initialise),
-                self.stages_by_role(start, &in_role),
-                self.stages_by_role(Verb::Await, &in_role),
-            ]
-            .concat()
-        };
+    ///
+    /// If some members `may_have_data`, the empty members of a role start only after those are healthy.
+    pub(super) fn start_stages(&self, members: &[&Member], may_have_data: bool) -> Vec<StageHosts> {
+        let Operation { kind, manner, target, .. } = self.operation;
+        let manifest = &target.version.recipe.stack.manifest;
+        let repairs = self.layout.is_some() && manner.repairs_storage();
+        // `Replace` also restarts a member that runs with other files.
+        let start = if *kind == Kind::Add { Verb::Replace } else { Verb::Start };
 
-        role_names(self.operation).flat_map(role_stages).collect()
+        let mut stages = Vec::new();
+        for role in &manifest.roles {
+            let is_in_role = |member: &&Member| member.role == role.name;
+            let in_role = Vec::from_iter(members.iter().copied().filter(is_in_role));
+            let to_initialise = Vec::from_iter(in_role.iter().copied().filter(|member| !member.initialised || repairs));
+            let peers = Vec::from_iter(self.inspected.iter().copied().filter(is_in_role));
+
+            let is_split = may_have_data && peers.len() > 1 && !to_initialise.is_empty();
+            for &pass in if is_split {
+                &[Pass::First, Pass::Last][..]
+            } else {
+                &[Pass::All]
+            } {
+                // Empty voters also wait for the voters that `--on` leaves out. If those were down, the empty ones
+                // could form a quorum among themselves.
+                let awaits_peers = pass == Pass::First && manifest.when_empty(role) == WhenEmpty::Votes;
+                stages.extend(self.stages_in_pass(Verb::Init, pass, &to_initialise));
+                stages.extend(self.stages_in_pass(start, pass, &in_role));
+                stages.extend(self.stages_in_pass(Verb::Await, pass, if awaits_peers { &peers } else { &in_role }));
+            }
+        }
+        stages
     }
 
     /// Returns the stages of a rolling change, which restarts the members in turn.
     ///
     /// Unhealthy members change first, then members whose checks time out, then the rest role by role. Leaders change
-    /// last.
-    pub(super) fn rolling_stages(&self) -> Vec<StageHosts> {
+    /// last. Before all that, the members in `revived` are started if they do not run.
+    pub(super) fn rolling_stages(&self, revived: &[&Member]) -> Vec<StageHosts> {
         let members = &self.members;
         let leaders = self.members_with_script(Script::Leader, &self.members);
         let (may_lead, rest): (Vec<&Member>, Vec<&Member>) = members
@@ -140,6 +188,7 @@ impl<'a> Participants<'a> {
             .partition(|member| leaders.iter().any(|leader| leader.id == member.id));
 
         let mut stages = self.rotate_stages();
+        stages.extend(self.stages_by_role(Verb::Revive, revived));
         stages.extend(self.stages_by_role(Verb::Repair, members));
         if members.len() > 1 {
             stages.extend(self.stages_in_pass(Verb::Repair, Pass::Slow, members));
@@ -222,24 +271,6 @@ pub(super) fn verb_stage<'a>(
     service_stage(operation, operation.step(verb, role), hosts)
 }
 
-/// Returns a stage that runs a Bash script instead of a step. The script's arguments are the service, the role, and
-/// then `arguments`.
-pub(super) fn script_stage<'a>(
-    operation: &Operation,
-    script: &str,
-    role: &str,
-    arguments: &[&String],
-    hosts: impl Iterator<Item = &'a String>,
-) -> StageHosts {
-    let words = ["bash", "-c", script, "bash", &operation.service, role].map(str::to_owned);
-    let command = words.into_iter().chain(arguments.iter().copied().cloned()).collect();
-
-    // The stage takes only its limits from `Verb::Init`, since its action is replaced.
-    let (mut stage, hosts) = verb_stage(operation, Verb::Init, role, hosts);
-    stage.action = Action::Exec(Exec { command, env_file: None });
-    (stage, hosts)
-}
-
 /// Returns a stage that runs `step` on `hosts`, with the parallelism and the time limit that suit its verb.
 pub(super) fn service_stage<'a>(
     operation: &Operation,
@@ -250,10 +281,12 @@ pub(super) fn service_stage<'a>(
     // A parallelism of 0 lets all hosts run at once.
     let (parallel, time_limit) = match step.verb {
         Verb::Prepare => (PARALLEL_PREPARES_MAX, timeout * 2),
-        Verb::Init => (0, timeout),
+        Verb::Init | Verb::Allow => (0, timeout),
+        Verb::Rescue => (0, timeout * 2),
         Verb::Join | Verb::Admit | Verb::Leave | Verb::Promote | Verb::Follow => (0, timeout * 3 + ready),
         Verb::Reload => (1, timeout),
-        Verb::Change | Verb::Undo => (1, ready * 2 + soak),
+        // Giving up may take `ready` once more, for `resume.sh`.
+        Verb::Change | Verb::Undo => (1, ready * 3 + soak),
         _ => (u32::from(step.pass == Pass::Slow), ready * 2 + soak),
     };
 

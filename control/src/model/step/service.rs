@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::Ticket;
 use crate::model::digest::Digest;
 use crate::model::{duration, text};
+use crate::services::repair::Layout;
 
 /// The upper limit for each of `ready`, `soak` and `timeout`.
 const DURATION_MAX: Duration = Duration::from_secs(86_400);
@@ -23,6 +24,16 @@ const DURATION_MAX: Duration = Duration::from_secs(86_400);
 pub enum Verb {
     /// Stores the files and runs `install.sh`, for all roles of the host. It stops no member.
     Prepare,
+    /// Reports whether the member's storage has data. It changes nothing.
+    Inspect,
+    /// Runs `allow.sh`, with which the stack may refuse the operation before anything changes.
+    Allow,
+    /// Runs `rescue.sh` and sends its files to the server, if another member needs them in place of its lost storage.
+    Rescue,
+    /// Stops the member and sets its data aside. With a layout, it does only what the repair needs.
+    Reset,
+    /// Starts a member that should run and does not, as systemd would. A member that cannot start is left alone.
+    Revive,
     /// Runs `init.sh`, if the storage is new.
     Init,
     /// Starts the member, unless it is already running.
@@ -48,8 +59,8 @@ pub enum Verb {
     Remove,
     /// Reports how far the data of a primary goes, for a later `Compare`. It stops no member.
     Survey,
-    /// Fails if a replica has data that the surveyed primary lacks. With `force`, it sets the replica's data aside
-    /// instead.
+    /// Fails if a replica has data that the surveyed primary lacks. With `accept_loss`, it sets the replica's data
+    /// aside instead.
     Compare,
     /// Makes the member accept the prepared secrets in addition to its own.
     Rotate,
@@ -76,7 +87,7 @@ pub enum Verb {
     Follow,
 }
 
-/// The members to which a [`Verb::Repair`] or [`Verb::Change`] applies.
+/// The members of its stage to which a step applies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Pass {
@@ -87,6 +98,20 @@ pub enum Pass {
     Slow,
     /// The members that do not lead, which means that their `leader.sh` fails.
     Followers,
+    /// In a start: the members that have data, and the empty ones without which those have no quorum.
+    First,
+    /// In a start: the other empty members.
+    Last,
+}
+
+/// What a new member does with the data that a removed service has left in its storage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum OldData {
+    /// The member starts with that data.
+    Keep,
+    /// The data moves into a folder `set-aside-N`, and the member starts empty.
+    SetAside,
 }
 
 /// Another member that a step concerns: the member that leaves, or the former primary in a promotion.
@@ -116,9 +141,15 @@ pub struct Manner {
     /// Time limit for installing, and for initialising.
     #[serde(with = "duration")]
     pub timeout: Duration,
-    /// True if the operation ignores `safe.sh` and an unfinished rollback. A `start` then initialises lost storage
-    /// again.
+    /// True if the operation ignores `safe.sh` and an unfinished rollback. A `start` then lets members with lost
+    /// storage copy from the others.
     pub force: bool,
+    /// True if the operation may lose data, or set it aside. It overrides no other guard.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_loss: bool,
+    /// What new members do with old data. Without a choice, such data refuses the operation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_data: Option<OldData>,
     /// True if hosts that are not connected are left out. Otherwise they prevent the operation.
     pub skip_absent: bool,
 }
@@ -130,12 +161,19 @@ impl Default for Manner {
             soak: Duration::from_secs(10),
             timeout: Duration::from_secs(600),
             force: false,
+            accept_loss: false,
+            old_data: None,
             skip_absent: false,
         }
     }
 }
 
 impl Manner {
+    /// Returns whether a start may initialise storage that was lost.
+    pub(crate) fn repairs_storage(&self) -> bool {
+        self.force || self.accept_loss
+    }
+
     pub(crate) fn check(&self) -> Result<(), String> {
         for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", self.timeout)] {
             if time > DURATION_MAX {
@@ -187,9 +225,31 @@ pub struct ServiceStep {
     /// The other member that the step concerns, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<Subject>,
+    /// For [`Verb::Prepare`]: the members whose storage was never initialised, each as `HOST/FOLDER`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub newcomers: Vec<String>,
+    /// For [`Verb::Allow`]: the members that leave, each as `HOST/ROLE`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub leaving: Vec<String>,
+    /// All members of the service, in the steps of a start that may initialise storage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub layout: Option<Layout>,
 }
 
 impl Verb {
+    /// Returns whether the step reports a result when it succeeds.
+    #[must_use]
+    pub fn has_result(self) -> bool {
+        matches!(self, Self::Survey | Self::Promote) || self.has_finding()
+    }
+
+    /// Returns whether the step's result is one of the [`Findings`](crate::services::repair::Findings), which all later
+    /// steps of the job get.
+    #[must_use]
+    pub fn has_finding(self) -> bool {
+        matches!(self, Self::Inspect | Self::Rescue)
+    }
+
     /// Returns whether the step runs to its end even if it is cancelled. Interrupting it would kill the member that it
     /// has started.
     pub(crate) fn is_uninterruptible(self) -> bool {
@@ -233,6 +293,14 @@ impl fmt::Display for ServiceStep {
                 let host = self.subject.as_ref().map_or("", |subject| &subject.host);
                 return write!(f, "take {host} out of {}", self.service);
             }
+            Verb::Inspect => "inspect the storage of",
+            Verb::Allow => "ask",
+            Verb::Rescue => "rescue data from",
+            Verb::Reset => "clear the way for",
+            Verb::Revive => "revive",
+            Verb::Init if self.pass == Pass::Last => "initialise empty",
+            Verb::Start | Verb::Replace if self.pass == Pass::Last => "start empty",
+            Verb::Await if self.pass == Pass::Last => "wait for empty",
             Verb::Init => "initialise",
             Verb::Start | Verb::Replace => "start",
             Verb::Await => "wait for",

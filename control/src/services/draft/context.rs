@@ -11,30 +11,49 @@ use serde_json::{Value, json};
 
 use super::Draft;
 use crate::services::stack::CONF;
-use crate::services::{Member, Recipe};
+use crate::services::{Member, Recipe, Service};
 
 impl Draft {
     /// Returns the variables that are the same for all members: `service`, `settings`, `conf`, `roles` and `uses`.
     #[must_use]
     pub fn shared_variables(&self) -> Value {
-        // `uses` has the other services that this one uses, by the name of their stack.
-        let used = self.uses.iter().map(|(stack, service)| {
-            (
-                stack,
-                service_variables(&service.name, &service.version().recipe, &service.members),
-            )
-        });
-        let mut variables = service_variables(&self.name, &self.version.recipe, &self.members);
-        variables["service"]["cluster"] = json!(self.cluster);
-
-        variables["uses"] = json!(used.collect::<BTreeMap<_, _>>());
-        variables
+        let own = service_variables(&self.name, &self.version.recipe, &self.members);
+        with_surroundings(own, &self.cluster, self.uses.values())
     }
 
     /// Returns each member, together with the value of the template variable `host` in that member's files.
     pub fn member_variables(&self) -> impl Iterator<Item = (&Member, Value)> {
         member_entries(&self.members)
     }
+}
+
+impl Service {
+    /// Returns the variables for the clients' templates, and for the conditions under which the service is unsafe.
+    /// `services` must include those that it uses.
+    #[must_use]
+    pub fn variables(&self, services: &[Self]) -> Value {
+        let recipe = &self.version().recipe;
+        let is_used =
+            |other: &&Self| other.cluster == self.cluster && self.uses.values().any(|name| *name == other.name);
+        let own = service_variables(&self.name, recipe, &self.members);
+
+        let mut variables = with_surroundings(own, &self.cluster, services.iter().filter(is_used));
+        variables["stack"] = json!({ "version": recipe.stack.manifest.version });
+        variables["secrets"] = json!(Vec::from_iter(recipe.secrets.keys()));
+        variables["env_file"] = json!(recipe.env_file);
+        variables
+    }
+}
+
+/// Adds the cluster to the variables of a service, and `uses` with the services that it uses by their stack's name.
+fn with_surroundings<'a>(mut variables: Value, cluster: &str, used: impl Iterator<Item = &'a Service>) -> Value {
+    let describe = |service: &'a Service| {
+        let described = service_variables(&service.name, &service.version().recipe, &service.members);
+        (service.stack(), described)
+    };
+    variables["service"]["cluster"] = json!(cluster);
+    variables["uses"] = json!(used.map(describe).collect::<BTreeMap<_, _>>());
+    variables
 }
 
 /// Describes a service for the templates, as an object with the keys `service`, `settings`, `conf` and `roles`.

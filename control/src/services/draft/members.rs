@@ -24,6 +24,8 @@ pub struct Placement {
     pub on: Option<Select>,
     /// The hosts that the user has chosen for particular roles, by the role's name.
     pub roles: BTreeMap<String, Select>,
+    /// The optional roles that a new service does not get by default.
+    pub without: Vec<String>,
 }
 
 impl Placement {
@@ -65,6 +67,8 @@ impl Placement {
             );
         }
 
+        self.place_rescuers(manifest, &mut chosen)?;
+
         let mut roster = Roster::default();
         roster.add_chosen("roles", manifest, &chosen, hosts)?;
         let members = roster.members;
@@ -84,6 +88,30 @@ impl Placement {
                 several.join(" and ")
             )),
         }
+    }
+
+    /// Gives a host to each optional role that keeps a copy of another role's data, unless the user has named its hosts
+    /// or declined it. The copy goes to the service's first host without that other role, if there is one.
+    fn place_rescuers(&self, manifest: &Manifest, chosen: &mut HostsByRole) -> Result<(), String> {
+        for name in &self.without {
+            let role = manifest.role(name).map_err(|detail| format!("`without`: {detail}"))?;
+            if !role.optional || chosen.contains_key(name) {
+                return Err(format!(
+                    "`without`: {name} is no optional role, or has hosts: leave it out"
+                ));
+            }
+        }
+
+        for role in &manifest.roles {
+            let Some(rescuer) = role.rescue_by.as_ref().filter(|name| !self.without.contains(name)) else {
+                continue;
+            };
+            let is_apart = |host: &&String| chosen.get(&role.name).is_none_or(|hosts| !hosts.contains(host));
+            if let Some(host) = chosen.values().flatten().filter(is_apart).min().cloned() {
+                chosen.entry(rescuer.clone()).or_insert_with(|| vec![host]);
+            }
+        }
+        Ok(())
     }
 
     /// Resolves the choice of each role in `roles` to host names. Fails if the stack has no such role, or if a choice

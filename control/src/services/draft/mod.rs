@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::stack::{CONF, SETTINGS_MAX, Settings, Stack};
-use super::{Changes, Deployment, Kind, Manner, Member, Recipe, Report, Service, State, Version, Wanted};
+use super::{Changes, Deployment, Kind, Manner, Member, OldData, Recipe, Report, Service, State, Version, Wanted};
 use crate::engine::{Problem, Refusal, refuse};
 use crate::model::digest::Digest;
 use crate::model::host::Host;
@@ -144,7 +144,7 @@ impl Draft {
             }
 
             for (member, former_member) in members.iter_mut().zip(&former.members) {
-                member.initialised = former_member.initialised;
+                member.initialised = former_member.initialised && request.manner.old_data != Some(OldData::SetAside);
             }
         }
 
@@ -156,7 +156,7 @@ impl Draft {
             secrets: BTreeMap::new(),
             chosen: Settings::new(),
         };
-        let recipe = edit_recipe(blank_recipe, request)?;
+        let recipe = edit_recipe(blank_recipe, request)?.with_password(&cluster, name);
 
         Ok(Self {
             kind: Kind::Add,
@@ -197,7 +197,14 @@ impl Draft {
             .collect();
         let current = &service.version().recipe;
         let recipe = match kind {
-            Kind::Set | Kind::Revert => edit_recipe(request.earlier.as_ref().unwrap_or(current).clone(), request)?,
+            Kind::Set | Kind::Revert => {
+                let mut recipe = request.earlier.as_ref().unwrap_or(current).clone();
+                if request.env_file.is_some() && recipe.env_file.is_none() {
+                    // A named secret would override the password in the user's file.
+                    recipe.drop_generated_password(&service.cluster, &service.name);
+                }
+                edit_recipe(recipe, request)?.with_password(&service.cluster, &service.name)
+            }
             _ => current.clone(),
         };
 
@@ -345,7 +352,7 @@ fn check_state(kind: Kind, service: &Service, names_hosts: bool) -> Result<(), R
         _ if !service.established => {
             format!("{name} was not added completely: repeat `hearsay service add`, with other settings if need be")
         }
-        Kind::Restart | Kind::Grow | Kind::Replace | Kind::Promote if service.wanted == Wanted::Stopped => {
+        Kind::Restart | Kind::Grow | Kind::Replace if service.wanted == Wanted::Stopped => {
             format!("{name} is stopped: start it with `hearsay service start {name}`")
         }
         _ => return Ok(()),

@@ -14,7 +14,7 @@ use crate::services::Script;
 
 impl<S: Site> ActiveMember<'_, S> {
     /// Runs an optional script, and returns its last line. Returns an empty string if the release lacks the script.
-    fn run_optional_script(&mut self, script: Script, release: &Release) -> Result<String, String> {
+    pub(super) fn run_optional_script(&mut self, script: Script, release: &Release) -> Result<String, String> {
         let limit = self.step.manner.timeout;
         if release.has_script(script) {
             self.site.script(script, release, limit)
@@ -24,7 +24,7 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Returns the prepared release, but with the secrets of the member's current release, if there is one.
-    fn prepared_with_current_secrets(&self) -> Result<Release, String> {
+    pub(super) fn prepared_with_current_secrets(&self) -> Result<Release, String> {
         let release = self.prepared_release()?;
         let secrets = self.record.current.as_ref().unwrap_or(&release).secrets.clone();
         // A release without a copy can still read its env file, but named secrets are only in the copy.
@@ -60,25 +60,14 @@ impl<S: Site> ActiveMember<'_, S> {
     /// Stops the member, sets its data aside, and prepares its storage as for a new member, with `join.sh` and
     /// `init.sh`.
     fn reinitialise(&mut self, release: &Release) -> Result<(), String> {
-        self.site.stop()?;
-        self.update_record(|record| {
-            record.is_started = false;
-            record.has_data = false;
-            record.is_initialised = false;
-        })?;
-        self.site.set_aside()?;
+        self.clear_storage()?;
 
         self.run_optional_script(Script::Join, release)?;
-        // The ignored result says whether the storage is empty.
-        let (has_init_script, _) = self.site.storage(release)?;
-        if has_init_script {
+        if self.site.has_init_script(release) {
             self.site.init(release, self.step.manner.timeout)?;
         }
 
-        self.update_record(|record| {
-            record.is_initialising = false;
-            record.is_initialised = true;
-        })
+        self.update_record(|record| record.is_initialised = true)
     }
 
     /// Prepares a new member for its first start. Does nothing if it has already joined under the same id.
@@ -159,6 +148,9 @@ impl<S: Site> ActiveMember<'_, S> {
     pub(super) fn promote(&mut self) -> Result<(), String> {
         let release = self.prepared_with_current_secrets()?;
         self.cancellable_sleep(Duration::ZERO)?;
+        if self.has_lost_storage()? {
+            return Err("the storage of this member is lost: promote one that has data".to_owned());
+        }
         self.site
             .process()
             .map_err(|reason| format!("only a running member can be promoted: {reason}"))?;
@@ -187,7 +179,7 @@ impl<S: Site> ActiveMember<'_, S> {
             return Ok(());
         }
 
-        if is_running && release.has_script(Script::Reload) {
+        if is_running && release.has_script(Script::Reload) && !self.has_lost_storage()? {
             match self.run_optional_script(Script::Reload, &release) {
                 Ok(_) => {
                     self.site.say("follows the promoted member");

@@ -6,8 +6,10 @@
 //! the stack's `safe.sh` has confirmed that the service can spare it. The [`Record`] names the release to roll back to
 //! before anything stops.
 //!
-//! This file starts and stops a member. The module `rolling` changes and restores it, and `membership` lets it join,
-//! leave and take another role. A step's `manner` holds the time limits and flags of its operation, and its `ticket`
+//! This file starts and stops a member. The module `rolling` changes and restores it, `membership` lets it join,
+//! leave and take another role, and `storage` initialises and repairs its storage.
+//!
+//! A step's `manner` holds the time limits and flags of its operation, and its `ticket`
 //! identifies that operation. The *stack* is the folder of scripts that runs the software, and a *verdict* is the
 //! assessment of the member's health that the agent reports to the server.
 
@@ -15,6 +17,7 @@ mod membership;
 mod record;
 mod rolling;
 mod site;
+mod storage;
 
 pub use record::{Bundle, Change, FORMAT, Record, Release, Rendered, Verdict};
 pub use site::Site;
@@ -23,7 +26,8 @@ use std::time::Duration;
 
 use crate::installer::{CANCELLED, Failure};
 use crate::model::step::service::{ServiceStep, Verb};
-use crate::services::Script;
+use crate::services::repair::repair_advice;
+use crate::services::{Kind, Script};
 
 /// The time between two health checks within a step.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -44,11 +48,20 @@ const GUARD_TIMEOUT: Duration = Duration::from_secs(30);
 /// The step failed, or it is a rollback that must wait because the service cannot spare the member now.
 pub fn run(site: &mut impl Site, record: Record, step: &ServiceStep) -> Result<(), Failure> {
     let mut member = ActiveMember { site, record, step };
+    if !member.takes_part()? {
+        return Ok(());
+    }
+
     match step.verb {
         Verb::Prepare | Verb::Survey | Verb::Compare => Ok(()),
+        Verb::Inspect => Ok(member.inspect()?),
+        Verb::Allow => Ok(member.allow()?),
+        Verb::Rescue => Ok(member.rescue()?),
+        Verb::Reset => Ok(member.reset()?),
+        Verb::Revive => Ok(member.revive()?),
         Verb::Init => Ok(member.init()?),
         Verb::Start | Verb::Replace => Ok(member.start()?),
-        Verb::Await => Ok(member.await_health().and_then(|()| member.soak())?),
+        Verb::Await => Ok(member.await_first_health().and_then(|()| member.soak())?),
         // `Change` restarts the member with the prepared release. `Repair` does so only if the member is unhealthy.
         Verb::Repair | Verb::Change => Ok(member.change()?),
         Verb::Verify => Ok(member.verify()?),
@@ -83,12 +96,8 @@ pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: 
         ));
     }
 
-    if record.has_data {
-        // The first value says whether the role has an `init.sh`.
-        let (_, is_empty) = site.storage(release)?;
-        if is_empty {
-            return Err(lost_storage_error(service));
-        }
+    if record.has_data && site.is_empty()? {
+        return Err(lost_storage_error(service));
     }
 
     // The site adds its own check of whether the start would erase data.
@@ -109,19 +118,30 @@ pub fn guard_restart(site: &mut impl Site, record: &Record, service: &str, is_as
 
 /// Returns the error message for a member whose storage is unexpectedly empty.
 fn lost_storage_error(service: &str) -> String {
-    let remedy = format!("restore or mount it, or start empty with `hearsay service start {service} --force`");
-    format!("the storage of this member is lost: {remedy}")
+    format!("the storage of this member is lost: {}", repair_advice(service))
 }
 
 /// Checks a member's health while no step is running, and returns the verdict that follows the previous `verdict`.
-pub fn track(site: &mut impl Site, record: &Record, verdict: &Verdict) -> Verdict {
-    // `process` checks that the member's `run.sh` is running. Its exit counts at once (`certain`), whereas a health
-    // check must fail several times in a row (`after`).
-    let liveness = site.process();
-    match (liveness, &record.current) {
-        (Ok(()), Some(release)) => verdict.after(record, &site.check(release)),
-        (liveness, _) => Verdict::certain(record, &liveness.map(|()| String::new())),
+pub fn track(site: &mut impl Site, record: &Record, verdict: &Verdict, service: &str) -> Verdict {
+    // An exit counts at once (`certain`), whereas a health check must fail several times in a row (`after`).
+    let release = match (site.process(), &record.current) {
+        (Ok(()), Some(release)) => release,
+        (liveness, _) => return Verdict::certain(record, &liveness.map(|()| String::new())),
+    };
+
+    let health = site.check(release);
+    if health.is_err()
+        && let Err(reason) = site.process()
+    {
+        return Verdict::certain(record, &Err(reason));
     }
+
+    // A server may go on for long with files that were deleted. Only stacks of format 1 have no `id`, and the storage
+    // of those may be meant to be emptied.
+    if release.id.is_some() && record.has_data && site.is_empty() == Ok(true) {
+        return Verdict::certain(record, &Err(lost_storage_error(service)));
+    }
+    verdict.after(record, &health)
 }
 
 /// A member while one step runs on it.
@@ -182,71 +202,6 @@ impl<S: Site> ActiveMember<'_, S> {
             .filter(|change| change.ticket == self.step.ticket)
     }
 
-    /// Marks the storage as initialised. If it is empty and the member is not running, the role's `init.sh` runs first.
-    /// Existing data is kept.
-    fn init(&mut self) -> Result<(), String> {
-        let release = self.prepared_release()?;
-        let (has_script, is_empty) = self.site.storage(&release)?;
-
-        if !is_empty {
-            self.check_storage(&release)?;
-            self.site.say("the storage has data, which stays");
-        } else if has_script && !self.is_running() {
-            self.update_record(|record| record.is_initialising = true)?;
-            let result = self.site.init(&release, self.step.manner.timeout);
-            // A script that failed before it wrote anything may simply run again.
-            if result.is_err() {
-                let (_, is_still_empty) = self.site.storage(&release)?;
-                if is_still_empty {
-                    self.update_record(|record| record.is_initialising = false)?;
-                }
-            }
-            result?;
-        }
-
-        self.update_record(|record| {
-            record.is_initialising = false;
-            record.is_initialised = true;
-        })?;
-        self.record_has_data(&release)
-    }
-
-    /// Records whether the storage has data, so that a later loss of the data is noticed.
-    fn record_has_data(&mut self, release: &Release) -> Result<(), String> {
-        let (_, is_empty) = self.site.storage(release)?;
-        let has_data = !is_empty;
-        if has_data == self.record.has_data {
-            Ok(())
-        } else {
-            self.update_record(|record| record.has_data = has_data)
-        }
-    }
-
-    /// Like `record_has_data`, but only if no data was recorded so far, so that a loss is never forgotten.
-    fn record_new_data(&mut self) -> Result<(), String> {
-        let release = self.record.current.clone().filter(|_| !self.record.has_data);
-        release.map_or(Ok(()), |release| self.record_has_data(&release))
-    }
-
-    /// Fails if the storage is half formatted or lost. A member must not start on such storage, because empty members
-    /// could outvote the members that have the data.
-    fn check_storage(&mut self, release: &Release) -> Result<(), String> {
-        let (_, is_empty) = self.site.storage(release)?;
-        let ServiceStep { service, role, .. } = self.step;
-
-        if self.record.is_initialising {
-            let folder = format!("services/{service}/{role}/storage");
-            return Err(format!(
-                "init.sh did not finish: inspect {folder} in the agent's folder, empty it, and retry"
-            ));
-        }
-        if is_empty && (self.record.has_data || !self.record.is_initialised) {
-            return Err(lost_storage_error(service));
-        }
-
-        Ok(())
-    }
-
     /// Starts the member with the prepared release. A running member is left alone, except that `Verb::Replace`
     /// restarts a member that runs another release.
     fn start(&mut self) -> Result<(), String> {
@@ -256,8 +211,43 @@ impl<S: Site> ActiveMember<'_, S> {
             return Ok(());
         }
 
-        self.check_storage(&release)?;
+        self.check_storage()?;
         self.restart_with(&release)
+    }
+
+    /// Starts the member with its present release, unless it runs. The guards of a start by systemd apply.
+    ///
+    /// A failure is only logged, since the operation that follows may be what mends it.
+    fn revive(&mut self) -> Result<(), String> {
+        let Some(release) = self.record.current.clone().filter(|_| !self.is_running()) else {
+            return Ok(());
+        };
+        self.cancellable_sleep(Duration::ZERO)?;
+
+        let is_asked = false;
+        let started = self
+            .check_storage()
+            .and_then(|()| guard_restart(self.site, &self.record, &self.step.service, is_asked))
+            .and_then(|()| self.restart_with(&release));
+        if let Err(reason) = started {
+            self.site.say(&format!("stays down: {reason}"));
+        }
+        Ok(())
+    }
+
+    /// Runs `allow.sh`, with which the stack may refuse the operation.
+    fn allow(&mut self) -> Result<(), String> {
+        let is_rolling = [Kind::Set, Kind::Revert, Kind::Restart]
+            .map(Kind::name)
+            .contains(&&*self.step.operation);
+        let restarts = is_rolling && (self.step.restart || !self.has_release(&self.prepared_release()?));
+        for (name, is_set) in [("RUNNING", self.is_running()), ("RESTARTS", restarts)] {
+            self.site.set_variable(name, if is_set { "1" } else { "" });
+        }
+        self.site.set_variable("LEAVING", &self.step.leaving.join(" "));
+
+        self.run_optional_script(Script::Allow, &self.prepared_with_current_secrets()?)
+            .map(drop)
     }
 
     fn stop(&mut self) -> Result<(), String> {

@@ -19,7 +19,7 @@ use crate::services::{Member, Recipe, Report, Script, State, StopSignal, Version
 
 /// The newest format version of a [`Record`] and of a [`Bundle`]. Earlier versions only lack optional fields, and are
 /// read too.
-pub const FORMAT: u32 = 3;
+pub const FORMAT: u32 = 4;
 
 /// Number of consecutive failed checks after which a running member is unhealthy.
 const UNHEALTHY_FAILURES: u32 = 2;
@@ -268,17 +268,24 @@ impl Release {
 impl Bundle {
     /// Returns the bundle of these members.
     ///
-    /// It has format version 1 unless it uses a later field. The version is part of the bundle's digest, so another one
+    /// It has the lowest format version that suffices. The version is part of the bundle's digest, so another one
     /// would make an unchanged service count as changed, and the services that use it would ask for a restart.
     #[must_use]
     pub fn new(members: Vec<Rendered>) -> Self {
-        let has_later_field = |Rendered { release, .. }: &Rendered| {
-            release.stop_signal.is_some()
+        let needed_format = |Rendered { release, .. }: &Rendered| {
+            let has_field_of_3 = release.stop_signal.is_some()
                 || release.user_in_demo
                 || release.shared_scripts
-                || !release.named_secrets.is_empty()
+                || !release.named_secrets.is_empty();
+            if release.scripts.iter().any(|script| script.format() == 4) {
+                4
+            } else if has_field_of_3 {
+                3
+            } else {
+                1
+            }
         };
-        let format = if members.iter().any(has_later_field) { FORMAT } else { 1 };
+        let format = members.iter().map(needed_format).max().unwrap_or(1);
         Self { format, members }
     }
 }

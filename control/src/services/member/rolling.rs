@@ -125,9 +125,18 @@ impl<S: Site> ActiveMember<'_, S> {
             return Ok(());
         };
 
+        let result = self.repeat_safety_check(&release, next.unwrap_or(&release));
+        result.inspect_err(|_| self.resume())
+    }
+
+    /// Repeats `safe.sh` until it passes. Fails if the step is cancelled, since the member must not stop then.
+    fn repeat_safety_check(&mut self, release: &Release, next: &Release) -> Result<(), String> {
         let deadline = self.site.now() + self.step.manner.ready;
         let mut is_first = true;
-        while let Err(reason) = self.site.safe(&release, next.unwrap_or(&release)) {
+        while let Err(reason) = self.site.safe(release, next) {
+            if self.site.is_never_safe() {
+                return Err(format!("never safe to stop: {reason}. Change that, or use --force"));
+            }
             if self.site.now() >= deadline {
                 return Err(format!(
                     "not safe to stop: {reason}. Repair the other members, or use --force"
@@ -140,7 +149,26 @@ impl<S: Site> ActiveMember<'_, S> {
             self.cancellable_sleep(CHECK_INTERVAL)?;
         }
 
-        Ok(())
+        self.cancellable_sleep(Duration::ZERO)
+    }
+
+    /// Repeats `resume.sh` until it succeeds, for a member that `safe.sh` may have drained and that keeps running.
+    fn resume(&mut self) {
+        let Some(release) = self.record.current.clone() else {
+            return;
+        };
+        let deadline = self.site.now() + self.step.manner.ready;
+        while release.has_script(Script::Resume)
+            && self.is_running()
+            && let Err(reason) = self.run_optional_script(Script::Resume, &release)
+        {
+            if self.site.now() >= deadline {
+                return self
+                    .site
+                    .say(&format!("it may stay drained until it restarts: {reason}"));
+            }
+            self.site.sleep(CHECK_INTERVAL);
+        }
     }
 
     /// Returns whether the rollback of this step's operation has reached this member.
@@ -199,7 +227,7 @@ impl<S: Site> ActiveMember<'_, S> {
             return Ok(());
         };
         // The member must not start on storage that is lost or half formatted.
-        self.check_storage(&release)?;
+        self.check_storage()?;
         if health != MemberHealth::Unhealthy {
             self.await_safety(Some(&release))?;
         }
@@ -267,6 +295,8 @@ impl<S: Site> ActiveMember<'_, S> {
 
         let Some(Change { from, was_healthy, has_passed, .. }) = self.own_change() else {
             if is_last_pass {
+                // The step that drained the member may have been killed.
+                self.resume();
                 self.site.say("this operation changed nothing here");
             }
             return Ok(());

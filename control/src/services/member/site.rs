@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use super::{Record, Release, Verdict};
+use crate::model::digest::Digest;
 use crate::services::Script;
+use crate::services::repair::Findings;
 
 /// Access to a member's files and processes. Each error is one line for the user, with the remedy if there is one.
 pub trait Site {
@@ -31,11 +33,14 @@ pub trait Site {
     /// Saves a verdict about the member's health, which the agent then reports to the server.
     fn conclude(&mut self, verdict: &Verdict);
 
-    /// Returns whether the role has `init.sh`, and whether the storage is empty.
+    /// Returns whether the storage is empty.
     ///
     /// # Errors
     /// The storage cannot be read.
-    fn storage(&mut self, release: &Release) -> Result<(bool, bool), String>;
+    fn is_empty(&mut self) -> Result<bool, String>;
+
+    /// Returns whether the role has `init.sh`.
+    fn has_init_script(&self, release: &Release) -> bool;
 
     /// Runs `init.sh`, and makes its work durable.
     ///
@@ -84,6 +89,50 @@ pub trait Site {
     /// Returns whether the last check failed because it got no response in time.
     fn has_timed_out(&self) -> bool {
         false
+    }
+
+    /// Returns whether the last `safe.sh` said that the service can never spare the member.
+    fn is_never_safe(&self) -> bool {
+        false
+    }
+
+    /// Returns the name of the member's host.
+    fn host(&self) -> String;
+
+    /// Returns what the earlier steps of the operation have found.
+    fn findings(&self) -> Findings;
+
+    /// Saves the step's result, which the server passes to later steps.
+    ///
+    /// # Errors
+    /// The result could not be written.
+    fn report(&mut self, result: &str) -> Result<(), String>;
+
+    /// Gives all later scripts of this step a variable. Its name gets the prefix `HEARSAY_`.
+    fn set_variable(&mut self, _name: &str, _value: &str) {}
+
+    /// Runs `rescue.sh`, and returns the last line of its output, which describes the files that it has provided.
+    ///
+    /// # Errors
+    /// The script failed.
+    fn rescue(&mut self, _release: &Release, _limit: Duration) -> Result<String, String> {
+        Err("this host cannot run rescue.sh".to_owned())
+    }
+
+    /// Sends the files of `rescue.sh` to the server, and returns the digest of their archive.
+    ///
+    /// # Errors
+    /// The files could not be sent.
+    fn send_rescued(&mut self, _release: &Release) -> Result<Digest, String> {
+        Err("this host cannot send files".to_owned())
+    }
+
+    /// Fills the empty storage with the files that another member has sent.
+    ///
+    /// # Errors
+    /// Some of the files may be missing.
+    fn receive_rescued(&mut self, _release: &Release, _archive: &Digest) -> Result<(), String> {
+        Err("this host cannot receive files".to_owned())
     }
 
     /// Runs an optional script that the release has, and returns the last line of its output.

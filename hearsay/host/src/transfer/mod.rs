@@ -29,7 +29,7 @@ use tonic::{Code, Request, Status};
 use super::task::{Task, TaskStop};
 use super::{identity, session};
 use download::{Admission, check_disk_space, download};
-pub(super) use upload::get;
+pub(super) use upload::{get, send};
 
 /// The longest time without progress, after which a transfer fails.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);

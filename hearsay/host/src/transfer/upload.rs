@@ -16,7 +16,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc::{Sender, channel};
 
 use super::pack::pack;
-use super::{RetryState, TransferError, connect, run_cancellable};
+use super::{RetryState, TransferError, connect, new_runtime, run_cancellable};
 use crate::task::{Task, TaskStop};
 
 /// The most bytes of the file that one message carries.
@@ -33,6 +33,8 @@ struct Upload<'a> {
     /// The most bytes that any attempt has sent. Only bytes beyond this mark count as progress.
     furthest_offset: u64,
     retry: RetryState,
+    /// The SHA-256 of the file, once an attempt has read all of it.
+    digest: Option<Digest>,
 }
 
 /// Uploads the file or archive that `get` names, and retries after temporary failures.
@@ -42,24 +44,46 @@ pub(crate) fn get(get: &Get, task: &mut Task<'_>) -> Result<(), TaskStop> {
         path: &get.path,
         archive,
         order: task.order.number,
+        digest: None,
         furthest_offset: 0,
         retry: RetryState::new(),
     };
 
-    let size = run_cancellable(task, async |data_folder, log| {
-        loop {
-            match upload.attempt(data_folder).await {
-                Ok(size) => return Ok(size),
-                Err(error) => upload.retry.pause_or_give_up(error, log).await?,
-            }
-        }
-    })?;
-
+    let size = run_cancellable(task, async |data_folder, log| upload.run(data_folder, log).await)?;
     task.log_line(&format!("sent {size} bytes"));
     Ok(())
 }
 
+/// Uploads an archive for the running order whose folder is `order`, and returns its digest. `data` is the agent's data
+/// folder.
+///
+/// This function blocks, and must not be called on an async runtime.
+pub(crate) fn send(data: &Path, order: &Path, archive: File, log: &mut dyn FnMut(&str)) -> Result<Digest, String> {
+    let number = order.file_name().and_then(|name| name.to_str()?.parse().ok());
+    let mut upload = Upload {
+        path: "the archive",
+        archive: Some(archive),
+        order: number.ok_or("the order is in no agent's folder")?,
+        furthest_offset: 0,
+        retry: RetryState::new(),
+        digest: None,
+    };
+
+    new_runtime()?.block_on(upload.run(data, log))?;
+    Ok(upload.digest.expect("an upload ends with the file's digest"))
+}
+
 impl Upload<'_> {
+    /// Sends the whole file, and returns its size. It retries after temporary failures.
+    async fn run(&mut self, data: &Path, log: &mut dyn FnMut(&str)) -> Result<u64, String> {
+        loop {
+            match self.attempt(data).await {
+                Ok(size) => return Ok(size),
+                Err(error) => self.retry.pause_or_give_up(error, log).await?,
+            }
+        }
+    }
+
     /// Makes one attempt to send the whole file, and returns its size. `data` is the agent's data folder.
     async fn attempt(&mut self, data: &Path) -> Result<u64, TransferError> {
         let rewound = |mut archive: &File| archive.rewind().and_then(|()| archive.try_clone());
@@ -121,7 +145,7 @@ impl Upload<'_> {
                         "{path} changed while it was read: get a copy of it"
                     )));
                 }
-                message.sha256 = Digest::from(digest).to_string();
+                message.sha256 = self.digest.insert(digest.into()).to_string();
             }
 
             let is_sent = self

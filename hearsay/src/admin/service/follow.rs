@@ -113,16 +113,7 @@ async fn print_output(client: &Client, job: JobId) -> Result<(), Error> {
                 }
             }
 
-            JobFrame::Stage(stage) => {
-                // Most stages are steps of the agent's own program, which have a short description. The other stages
-                // run a script that guards the members' data, and that script is too long for a heading.
-                let command = stage.action_text();
-                heading = Some(if command.starts_with("bash -c") {
-                    "protect the data".to_owned()
-                } else {
-                    command
-                });
-            }
+            JobFrame::Stage(stage) => heading = Some(stage.action_text()),
 
             JobFrame::Output { host, data } => {
                 let buffer = partial_lines.entry(host.clone()).or_default();

@@ -2,9 +2,10 @@
 //! run the software, and a *service* is one running instance of a stack. A *member* is one role of a service on one
 //! host, and an *operation* is a command that changes a service.
 //!
-//! `request` has the flags that operations share, `follow` waits for an operation, `show` prints services, and `logs`
-//! prints the output of their members.
+//! `request` has the flags that operations share, `follow` waits for an operation, `show` prints services, `logs`
+//! prints the output of their members, and `client` has what their clients need.
 
+mod client;
 mod follow;
 mod logs;
 mod request;
@@ -15,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Client, encode};
 use crate::error::Error;
-use request::{ContentFlags, OperationFlags, expand_hosts, parse_pairs, parse_roles};
+use request::{ContentFlags, OldDataFlag, OperationFlags, expand_hosts, parse_pairs, parse_roles};
 use show::ServiceStatus;
 pub(super) use show::warn_of_members;
 
@@ -24,6 +25,7 @@ Examples:
   hearsay service add zk --stack zookeeper --on h1,h2,h3 --set client_port=12181
   hearsay service add fs --stack hdfs --package hadoop.tar.gz --role namenode=h1 --role datanode=all
   hearsay service set zk tick_time=1000 --dry-run
+  hearsay service client fs --into conf
   hearsay service revert zk 1
   hearsay service stop zk --on h3
   hearsay service replace zk h1 h4
@@ -63,6 +65,9 @@ pub(crate) struct ServiceAddArguments {
     /// The hosts of one role.
     #[arg(long, value_name = "ROLE=HOSTS")]
     role: Vec<String>,
+    /// An optional role that the service should not get by default.
+    #[arg(long, value_name = "ROLE")]
+    without: Vec<String>,
     /// Choose only among the hosts of this cluster.
     #[arg(long)]
     cluster: Option<String>,
@@ -74,6 +79,8 @@ pub(crate) struct ServiceAddArguments {
     uses: Vec<String>,
     #[command(flatten)]
     content: ContentFlags,
+    #[command(flatten)]
+    old_data: OldDataFlag,
     #[command(flatten)]
     manner: OperationFlags,
 }
@@ -138,6 +145,8 @@ pub(crate) enum ServiceCommand {
         /// Only the members on these hosts, even if they are kept down. They get all changes that they have missed.
         #[arg(long, value_name = "HOSTS")]
         on: Option<String>,
+        #[command(flatten)]
+        old_data: OldDataFlag,
     },
     /// Stop all members, or keep some down.
     Stop {
@@ -154,6 +163,8 @@ pub(crate) enum ServiceCommand {
         /// The new hosts of one role.
         #[arg(long, value_name = "ROLE=HOSTS", required = true)]
         role: Vec<String>,
+        #[command(flatten)]
+        old_data: OldDataFlag,
     },
     /// Take members out, also those of a failed `grow` or of a lost host. Their data is set aside on their hosts.
     Shrink {
@@ -174,6 +185,8 @@ pub(crate) enum ServiceCommand {
         old: String,
         /// The host that joins.
         new: String,
+        #[command(flatten)]
+        old_data: OldDataFlag,
     },
     /// Make a replica the primary, planned or after the primary's death. The former one becomes a replica.
     Promote {
@@ -182,6 +195,10 @@ pub(crate) enum ServiceCommand {
         /// The host of the replica.
         host: String,
     },
+    /// Print the settings with which clients reach a service.
+    Client(client::ServiceClientArguments),
+    /// Print the password that was generated for a service.
+    Password(ServiceSelector),
     /// Print the last output of the members.
     Logs(logs::ServiceLogsArguments),
     /// List the operations and settings versions, the newest first.
@@ -259,17 +276,25 @@ impl ServiceCommand {
             }
 
             Self::Revert { plain: common, version } => (common, "revert", json!({ "version": version })),
-            Self::Grow { plain: common, role } => (common, "grow", json!({ "roles": parse_roles(&role)? })),
+            Self::Grow { plain: common, role, old_data } => {
+                (common, "grow", old_data.add_to(json!({ "roles": parse_roles(&role)? })))
+            }
             Self::Shrink { plain: common, on, role } => (
                 common,
                 "shrink",
                 json!({ "on": expand_hosts(on)?, "roles": parse_roles(&role)? }),
             ),
-            Self::Replace { plain: common, old, new } => (common, "replace", json!({ "old": old, "new": new })),
+            Self::Replace { plain: common, old, new, old_data } => {
+                (common, "replace", old_data.add_to(json!({ "old": old, "new": new })))
+            }
             Self::Promote { plain: common, host } => (common, "promote", json!({ "host": host })),
+            Self::Client(arguments) => return arguments.run(client, json).await,
+            Self::Password(service) => {
+                return client::print_password(client, &service.resolve_path(client).await?, json).await;
+            }
             Self::Logs(logs) => return logs.run(client, json).await,
             Self::Restart { plain: common, on } => (common, "restart", hosts_body(on)?),
-            Self::Start { plain: common, on } => (common, "start", hosts_body(on)?),
+            Self::Start { plain: common, on, old_data } => (common, "start", old_data.add_to(hosts_body(on)?)),
             Self::Stop { plain: common, on } => (common, "stop", hosts_body(on)?),
             Self::Rm(common) => (common, "remove", json!({})),
         };
@@ -293,6 +318,8 @@ impl ServiceAddArguments {
             stack,
             on,
             role,
+            without,
+            old_data,
             cluster,
             set,
             uses,
@@ -300,12 +327,15 @@ impl ServiceAddArguments {
             manner: flags,
         } = self;
         let on = expand_hosts(on)?;
-        let body = json!({
+        let mut body = json!({
             "name": name, "stack": stack, "on": on, "roles": parse_roles(&role)?, "cluster": cluster, "uses": uses,
             "settings": parse_pairs(&set, "a setting is NAME=VALUE")?,
         });
+        if !without.is_empty() {
+            body["without"] = without.into();
+        }
 
-        let body = content.add_to(client, body).await?;
+        let body = content.add_to(client, old_data.add_to(body)).await?;
         flags.run(client, ("POST", "/api/services"), body, json).await
     }
 }

@@ -32,6 +32,15 @@ pub(super) struct ContentFlags {
     secret: Vec<String>,
 }
 
+// The flag of the operations that may give a service new members.
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+pub(crate) struct OldDataFlag {
+    /// What new members do with data that a removed service of this name has left on their hosts.
+    #[arg(long, value_name = "CHOICE", value_parser = ["keep", "set-aside"])]
+    old_data: Option<String>,
+}
+
 // The flags that control how an operation runs, and whether the command waits for it.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Operation")]
@@ -46,10 +55,13 @@ pub(super) struct OperationFlags {
     /// Time limit for install.sh and for init.sh. Default: 10m.
     #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     timeout: Option<Duration>,
-    /// Ignore safe.sh, unhealthy dependencies and a waiting rollback. `start` also initialises empty storage again.
-    /// Redis replicas set aside the data that their primary lacks. `promote` accepts a replica that is behind another.
+    /// Ignore safe.sh, unhealthy dependencies and a waiting rollback. `start` also lets members whose storage is lost
+    /// copy from the others. It accepts no loss of data.
     #[arg(long)]
     force: bool,
+    /// Accept the loss of data that a refusal has named. It overrides no other guard.
+    #[arg(long)]
+    accept_loss: bool,
     /// Leave out the hosts that are not connected.
     #[arg(long)]
     skip_absent: bool,
@@ -109,6 +121,16 @@ impl ContentFlags {
     }
 }
 
+impl OldDataFlag {
+    /// Adds the choice to the JSON body of a request, if there is one.
+    pub(super) fn add_to(self, mut body: Value) -> Value {
+        if let Some(choice) = self.old_data {
+            body["old_data"] = choice.into();
+        }
+        body
+    }
+}
+
 impl OperationFlags {
     /// Starts an operation and follows it to its end. With `--detach` it only prints the job's number, and with
     /// `--dry-run` only a preview.
@@ -124,6 +146,9 @@ impl OperationFlags {
         }
         body["force"] = self.force.into();
         body["skip_absent"] = self.skip_absent.into();
+        if self.accept_loss {
+            body["accept_loss"] = true.into();
+        }
 
         if self.dry_run {
             let text = client

@@ -38,6 +38,12 @@ pub(super) struct ServiceStatus {
     settings_version: u32,
     /// True if the service needs a restart, because a service that it uses has changed or a member runs outdated files.
     stale: bool,
+    /// The ways in which the service may lose or expose data, each with its remedy.
+    #[serde(default, rename = "unsafe")]
+    hazards: Vec<String>,
+    /// True if the server has generated the service's password.
+    #[serde(default)]
+    has_password: bool,
     members: Vec<Member>,
     /// The latest operation.
     pub(super) operation: Option<Operation>,
@@ -289,6 +295,7 @@ impl ServiceStatus {
         let notes = [
             (!down_hosts.is_empty(), kept_down.as_str()),
             (self.stale, "stale"),
+            (!self.hazards.is_empty(), "unsafe"),
             (self.untested, "untested stack"),
         ];
         let notes = notes
@@ -356,6 +363,15 @@ pub(super) async fn print_status(client: &Client, path: &str, json: bool) -> Res
         ));
     }
     lines.extend(kept_down_line(name, &service.kept_down_hosts()));
+    lines.extend(
+        service
+            .hazards
+            .iter()
+            .map(|hazard| format!("unsafe: {}", escape(hazard))),
+    );
+    if service.has_password {
+        lines.push(format!("password: `hearsay service password {name}` prints it"));
+    }
 
     let row = |member: &Member| {
         let version = member.settings_version.map_or_default(|version| version.to_string());

@@ -302,7 +302,12 @@ fn a_promotion_restarts_nobody_and_an_absent_member_catches_up() {
 
     cluster.disconnect_host("h3");
     cluster.kill_member("h3");
-    cluster.run_operation(&["promote", "q", "h1"], 0, "promote q SUCCESSFUL");
+    // A stack of format 2 cannot tell what would be lost, and --force does not accept that.
+    for flags in [&[][..], &["--force"]] {
+        let refused = cluster.0.run(&[&["service", "promote", "q", "h1"], flags].concat());
+        assert!(refused.stderr.contains("accept that with --accept-loss"), "{refused:?}");
+    }
+    cluster.run_operation(&["promote", "q", "h1", "--accept-loss"], 0, "promote q SUCCESSFUL");
 
     stop_process(&cluster.0, "server");
     cluster.0.run_ok(&["demo", "up", "4"]);
@@ -328,7 +333,7 @@ fn a_member_that_is_kept_down_gets_what_it_has_missed_only_at_its_start() {
     assert!(status.contains("h1    head  stopped (kept down)"), "{status}");
 
     // The former head misses a promotion, a new member, a setting, a secret, and a restart of its agent and the server.
-    cluster.run_operation(&["promote", "q", "h2"], 0, "promote q SUCCESSFUL");
+    cluster.run_operation(&["promote", "q", "h2", "--accept-loss"], 0, "promote q SUCCESSFUL");
     cluster.disconnect_host("h1");
     cluster.run_operation(&["grow", "q", "--role", "hand=h4"], 0, "grow q SUCCESSFUL");
     cluster.0.0.write("secrets", "SECRET=B\n");
@@ -398,7 +403,7 @@ fn logs_and_exports_are_at_hand_and_wrong_requests_start_nothing() {
             .read("copy/stack.toml")
             .replace("\"redis\"\nversion", "\"own\"\nversion"),
     );
-    assert_eq!(cluster.0.run_ok(&["stack", "add", &copy]), "stack own 3\n");
+    assert_eq!(cluster.0.run_ok(&["stack", "add", &copy]), "stack own 4\n");
 
     cluster.0.0.write(
         "copy/stack.toml",
@@ -409,9 +414,9 @@ fn logs_and_exports_are_at_hand_and_wrong_requests_start_nothing() {
             .0
             .run(&["stack", "add", &copy])
             .stderr
-            .contains("hides the built-in redis 3")
+            .contains("hides the built-in redis 4")
     );
-    assert_eq!(cluster.0.run_ok(&["stack", "add", &copy]), "stack redis 3\n");
+    assert_eq!(cluster.0.run_ok(&["stack", "add", &copy]), "stack redis 4\n");
 
     cluster.0.0.write("copy/notes", "");
     for (arguments, expected) in [
@@ -471,24 +476,31 @@ fn an_add_after_a_promotion_does_not_start_empty_beside_the_data() {
     cluster.run_operation(&["rm", "q"], 0, "");
 
     let secrets = cluster.path("secrets");
-    let add = ["add", "q", "--stack", "pair", "--env-file", &secrets];
+    let add = [
+        "add",
+        "q",
+        "--stack",
+        "pair",
+        "--env-file",
+        &secrets,
+        "--old-data",
+        "keep",
+    ];
     let refused = cluster.run_operation(&[&add[..], &["--on", "h1,h2,h3"]].concat(), 1, "add q FAILED");
 
     // Both h1 and h2 have the data of the other role. The first that refuses may cancel the other one's step.
     let names_a_role = |role| {
         refused
             .stdout
-            .contains(&format!("with --role {role}, unless another host"))
+            .contains(&format!("give --role {role}, unless another host"))
     };
     assert!(names_a_role("head=h2") || names_a_role("hand=h1"), "{refused:?}");
 
     let refused = cluster.run_operation(&["start", "q"], 1, "start q FAILED");
-    let names_a_host = |host| {
-        refused.stdout.contains(&format!(
-            "`hearsay service shrink q --on {host}` and grow, or if q has never run"
-        ))
-    };
-    assert!(names_a_host("h2") || names_a_host("h1"), "{refused:?}");
+    assert!(
+        refused.stdout.contains("a removed service q has left data"),
+        "{refused:?}"
+    );
 
     cluster.run_operation(&["rm", "q"], 0, "");
     cluster.run_operation(
@@ -499,11 +511,12 @@ fn an_add_after_a_promotion_does_not_start_empty_beside_the_data() {
 }
 
 #[test]
-fn an_add_names_the_members_that_take_over_old_data() {
+fn a_new_member_takes_over_old_data_only_when_told_to() {
     let cluster = ServiceCluster::with_pair();
     cluster.run_operation(&["rm", "q"], 0, "");
+    cluster.take_calls(&[]);
 
-    let secrets = cluster.path("secrets");
+    let secrets = cluster.0.0.write("secrets", "SECRET=B\n");
     let add = [
         "add",
         "q",
@@ -516,17 +529,28 @@ fn an_add_names_the_members_that_take_over_old_data() {
         "--role",
         "hand=h2",
     ];
-    let added = cluster.run_operation(&add, 0, "add q SUCC");
-    assert!(
-        added
-            .stdout
-            .contains("h2  warning: the new hand starts with the data that is already in"),
-        "{added:?}"
-    );
-    assert!(!added.stdout.contains("h4  warning"), "{added:?}");
+    let with = |flags: &[&'static str]| [&add[..], flags].concat();
 
-    let restarted = cluster.run_operation(&["restart", "q"], 0, "restart q SUCC");
-    assert!(!restarted.stdout.contains("is already in"), "{restarted:?}");
+    for (arguments, reason) in [
+        (with(&[]), "h2: a removed service q has left data in"),
+        (with(&["--force", "--accept-loss"]), "use it with --old-data keep"),
+        (vec!["start", "q"], "h2: a removed service q has left data in"),
+        (
+            with(&["--old-data", "keep", "--force"]),
+            "the head on h4 is empty, and would overrule the data on h2",
+        ),
+        // The choice of a failed attempt does not hold for the next one.
+        (with(&[]), "use it with --old-data keep"),
+    ] {
+        let refused = cluster.run_operation(&arguments, 1, "");
+        assert!(refused.stdout.contains(reason), "{refused:?}");
+    }
+    assert_eq!(cluster.take_calls(&["run"]), [""; 0]);
+
+    cluster.run_operation(&with(&["--old-data", "set-aside"]), 0, "add q SUCC");
+    let stored =
+        ["secret", "set-aside-1/secret"].map(|name| cluster.read(&format!("demo/h2/services/q/hand/storage/{name}")));
+    assert_eq!(stored, ["B", "A"]);
 }
 
 #[test]

@@ -229,7 +229,7 @@ fn a_service_from_its_addition_to_its_removal() {
         1
     );
 
-    cluster.run_operation(&add, 0, "add q SUCCESSFUL");
+    cluster.run_operation(&[&add[..], &["--old-data", "keep"]].concat(), 0, "add q SUCCESSFUL");
     assert_eq!(
         cluster.0.run_ok(&["service", "history", "q", "--json"]).lines().count(),
         1
@@ -333,40 +333,6 @@ fn a_member_that_passes_a_check_and_exits_fails_its_start() {
         ended.code == Some(1) && ended.stdout.contains("did not stay healthy: run.sh exited with code 7"),
         "{ended:?}"
     );
-}
-
-#[test]
-fn voters_keep_a_copy_before_empty_ones_start() {
-    let cluster = ServiceCluster::up();
-    // The test stack takes the name of the built-in ZooKeeper stack and its role, so that its members count as voters:
-    // members of a quorum, whose data the server protects.
-    let manifest = QUORUM_MANIFEST
-        .replace("quorum", "zookeeper")
-        .replace("'1'", "'test'")
-        .replace("node", "server");
-    cluster.0.0.write("stack/stack.toml", &manifest);
-    fs::rename(cluster.path("stack/node"), cluster.path("stack/server")).unwrap();
-    cluster.0.run_ok(&["stack", "add", &cluster.path("stack")]);
-    cluster.run_operation(
-        &["add", "q", "--stack", "zookeeper", "--on", "all"],
-        0,
-        "add q SUCCESSFUL",
-    );
-
-    cluster.kill_member("h2");
-    fs::remove_file(cluster.path("demo/h2/services/q/server/storage/data")).unwrap();
-    stop_process(&cluster.0, "h3");
-    until("h3 is absent", || cluster.member_values("detail")[2] == "not connected");
-
-    let ended = cluster.run_operation(&["start", "q", "--force", "--skip-absent"], 1, "start q FAILED");
-    assert!(
-        ended.stdout.contains("--- protect the data\n") && ended.stdout.contains("could outvote h3"),
-        "{ended:?}"
-    );
-
-    cluster.0.run_ok(&["demo", "up", "3"]);
-    cluster.run_operation(&["start", "q", "--force"], 0, "start q SUCCESSFUL");
-    assert_eq!(cluster.read("demo/h3/services/q/server/set-aside-1/data"), "data");
 }
 
 #[test]

@@ -71,6 +71,8 @@ impl ServiceCluster {
             "redis=1",
             "--set",
             "port=70000",
+            "--old-data",
+            "keep",
             "--env-file",
             &self.path("secrets"),
         ];
@@ -109,7 +111,7 @@ impl ServiceCluster {
 }
 
 #[test]
-fn an_empty_primary_needs_force_which_sets_the_data_aside() {
+fn an_empty_primary_starts_only_if_the_loss_is_accepted_and_the_data_is_set_aside() {
     let cluster = ServiceCluster::with_redis();
     for value in ["a", "b"] {
         cluster.write_append_only_file(REPLICA_STORAGE, value);
@@ -117,7 +119,8 @@ fn an_empty_primary_needs_force_which_sets_the_data_aside() {
         cluster.clear_storage(PRIMARY_STORAGE);
 
         cluster.assert_refused(&["start", "q"], "the replica on h2 has data");
-        cluster.run_operation(&["start", "q", "--force"], 0, "start q SUCCESSFUL");
+        cluster.assert_refused(&["start", "q", "--force"], "`hearsay service promote q h2`");
+        cluster.run_operation(&["start", "q", "--accept-loss"], 0, "start q SUCCESSFUL");
     }
     let values =
         ["", "/set-aside-1", "/set-aside-2"].map(|folder| cluster.last_value(&format!("{REPLICA_STORAGE}{folder}")));
@@ -134,8 +137,8 @@ fn an_empty_primary_needs_force_which_sets_the_data_aside() {
     stop_process(&cluster.0, "h2");
     until("h2 is absent", || cluster.member_values("detail")[1] == "not connected");
     cluster.assert_refused(
-        &["start", "q", "--force", "--skip-absent"],
-        "the replica on h2 may have newer data",
+        &["start", "q", "--force", "--accept-loss", "--skip-absent"],
+        "could overrule data on h2",
     );
 }
 
@@ -168,7 +171,7 @@ fn after_a_refused_add_an_empty_primary_waits_for_an_absent_replica() {
     assert!(
         cluster
             .add_redis(["primary=h1", "replica=h2"], 1)
-            .contains("move the primary's files to a safe place")
+            .contains("give the role to a host that has data, such as h2")
     );
 
     stop_process(&cluster.0, "h2");
@@ -178,10 +181,7 @@ fn after_a_refused_add_an_empty_primary_waits_for_an_absent_replica() {
             .run_ok(&["--json", "host", "ls"])
             .contains(r#""connected":false"#)
     });
-    cluster.assert_refused(
-        &["start", "q", "--skip-absent"],
-        "the replica on h2 may have newer data",
-    );
+    cluster.assert_refused(&["start", "q", "--skip-absent"], "could overrule data on h2");
 }
 
 #[test]
@@ -197,8 +197,9 @@ fn a_restored_snapshot_is_loaded_or_refused() {
     cluster.clear_storage(PRIMARY_STORAGE);
     restore();
     cluster.assert_refused(&["start", "q"], "the replica on h2 has newer");
+    cluster.assert_refused(&["start", "q", "--force"], "the replica on h2 has newer");
 
-    cluster.run_operation(&["start", "q", "--force"], 0, "start q SUCCESSFUL");
+    cluster.run_operation(&["start", "q", "--accept-loss"], 0, "start q SUCCESSFUL");
     assert_eq!(
         [PRIMARY_STORAGE, REPLICA_STORAGE].map(|storage| cluster.last_value(storage)),
         [Some('s'); 2]

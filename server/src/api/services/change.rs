@@ -28,11 +28,12 @@ use control::model::select::Select;
 use control::services::draft::{Draft, Request};
 use control::services::member::Bundle;
 use control::services::stack::Settings;
-use control::services::{Changes, Deployment, Kind, member_key};
+use control::services::{Changes, Deployment, Kind, OldData, member_key};
 use gossip_node::http::{Body, Parameters, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::client::new_password_name;
 use super::{ServicePath, VisibleRows};
 use crate::api::access::Account;
 use crate::api::jobs::{DryRunQuery, idempotency_key};
@@ -55,6 +56,7 @@ struct OperationBody {
     stack: Option<String>,
     on: Option<Select>,
     roles: BTreeMap<String, Select>,
+    without: Vec<String>,
     uses: Vec<String>,
     settings: Settings,
     package: Option<Digest>,
@@ -73,6 +75,8 @@ struct OperationBody {
     #[serde(with = "duration::option")]
     timeout: Option<Duration>,
     force: bool,
+    accept_loss: bool,
+    old_data: Option<OldData>,
     skip_absent: bool,
 }
 
@@ -154,18 +158,21 @@ impl OperationBody {
 
         let specific_fields: &[&str] = match kind {
             Kind::Add => &[
-                "name", "cluster", "stack", "on", "roles", "uses", "settings", "package", "env_file", "secrets",
+                "name", "cluster", "stack", "on", "roles", "without", "uses", "settings", "package", "env_file",
+                "secrets", "old_data",
             ],
             Kind::Set => &["stack", "settings", "package", "env_file", "secrets"],
             Kind::Revert => &["version"],
-            Kind::Grow => &["roles"],
+            Kind::Grow => &["roles", "old_data"],
             Kind::Shrink => &["on", "roles"],
-            Kind::Replace => &["old", "new"],
+            Kind::Replace => &["old", "new", "old_data"],
             Kind::Promote => &["host"],
-            Kind::Start | Kind::Stop | Kind::Restart => &["on"],
+            Kind::Start => &["on", "old_data"],
+            Kind::Stop | Kind::Restart => &["on"],
             _ => &[],
         };
-        let allowed_fields = [specific_fields, &["ready", "soak", "timeout", "force", "skip_absent"]].concat();
+        let common_fields = ["ready", "soak", "timeout", "force", "accept_loss", "skip_absent"];
+        let allowed_fields = [specific_fields, &common_fields].concat();
         if let Some(key) = keys.keys().find(|key| !allowed_fields.contains(&key.as_str())) {
             let detail = format!(
                 "`{}` has no field {key:?}, only {}",
@@ -212,6 +219,8 @@ impl OperationCall {
             Some(kept) => (draft, kept),
             None => self.store_deployment(draft).await?,
         };
+
+        self.app.generate_password(&draft).await?;
 
         // A ticket is a random name for the operation.
         let ticket = u128::from_le_bytes(secret::generate().map_err(internal_error)?) as u64;
@@ -277,12 +286,15 @@ impl OperationCall {
         request.uses = fields.uses;
         request.placement.on = fields.on;
         request.placement.roles = fields.roles;
+        request.placement.without = fields.without;
         request.host = fields.host.or(fields.new);
         request.old = fields.old;
 
         // The *manner* holds the time limits and flags with which the operation runs.
         let manner = &mut request.manner;
         manner.force = fields.force;
+        manner.accept_loss = fields.accept_loss;
+        manner.old_data = fields.old_data;
         manner.skip_absent = fields.skip_absent;
         manner.ready = fields.ready.unwrap_or(manner.ready);
         manner.soak = fields.soak.unwrap_or(manner.soak);
@@ -354,7 +366,9 @@ impl OperationCall {
         // A real operation has its secrets checked by the fleet. Those that only stop members need none.
         if !matches!(draft.kind, Kind::Stop | Kind::Remove) {
             let secrets = self.app.read(Store::secrets).await?;
-            if let Some(detail) = obstacle_in_cluster(&draft.version.recipe.secrets, &draft.cluster, &secrets) {
+            let mut references = draft.version.recipe.secrets.clone();
+            references.retain(|_, name| Some(&*name) != new_password_name(&draft));
+            if let Some(detail) = obstacle_in_cluster(&references, &draft.cluster, &secrets) {
                 return Err(Problem::new(409, "conflict", detail).at("secrets"));
             }
         }

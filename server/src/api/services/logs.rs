@@ -82,7 +82,8 @@ pub(super) async fn fetch(
         "on": hosts.join(","), "exec": { "command": command }, "wait": "2s",
         "timeout": if follow { "1d" } else { "1m" },
     });
-    if !service.version().recipe.secrets.is_empty() {
+    let recipe = &service.version().recipe;
+    if !recipe.secrets.is_empty() || recipe.env_file.is_some() {
         stage["exec"]["env"] = json!({ MASKED_SERVICE_VARIABLE: name });
     }
 

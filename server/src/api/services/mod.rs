@@ -1,10 +1,11 @@
 //! The API routes for stacks and services. A stack describes how to run some software, and a service is a stack that
 //! runs in one cluster.
 //!
-//! The module `stacks` lists and adds stacks, `view` reads services, `change` begins an operation on a service, and
-//! `logs` fetches the output of a service's members.
+//! The module `stacks` lists and adds stacks, `view` reads services, `change` begins an operation on a service,
+//! `logs` fetches the output of a service's members, and `client` has what its clients need.
 
 mod change;
+mod client;
 mod logs;
 mod stacks;
 mod view;
@@ -30,9 +31,11 @@ pub(super) fn routes() -> Routes {
         ("/api/service-operations/{id}", get(view::show_operation)),
         ("/api/services", get(view::list).post(change::add)),
         ("/api/services/{cluster}/{name}", get(view::show)),
+        ("/api/services/{cluster}/{name}/client", get(client::files)),
         ("/api/services/{cluster}/{name}/grow", change::route(Kind::Grow)),
         ("/api/services/{cluster}/{name}/history", get(view::history)),
         ("/api/services/{cluster}/{name}/logs", post(logs::fetch)),
+        ("/api/services/{cluster}/{name}/password", get(client::password)),
         // This exchanges the roles of a primary and its successor.
         ("/api/services/{cluster}/{name}/promote", change::route(Kind::Promote)),
         ("/api/services/{cluster}/{name}/remove", change::route(Kind::Remove)),

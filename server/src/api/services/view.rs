@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::{ServicePath, VisibleRows};
 use crate::api::access::Account;
 use crate::api::{App, AppState, list_limit};
+use crate::stacks::render::find_hazards;
 use crate::store::Store;
 use crate::store::readers::ReadKind;
 
@@ -38,6 +39,11 @@ pub(super) struct ServiceStatus {
     settings_version: u32,
     /// True if a restart would change the files of a member.
     stale: bool,
+    /// The ways in which the service may lose or expose data, each with its remedy.
+    #[serde(rename = "unsafe")]
+    hazards: Vec<String>,
+    /// True if the server has generated the service's password.
+    has_password: bool,
     /// False until all members have been healthy once.
     established: bool,
     /// The names of the services that this service depends on.
@@ -264,6 +270,12 @@ impl VisibleRows {
             wanted: service.wanted,
             settings_version: service.version().number,
             stale: is_behind || members.iter().any(|member| member.stale),
+            hazards: find_hazards(service, &self.services),
+            has_password: service
+                .version()
+                .recipe
+                .generated_password(&service.cluster, &service.name)
+                .is_some(),
             established: service.established,
             uses: service.uses.values().cloned().collect(),
             members,

@@ -5,7 +5,14 @@
 former=$HEARSAY_MEMBER_HOST
 endpoint=("$HEARSAY_MEMBER_ADDRESS" $((FIRST_PORT + HEARSAY_MEMBER_OFFSET)))
 
-object() { [ -n "$HEARSAY_FORCE" ] || fail "$1, or accept the loss with --force"; }
+# Refuses a promotion that has a better alternative.
+object() { [ -n "$HEARSAY_FORCE" ] || fail "$1, or override this with --force"; }
+
+# Prints the seconds since the replica of the last `query` has heard of its primary.
+read_silence() { field master_link_down_since_seconds | grep . || field master_last_io_seconds_ago; }
+
+# Returns whether that was after its own start.
+has_reached_primary() { (($(read_silence) >= 0 && $(read_silence) <= 10 ** 9)); }
 
 # The primary pauses writes until this replica has them all, and then follows it.
 hand_over() {
@@ -28,6 +35,11 @@ hand_over() {
     [ "$(field role)" = master ]
 }
 
+# The operation may have started this replica a moment ago.
+for _ in $(seq 300); do
+    if query "$ADDRESS" "$PORT" && [ "$(field loading)" = 0 ] || ((is_late)) || was_refused; then break; fi
+    sleep 0.2
+done
 read_info
 role=$(field role)
 [ "$(field aof_enabled) $(field aof_last_write_status) $(field rdb_last_bgsave_status)" = '1 ok ok' ] ||
@@ -53,12 +65,13 @@ fi
 
 read_info
 stream=$(field master_replid) offset=$(field master_repl_offset)
-silence=$(field master_link_down_since_seconds | grep . || field master_last_io_seconds_ago)
-contact=
-if [ "$role" = slave ] && ((silence < 0 || silence > 10 ** 9)); then
-    object 'this replica has not reached the primary since its start, so its data may be old: promote another'
+silence=$(read_silence)
+is_cut_off=0 since="offset $offset"
+if [ "$role" = slave ] && ! has_reached_primary; then
+    is_cut_off=1
+    since="this replica's last contact, which was before its own start,"
 elif [ "$role" = slave ]; then
-    contact=" (last contact $(date -u -d "-$silence seconds" '+%F %T UTC'))"
+    since+=" (last contact $(date -u -d "-$silence seconds" '+%F %T UTC'))"
 fi
 for replica in "${REPLICAS[@]}"; do
     read -r name address port <<<"$replica"
@@ -72,8 +85,12 @@ for replica in "${REPLICAS[@]}"; do
         object "the replica on $name has $(($(field master_repl_offset) - offset)) bytes more: promote that one"
     elif [ "$(field role)" = master ]; then
         object "the replica on $name has become a primary, and may have newer data: promote that one"
+    elif ((is_cut_off)) && has_reached_primary; then
+        object "only the replica on $name has reached the primary since its start, so it may have more: promote that one"
     fi
 done
+
+loss="writes that $former acknowledged after $since may be lost, and so may its last changes to users"
+require_accept_loss "$former cannot hand over, and replication is asynchronous, so $loss"
 send "$ADDRESS" "$PORT" <<<'REPLICAOF NO ONE' | grep -x OK >/dev/null || fail 'it did not accept REPLICAOF NO ONE'
-echo "replication is asynchronous, so writes that $former acknowledged after offset $offset$contact may be lost," \
-    "and so may its last changes to users. Its own data is set aside before it joins as a replica"
+echo "$loss. Its own data is set aside before it joins as a replica"

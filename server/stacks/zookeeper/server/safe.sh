@@ -7,7 +7,7 @@
 voters=$({ members_at "$ADDRESS" "$PORT" || saved_members || rendered '[0-9]*'; } | ids)
 size=$(wc -l <<<"$voters")
 needed=$((size / 2 + 1))
-[ "$size" -gt "$needed" ] || fail "a quorum needs all $size servers"
+[ "$size" -gt "$needed" ] || never_safe "a quorum needs all $size servers"
 # While the client port changes, the others have the old one or the new one.
 # shellcheck disable=SC2016
 others=$(for config in "$HEARSAY_CONFIG" "$HEARSAY_NEXT_CONFIG"; do

@@ -20,12 +20,28 @@ const EXIT_ANNOUNCEMENTS: [&str; 6] = [
 ];
 
 /// Fragments of PostgreSQL's errors that only sum up. The cause is the line of the level LOG before them.
-const POSTGRES_SUMMARIES: [&str; 3] = ["contains errors", "could not create any ", "could not load pg_hba.conf"];
+/// In newer versions, a file that it could not load is named by its whole path.
+const POSTGRES_SUMMARIES: [&str; 4] = [
+    "contains errors",
+    "could not create any ",
+    "could not load pg_hba.conf",
+    "could not load /",
+];
 
 /// Returns whether a line is a frame of a Java stack trace.
 pub(super) fn is_stack_frame(line: &str) -> bool {
     let line = line.trim();
     (line.starts_with("at ") && line.ends_with([')', ']'])) || (line.starts_with("... ") && line.ends_with(" more"))
+}
+
+/// Returns whether a line is one with which Java announces the options that it has found in its environment.
+pub(super) fn is_jvm_notice(line: &str) -> bool {
+    line.trim_start_matches("NOTE: ").starts_with("Picked up ") && line.contains("_OPTIONS")
+}
+
+/// Returns whether a line reports an error or a warning.
+pub(super) fn is_complaint(line: &str) -> bool {
+    is_error(line) || is_exception(line) || has_word(line, &["WARN"])
 }
 
 /// Returns whether a line begins with the class name of a Java exception or error.
@@ -76,7 +92,9 @@ pub(super) fn find(lines: &[String]) -> Option<String> {
         .iter()
         .rev()
         .take(SHUTDOWN_LINES_MAX)
-        .filter(|line| !is_banner(line) && !is_client_refusal(line));
+        .filter(|line| !is_banner(line) && !is_client_refusal(line))
+        // `postgres -C` writes this line, and stacks run that after the server has exited.
+        .filter(|line| !line.contains("skipping missing configuration file"));
     let candidates: Vec<&String> = recent
         .clone()
         .filter(|line| !is_routine(line))
@@ -168,6 +186,14 @@ mod tests {
                  LOG:  terminating any other active server processes\n\
                  LOG:  shutting down due to startup process failure\nLOG:  database system is shut down",
                 "PANIC:  could not locate a valid checkpoint record",
+            ),
+            (
+                "LOG:  invalid authentication method \"rejct\"\nCONTEXT:  line 8 of configuration file\n\
+                 FATAL:  could not load /data/pg_hba.conf\nLOG:  database system is shut down\n\
+                 LOG:  skipping missing configuration file\nLOG:  skipping missing configuration file\n\
+                 LOG:  skipping missing configuration file\nLOG:  skipping missing configuration file\n\
+                 LOG:  skipping missing configuration file",
+                "LOG:  invalid authentication method \"rejct\"",
             ),
             ("[ERROR] long ago\n1\n2\n3\n4\n5\nbye", "bye"),
             ("Exiting JVM with code 1", "Exiting JVM with code 1"),

@@ -167,7 +167,6 @@ impl ScriptEnd {
 impl fmt::Display for ScriptEnd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Code(0) => write!(f, "{}0, but must stay in the foreground", Self::CODE_PREFIX),
             Self::Code(code) => write!(f, "{}{code}", Self::CODE_PREFIX),
             Self::Signal(signal) => write!(f, "{}{signal}", Self::SIGNAL_PREFIX),
         }
@@ -209,6 +208,11 @@ pub(super) fn stop(folder: &MemberFolder, stop_signal: Option<StopSignal>) -> Re
     shell::kill(remaining, find_marked)
 }
 
+/// Returns whether the supervisor runs, and has not seen `run.sh` end.
+pub(super) fn is_running(folder: &MemberFolder) -> bool {
+    lock::is_held(&folder.state_file("running")) && !folder.state_file("exit").exists()
+}
+
 /// Returns why `run.sh` is not running, with its last output, or `None` if it is running.
 pub(super) fn read_exit(folder: &MemberFolder) -> Option<MemberExit> {
     let is_supervised = lock::is_held(&folder.state_file("running"));
@@ -226,9 +230,10 @@ pub(super) fn read_exit(folder: &MemberFolder) -> Option<MemberExit> {
 
     let log = fs::read(folder.state_file("output.log")).unwrap_or_default();
     let tail = &log[log.len().saturating_sub(TAIL_BYTES_MAX)..];
+    let end = ScriptEnd::parse(&reason);
     Some(MemberExit {
-        end: ScriptEnd::parse(&reason),
-        reason,
+        end,
+        reason: end.map_or(reason, |end| end.to_string()),
         output: String::from_utf8_lossy(tail).into_owned(),
     })
 }

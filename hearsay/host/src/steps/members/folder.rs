@@ -10,6 +10,7 @@
 //!   server/           one member, named after the role in which it joined
 //!     storage/        HEARSAY_STORAGE, which is never deleted
 //!     root/           HEARSAY_ROOT, for other files of the scripts
+//!     rescue/         HEARSAY_RESCUE, during a step that runs rescue.sh
 //!     config/HASH/    HEARSAY_CONFIG of each release
 //!     state/          only the agent's user may enter
 //!       record.json
@@ -23,6 +24,7 @@
 //! ```
 
 use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -42,6 +44,12 @@ const RECORD_FILE: &str = "record.json";
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct MemberFolder {
     path: PathBuf,
+}
+
+/// Returns whether an entry of a storage belongs to the member. `lost+found` does not, and may be there because the
+/// storage can be a file system of its own. Folders of data that was set aside do not either.
+pub(super) fn is_data(name: &str) -> bool {
+    name != "lost+found" && !name.starts_with("set-aside-")
 }
 
 /// Returns the last part of a path.
@@ -134,6 +142,25 @@ impl MemberFolder {
 
     pub(super) fn storage(&self) -> PathBuf {
         self.path.join("storage")
+    }
+
+    /// Returns whether the storage has data. Side files do not count, since a start or a check writes them anew.
+    pub(super) fn has_data(&self) -> Result<bool, String> {
+        let storage = self.storage();
+        let mut entries = match fs::read_dir(&storage) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
+            entries => entries.map_err(cannot("read", &storage))?,
+        };
+
+        // `myid` is ZooKeeper's.
+        let counts = |name: &str| is_data(name) && !super::redis::is_side_file(name) && name != "myid";
+        // An entry that cannot be read may be data.
+        Ok(entries.any(|entry| entry.map_or(true, |entry| counts(&entry.file_name().to_string_lossy()))))
+    }
+
+    /// Returns the folder in which `rescue.sh` provides its files.
+    pub(super) fn rescue(&self) -> PathBuf {
+        self.path.join("rescue")
     }
 
     pub(super) fn root(&self) -> PathBuf {
@@ -239,6 +266,7 @@ impl MemberFolder {
             delete(&self.path.join("state"))?;
         }
         delete(&self.root())?;
+        delete(&self.rescue())?;
         delete(&self.path.join("config"))?;
         self.prune()?;
 

@@ -13,7 +13,7 @@ use control::services::Script;
 use control::services::member::{self, Record, Release, Site as _, Verdict};
 
 use super::folder::MemberFolder;
-use super::site::{MemberSite, NEVER_SAFE_EXIT_CODE};
+use super::site::MemberSite;
 use super::{STOP_TIMEOUT, detached, unit};
 use crate::processes;
 use crate::steps::shell::Shell;
@@ -89,7 +89,7 @@ impl StartedMember {
         // The member will restart with the files that it has now.
         match self.site.safe(&self.release, &self.release) {
             Ok(()) => Sparing::Safe,
-            Err(reason) if self.site.last_exit_code() == Some(NEVER_SAFE_EXIT_CODE) => Sparing::Never(reason),
+            Err(reason) if self.site.is_never_safe() => Sparing::Never(reason),
             Err(reason) => Sparing::NotNow(reason),
         }
     }

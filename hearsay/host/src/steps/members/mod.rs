@@ -7,7 +7,8 @@
 //! - `cause` finds the line of output that explains an exit.
 //! - `unit` runs the stack's `run.sh` as a systemd unit, and `detached` runs it without systemd.
 //! - `redis` keeps a primary from erasing the data of its replicas.
-//! - `leftovers` keeps a new member from ignoring data that a removed member has left on its host.
+//! - `leftovers` keeps a new member from taking over or ignoring data that a removed member has left on its host.
+//! - `rescue` carries a copy of data to a member whose storage is lost.
 //! - `maintenance` lets updates and reboots ask whether a member may stop.
 //! - `tracker` runs in the agent. It starts the health checks, and reads the states that the agent reports.
 
@@ -18,6 +19,7 @@ mod leftovers;
 pub(crate) mod maintenance;
 mod prepare;
 mod redis;
+mod rescue;
 mod scripts;
 mod secrets;
 mod site;
@@ -47,8 +49,7 @@ pub(super) const SUPERVISE_VERB: &str = "run-member";
 /// The verb of `hearsay step` that systemd runs before it starts a member.
 pub(super) const GUARD_VERB: &str = "guard-member";
 
-/// The file in an order's folder that receives the result of a survey (how far a Redis primary's data goes) or of a
-/// promotion (a member takes over a role from another).
+/// The file in an order's folder that receives a step's result, such as how far a Redis primary's data goes.
 pub(crate) const SURVEY_FILE: &str = "survey";
 
 /// The time that a member has to exit after its stop signal, before it is killed.
@@ -78,7 +79,12 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), F
         return Ok(compare_redis_data(&mut site, &folder, step, &order.join(SURVEY_FILE))?);
     }
 
-    member::run(&mut site, folder.record()?, step)?;
+    let result = member::run(&mut site, folder.record()?, step);
+    if step.verb == Verb::Rescue {
+        super::component::delete(&folder.rescue())?;
+    }
+    result?;
+
     // `Dismiss` is a removal that also sets the member's data aside.
     if matches!(step.verb, Verb::Remove | Verb::Dismiss) {
         let storage = folder.remove()?;
@@ -87,12 +93,12 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), F
     Ok(())
 }
 
-/// Returns the values of the named secrets that the members of a service keep in the agent's data folder.
+/// Returns the secret values that the members of a service keep in the agent's data folder.
 pub(crate) fn named_secret_values(data: &Path, service: &str) -> Vec<String> {
     let members = MemberFolder::all(data).into_iter();
     members
         .filter(|member| member.service() == service)
-        .flat_map(|member| secrets::named_values(&member))
+        .flat_map(|member| secrets::values_to_mask(&member))
         .collect()
 }
 
@@ -176,7 +182,7 @@ pub(super) fn check_health(path: &Path) -> Result<(), Failure> {
     let old_verdict = folder.verdict();
     let mut site = MemberSite::new(folder.clone(), None)?;
 
-    let verdict = member::track(&mut site, &record, &old_verdict);
+    let verdict = member::track(&mut site, &record, &old_verdict, folder.service());
     if let Some(release) = record.current.as_ref().filter(|_| site.has_passed_check()) {
         // A release without its own copy of the env file gets one now, because these secrets have just worked.
         secrets::copy_for_legacy_release(&folder, release)

@@ -18,7 +18,7 @@ use control::services::stack::SHARED_SCRIPTS;
 
 use super::folder::MemberFolder;
 use super::site::{MemberSite, sync_file_system};
-use super::{leftovers, redis, secrets};
+use super::{leftovers, secrets};
 use crate::steps::cannot;
 use crate::steps::component::{create_folder, delete, list_names};
 use crate::transfer;
@@ -69,20 +69,11 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
                 .map_err(cannot("write in", config))
         })?;
 
-        // A new member must not start empty while a removed member has left data under another role. Redis needs no
-        // such check, because a later step compares the copies themselves and finds which has all the data.
-        if !redis::is_redis(folder, release) {
-            leftovers::refuse_empty_start(step, folder, &folders)?;
-            if let Some(warning) = leftovers::old_data_warning(folder) {
-                site.say(&warning);
-            }
-        }
+        leftovers::check(step, folder, release, &folders)?;
 
         // A missing file of secrets must fail the operation here, before any member stops.
         let mut release = release.clone();
-        for warning in secrets::copy_for_release(folder, &mut release, &mut record)? {
-            site.say(&format!("warning: {warning}"));
-        }
+        secrets::copy_for_release(folder, &mut release, &mut record)?;
 
         site.install(&release, &record, step.manner.timeout)?;
         let message = format!(

@@ -94,6 +94,7 @@ pub(super) fn step_variables(step: &ServiceStep) -> Variables {
     let mut pairs = vec![
         ("OPERATION", step.operation.clone()),
         ("FORCE", flag(step.manner.force)),
+        ("ACCEPT_LOSS", flag(step.manner.accept_loss)),
     ];
     // The subject is another member: the one that leaves, or the former primary in a promotion. Its `offset` is added
     // to its ports, to tell apart members with the same address.

@@ -17,6 +17,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::folder::MemberFolder;
 use crate::env_file::{self, Diagnostic, EnvFile};
+use crate::mask::worth_masking;
 use crate::steps::cannot;
 use crate::steps::component::{create_folder, delete, list_names};
 use crate::steps::kind::short_digest;
@@ -99,14 +100,20 @@ fn read_named(folder: &MemberFolder, copy: &str) -> Result<NamedValues, String> 
     }
 }
 
-/// Returns the values of the named secrets in all the member's copies, so that they can be masked.
-pub(super) fn named_values(folder: &MemberFolder) -> Vec<String> {
+/// Returns the values in all the member's copies that have to be masked: the named secrets, and those values of an env
+/// file that are long enough to be secrets.
+pub(super) fn values_to_mask(folder: &MemberFolder) -> Vec<String> {
+    let values_in = |name: String| match name.strip_suffix(NAMED_SUFFIX) {
+        Some(copy) => Vec::from_iter(read_named(folder, copy).unwrap_or_default().into_values()),
+        None => {
+            let read = read_env_file(&copies_folder(folder).join(name), env_file::parse_saved_copy);
+            let values = read.unwrap_or_default().0.variables.into_iter().map(|(_, value)| value);
+            values.filter(|value| worth_masking(value)).collect()
+        }
+    };
+
     let names = list_names(&copies_folder(folder)).unwrap_or_default();
-    let copies = names.iter().filter_map(|name| name.strip_suffix(NAMED_SUFFIX));
-    copies
-        .filter_map(|copy| read_named(folder, copy).ok())
-        .flat_map(NamedValues::into_values)
-        .collect()
+    names.into_iter().flat_map(values_in).collect()
 }
 
 /// Returns the values of a release's named secrets, which the server has put into the environment of this step.
@@ -135,13 +142,13 @@ fn save_copy(folder: &MemberFolder, name: &str, bytes: &[u8]) -> Result<(), Stri
 }
 
 /// Copies an env file, if there is one, and named secrets. Returns the name of the copy, which is a hash of the
-/// variables, and the warnings about the file.
+/// variables.
 fn copy_secrets(
     folder: &MemberFolder,
     env_file: Option<&Path>,
     parse: Parser,
     named: &NamedValues,
-) -> Result<(String, Vec<Diagnostic>), String> {
+) -> Result<String, String> {
     let (file, bytes) = env_file
         .map(|path| read_env_file(path, parse))
         .transpose()?
@@ -156,40 +163,34 @@ fn copy_secrets(
     if let Some(json) = named_json {
         save_copy(folder, &format!("{name}{NAMED_SUFFIX}"), json.as_bytes())?;
     }
-    save_copy(folder, &name, &bytes).map(|()| (name, file.warnings))
+    save_copy(folder, &name, &bytes).map(|()| name)
 }
 
-/// Copies the secrets of a new release as they are now, and stores the copy's name in the release. Returns the warnings
-/// about its env file. If the current release has no copy yet, it gets one too.
+/// Copies the secrets of a new release as they are now, and stores the copy's name in the release. If the current
+/// release has no copy yet, it gets one too.
 pub(super) fn copy_for_release(
     folder: &MemberFolder,
     release: &mut Release,
     record: &mut Record,
-) -> Result<Vec<String>, String> {
+) -> Result<(), String> {
     if let Some(current) = record.current.as_mut().filter(|current| current.secrets.is_none()) {
         // Errors are ignored, because the env file with which the current release was started may be gone.
         current.secrets = source_path(folder, current)
-            .and_then(|path| copy_secrets(folder, Some(&path), env_file::parse_saved_copy, &NamedValues::new()).ok())
-            .map(|(name, _)| name);
+            .and_then(|path| copy_secrets(folder, Some(&path), env_file::parse_saved_copy, &NamedValues::new()).ok());
     }
 
     if !has_secrets(release) {
-        return Ok(Vec::new());
+        return Ok(());
     }
     let env_file = release.env_file.as_deref();
-    let (name, warnings) = copy_secrets(
+    let name = copy_secrets(
         folder,
         env_file.map(Path::new),
         env_file::parse,
         &receive_named(release)?,
     )?;
     release.secrets = Some(name);
-
-    let path = env_file.unwrap_or_default();
-    Ok(warnings
-        .iter()
-        .map(|Diagnostic { line, text }| format!("{path}:{line}: {text}"))
-        .collect())
+    Ok(())
 }
 
 /// Copies the env file of a release that has no copy. The caller has just seen the member pass its health check with

@@ -11,15 +11,17 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use control::model::digest::Digest;
 use control::model::step::service::ServiceStep;
 use control::services::Script;
 use control::services::member::{self, Record, Release, Verdict};
+use control::services::repair::{self, Findings};
 
 use super::detached::ScriptEnd;
-use super::folder::MemberFolder;
+use super::folder::{MemberFolder, is_data};
 use super::redis::{self, RedisState};
 use super::scripts::Variables;
-use super::{SURVEY_FILE, cause, detached, scripts, secrets, unit};
+use super::{SURVEY_FILE, cause, detached, rescue, scripts, secrets, unit};
 use crate::machine::{self, Machine};
 use crate::mask::mask_text;
 use crate::steps::cannot;
@@ -40,7 +42,7 @@ const TIMEOUT_EXIT_CODE: i32 = 124;
 
 /// The exit code with which `safe.sh` says that the service could not spare the member even if all others were healthy.
 /// It is `EX_CONFIG` of sysexits.h. A script may pass on the code of a tool by accident, and tools use the low numbers.
-pub(super) const NEVER_SAFE_EXIT_CODE: i32 = 78;
+const NEVER_SAFE_EXIT_CODE: i32 = 78;
 
 /// The number of final output lines that a step copies to its log when the member has exited.
 const QUOTED_LINES_MAX: usize = 10;
@@ -95,10 +97,6 @@ impl MemberSite {
             last_exit_code: None,
             has_passed_check: false,
         })
-    }
-
-    pub(super) fn last_exit_code(&self) -> Option<i32> {
-        self.last_exit_code
     }
 
     pub(super) fn has_passed_check(&self) -> bool {
@@ -186,10 +184,10 @@ impl MemberSite {
         self.has_timed_out = code == Some(TIMEOUT_EXIT_CODE) || (ended.is_err() && started_at.elapsed() >= limit);
 
         // The output may become the member's status, which reaches the server without passing a task's mask.
-        let named_values = secrets::named_values(&self.folder);
-        let mut ended = ended.map_err(|error| mask_text(error, &named_values))?;
-        ended.stdout = mask_text(ended.stdout, &named_values);
-        ended.stderr = mask_text(ended.stderr, &named_values);
+        let masked_values = secrets::values_to_mask(&self.folder);
+        let mut ended = ended.map_err(|error| mask_text(error, &masked_values))?;
+        ended.stdout = mask_text(ended.stdout, &masked_values);
+        ended.stderr = mask_text(ended.stderr, &masked_values);
 
         if code != Some(0) {
             let output = if ended.stderr.trim().is_empty() {
@@ -218,18 +216,12 @@ impl MemberSite {
     }
 }
 
-/// Returns whether an entry of a storage is data of the member. `lost+found` is not, and may be there because the
-/// storage can be a file system of its own. Folders of data that was set aside are not either.
-pub(super) fn is_data(name: &str) -> bool {
-    name != "lost+found" && !name.starts_with("set-aside-")
-}
-
-/// Splits output into cleaned lines, without empty lines and Java stack frames.
+/// Splits output into cleaned lines, without empty lines, Java stack frames and the notices of the JVM.
 fn clean_lines(output: &str) -> Vec<String> {
     output
         .lines()
         .map(one_line)
-        .filter(|line| !line.is_empty() && !cause::is_stack_frame(line))
+        .filter(|line| !line.is_empty() && !cause::is_stack_frame(line) && !cause::is_jvm_notice(line))
         .collect()
 }
 
@@ -265,13 +257,12 @@ impl member::Site for MemberSite {
         }
     }
 
-    /// Returns whether the role has `init.sh`, and whether the storage is empty.
-    fn storage(&mut self, release: &Release) -> Result<(bool, bool), String> {
-        let storage = self.folder.storage();
-        let names = list_names(&storage).map_err(cannot("read", &storage))?;
-        // Redis's side files hold no keys, only its replication history and its users.
-        let is_empty = names.iter().all(|name| !is_data(name) || redis::is_side_file(name));
-        Ok((self.folder.scripts(release).join("init.sh").exists(), is_empty))
+    fn is_empty(&mut self) -> Result<bool, String> {
+        self.folder.has_data().map(|has_data| !has_data)
+    }
+
+    fn has_init_script(&self, release: &Release) -> bool {
+        self.folder.scripts(release).join("init.sh").exists()
     }
 
     fn init(&mut self, release: &Release, limit: Duration) -> Result<(), String> {
@@ -324,10 +315,16 @@ impl member::Site for MemberSite {
 
     /// Fails with the cause if `run.sh` is not running.
     fn process(&mut self) -> Result<(), String> {
-        let Some(MemberExit { reason, end, output }) = self.find_exit()? else {
+        let Some(MemberExit { mut reason, end, output }) = self.find_exit()? else {
             return Ok(());
         };
-        let lines = clean_lines(&mask_text(output, &secrets::named_values(&self.folder)));
+        let lines = clean_lines(&mask_text(output, &secrets::values_to_mask(&self.folder)));
+        // A daemon that gives up may exit with 0 too, but it logs why.
+        let is_detached =
+            matches!(end, Some(ScriptEnd::Code(0))) && !lines.iter().any(|line| cause::is_complaint(line));
+        if is_detached && self.order_folder.is_some() {
+            reason += ", but must stay in the foreground";
+        }
         let Some(cause) = cause::find(&lines) else {
             return Err(reason);
         };
@@ -382,15 +379,59 @@ impl member::Site for MemberSite {
         self.has_timed_out
     }
 
+    fn is_never_safe(&self) -> bool {
+        self.last_exit_code == Some(NEVER_SAFE_EXIT_CODE)
+    }
+
+    fn host(&self) -> String {
+        super::host_name()
+    }
+
+    fn findings(&self) -> Findings {
+        Findings::parse(&std::env::var(repair::VARIABLE).unwrap_or_default())
+    }
+
+    fn report(&mut self, result: &str) -> Result<(), String> {
+        let Some(order) = &self.order_folder else { return Ok(()) };
+        std::fs::write(order.join(SURVEY_FILE), result).map_err(cannot("write in", order))
+    }
+
+    fn set_variable(&mut self, name: &str, value: &str) {
+        self.variables.push((format!("HEARSAY_{name}"), value.into()));
+    }
+
+    fn rescue(&mut self, release: &Release, limit: Duration) -> Result<String, String> {
+        rescue::create_folder_for_script(&self.folder, release)?;
+        self.variables
+            .push(("HEARSAY_RESCUE".to_owned(), self.folder.rescue().into()));
+        self.script(Script::Rescue, release, limit)
+    }
+
+    fn send_rescued(&mut self, release: &Release) -> Result<Digest, String> {
+        let order = self.order_folder.as_ref().ok_or("only an operation can send files")?;
+        rescue::send(&self.folder, release, order, &mut |line| self.shell.log(line))
+    }
+
+    fn receive_rescued(&mut self, release: &Release, archive: &Digest) -> Result<(), String> {
+        self.say("restoring its storage from the rescued files");
+        rescue::receive(&self.folder, release, archive, &mut |line| self.shell.log(line))
+    }
+
     fn script(&mut self, script: Script, release: &Release, limit: Duration) -> Result<String, String> {
-        let output = self.run_script(release, script.file(), limit, Vec::new())?;
+        let mut variables = Vec::new();
+        if script == Script::Allow {
+            let running = self
+                .folder
+                .record()?
+                .current
+                .map_or_default(|current| self.folder.config(&current));
+            variables.push(("HEARSAY_RUNNING_CONFIG".to_owned(), running.into()));
+        }
+
+        let output = self.run_script(release, script.file(), limit, variables)?;
         let last_line = clean_lines(&output).pop().unwrap_or_default();
-        if script == Script::Promote
-            && let Some(order) = &self.order_folder
-        {
-            // The result of a promotion goes into the same file as that of a survey, the step that finds out how far a
-            // Redis primary's data goes.
-            std::fs::write(order.join(SURVEY_FILE), &last_line).map_err(cannot("write in", order))?;
+        if script == Script::Promote {
+            self.report(&last_line)?;
         }
         Ok(last_line)
     }

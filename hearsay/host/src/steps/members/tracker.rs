@@ -15,9 +15,12 @@ use control::services::{Facts, MEMBERS_PER_HOST_MAX, Report, State};
 use tokio::process::Child;
 use tracing::{info, warn};
 
-use super::CHECK_VERB;
 use super::folder::MemberFolder;
+use super::{CHECK_VERB, detached, unit};
 use crate::steps::tracker::spawn_step;
+
+/// The interval at which the `Signs` of a healthy member are read between its checks.
+const SIGNS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads the facts about services from the agent's data folder: the state of each member.
 pub(crate) fn read_facts(data: &Path) -> Facts {
@@ -42,6 +45,27 @@ pub(in crate::steps) struct MemberTracker {
     members: BTreeMap<MemberFolder, TrackedMember>,
     /// The time at which all members were last read from the disk.
     read_at: Option<Duration>,
+    /// The time at which the signs of the healthy members are read next.
+    signs_at: Duration,
+}
+
+/// What can be seen of a member without starting a process. If that changes, the member is checked at once, so that an
+/// exit or a lost storage shows whatever the pause between its checks.
+#[derive(Debug, Default, PartialEq)]
+struct Signs {
+    is_supervised: bool,
+    invocation: Option<PathBuf>,
+    has_data: bool,
+}
+
+impl Signs {
+    fn read(folder: &MemberFolder) -> Self {
+        Self {
+            is_supervised: detached::is_running(folder),
+            invocation: unit::invocation(folder),
+            has_data: folder.has_data() == Ok(true),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -52,6 +76,8 @@ struct TrackedMember {
     check_at: Duration,
     /// The process of the running check.
     check: Option<Child>,
+    /// The member's signs when its last check began.
+    signs: Signs,
 }
 
 impl TrackedMember {
@@ -59,6 +85,11 @@ impl TrackedMember {
     /// inconsistent one, whose initialisation did not finish or whose record is unreadable.
     fn is_waiting(&self) -> bool {
         self.check.is_none() && !matches!(self.report.state, State::Stopped | State::Inconsistent)
+    }
+
+    /// Returns whether a change of the member's signs would bring its next check forward.
+    fn is_watched(&self) -> bool {
+        self.check.is_none() && self.report.state == State::Healthy
     }
 }
 
@@ -69,6 +100,7 @@ impl MemberTracker {
             host,
             members: BTreeMap::new(),
             read_at: None,
+            signs_at: Duration::ZERO,
         }
     }
 
@@ -89,8 +121,14 @@ impl MemberTracker {
                     report: read_report(folder),
                     check_at: now,
                     check: None,
+                    signs: Signs::default(),
                 });
             }
+        }
+
+        let is_reading_signs = now >= self.signs_at;
+        if is_reading_signs {
+            self.signs_at = now + SIGNS_INTERVAL;
         }
 
         let mut has_changed = false;
@@ -119,7 +157,9 @@ impl MemberTracker {
                 has_changed = true;
             }
 
-            if member.is_waiting() && member.check_at <= now {
+            let has_other_signs = is_reading_signs && member.is_watched() && Signs::read(folder) != member.signs;
+            if member.is_waiting() && (member.check_at <= now || has_other_signs) {
+                member.signs = Signs::read(folder);
                 let started = spawn_step(CHECK_VERB, folder.path(), &self.host);
                 member.check = started
                     .inspect_err(|error| warn!("cannot start a health check: {error}"))
@@ -135,12 +175,18 @@ impl MemberTracker {
         has_changed
     }
 
-    /// Returns the time of the next check, or `None` if no member is waiting for one.
+    /// Returns the time at which `tick` has work again, or `None` if no member is waiting for a check.
     pub(in crate::steps) fn next_check_at(&self) -> Option<Duration> {
         self.members
             .values()
             .filter(|member| member.is_waiting())
-            .map(|member| member.check_at)
+            .map(|member| {
+                if member.is_watched() {
+                    member.check_at.min(self.signs_at)
+                } else {
+                    member.check_at
+                }
+            })
             .min()
     }
 

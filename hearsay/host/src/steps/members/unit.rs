@@ -39,6 +39,12 @@ pub(super) fn unit_name(folder: &MemberFolder) -> String {
     format!("hearsay-service-{}-{}.service", folder.service(), folder.role())
 }
 
+/// Returns the id of the unit's present run, if it has one. It is read from systemd's runtime files, since starting
+/// `systemctl` each second would cost too much.
+pub(super) fn invocation(folder: &MemberFolder) -> Option<PathBuf> {
+    fs::read_link(format!("/run/systemd/units/invocation:{}", unit_name(folder))).ok()
+}
+
 /// Returns the path of a member's unit file.
 fn unit_path(folder: &MemberFolder) -> PathBuf {
     Path::new(UNIT_FOLDER).join(unit_name(folder))

@@ -19,6 +19,7 @@ use std::fs;
 use std::path::Path;
 
 use control::model::step::service::ServiceStep;
+use control::services::OldData;
 use control::services::lineage::{Extent, Look, Mark, Note, Since, VARIABLE};
 use control::services::member::{Release, Site as _};
 
@@ -232,7 +233,7 @@ impl RedisState {
         fs::write(result, serde_json::json!(extent).to_string()).map_err(cannot("write", result))
     }
 
-    /// Fails if the primary would erase data of this replica. With `--force`, it sets the replica's files aside
+    /// Fails if the primary would erase data of this replica. With `--accept-loss`, it sets the replica's files aside
     /// instead.
     pub(super) fn compare(&self, site: &mut MemberSite, step: &ServiceStep) -> Result<(), String> {
         // The result of the primary's survey arrives in an environment variable.
@@ -256,13 +257,19 @@ impl RedisState {
             None => "has data of its own, and the primary's agent is absent, and cannot compare it",
         };
 
-        if !step.manner.force {
+        if !step.manner.accept_loss {
+            let (host, service) = (host_name(), self.folder.service());
+            let remedy = if record.current.is_some() {
+                format!("run `hearsay service promote {service} {host}`")
+            } else {
+                format!(
+                    "give {host} the role primary, and copy in the files of {}",
+                    self.folder.storage().display()
+                )
+            };
             return Err(format!(
-                "the replica on {} {problem}. --force sets its files aside and uses the primary's. To use the \
-                 replica's instead, stop the service, move the primary's files to a safe place (they may have writes \
-                 of their own), and copy in those of {}",
-                host_name(),
-                self.folder.storage().display()
+                "the replica on {host} {problem}. To keep the replica's data, {remedy}. --accept-loss sets it aside, \
+                 and uses the primary's"
             ));
         }
 
@@ -279,7 +286,7 @@ impl RedisState {
     }
 
     /// Refuses a new member if a removed service has left data on this host under the other role, and the primary lacks
-    /// that data. With `--force`, it only logs where the data is.
+    /// that data. If the user has given that up, it only logs where the data is.
     fn check_former_role(&self, site: &mut MemberSite, step: &ServiceStep, primary: &Extent) -> Result<(), String> {
         let role = if self.observed.is_primary { "replica" } else { "primary" };
         let other = MemberFolder::new(self.folder.data(), self.folder.service(), role);
@@ -299,12 +306,13 @@ impl RedisState {
             host_name(),
             storage.display()
         );
-        if step.manner.force {
+        if step.manner.accept_loss || step.manner.old_data == Some(OldData::SetAside) {
             site.say(&format!("{problem}. It stays there"));
             return Ok(());
         }
         Err(format!(
-            "{problem}: move the primary's files to a safe place and copy these in, or go on without them with --force"
+            "{problem}: move the primary's files to a safe place and copy these in, or go on without them with \
+             --accept-loss"
         ))
     }
 
