@@ -13,6 +13,8 @@ DIVERGED=$HEARSAY_STORAGE/diverged
 OTHER_PASSWORDS=$HEARSAY_ROOT/other-passwords
 # The output of `raised_limits` with which the server was started.
 RAISED_LIMITS=$HEARSAY_ROOT/raised-limits
+# The id of the server's process. The file `postmaster.pid` has it too, but is lost together with the data.
+SERVER_PID=$HEARSAY_ROOT/server.pid
 
 # A standby must have at least as much of each of these settings as the primary had when it wrote the WAL. The values
 # are their names in the control file.
@@ -23,6 +25,8 @@ declare -A LIMITS=(
     [max_wal_senders]=max_wal_senders
     [max_worker_processes]=max_worker_processes
 )
+
+DURABLE_COMMIT='^(on|true|yes|1|remote_apply)$'
 
 # The seconds after which a statement counts as unanswered.
 SQL_TIMEOUT=5
@@ -53,6 +57,9 @@ control_field() { "$BIN/pg_controldata" "$DATA" | sed -n "s/^$1: *//p"; }
 # Prints the value that a setting has with some rendered files. It fails if they are invalid: configured FOLDER NAME
 configured() { "$BIN/postgres" -C "$2" -D "$1"; }
 
+# Returns whether a value of synchronous_commit makes a commit wait until the standbys have saved it.
+is_durable_commit() { [[ ${1,,} =~ $DURABLE_COMMIT ]]; }
+
 next_synchronous_standbys() { sed -n 's/^SYNCHRONOUS_STANDBYS=//p' "$HEARSAY_NEXT_CONFIG/env"; }
 
 # ---- files ----
@@ -74,13 +81,29 @@ write_config() {
         [ ! -e "$DIVERGED" ] || echo "primary_conninfo = ''"
     } | write_file "$HEARSAY_ROOT/postgresql.conf"
 
-    {
-        if [ -z "${POSTGRES_PASSWORD:-}" ]; then
-            echo 'host all,replication all 127.0.0.0/8 trust'
-            echo 'host all,replication all ::1/128 trust'
-        fi
-        cat "$HEARSAY_CONFIG/pg_hba.conf"
-    } | write_file "$HEARSAY_ROOT/pg_hba.conf"
+    { member_rules && cat "$HEARSAY_CONFIG/pg_hba.conf"; } | write_file "$HEARSAY_ROOT/pg_hba.conf"
+}
+
+# Prints the lines of pg_hba.conf that let the members log in to each other, whatever the setting `hba` says.
+member_rules() {
+    local address
+    for address in "$ADDRESS" "${PEERS[@]#* }"; do
+        networks_of "${address%% *}"
+    done | sort -u | sed 's/.*/host all,replication postgres & scram-sha-256/'
+}
+
+# Prints the networks from which the host with an address connects. A name would cost a reverse lookup at each login.
+networks_of() {
+    local ip
+    if [[ $1 = *:* ]]; then
+        echo "${1%\%*}/128"
+    elif [[ $1 = *[!0-9.]* ]]; then
+        for ip in $(timeout 2 getent ahosts "$1" | cut -d ' ' -f 1); do networks_of "$ip"; done
+    elif [[ $1 = 127.* ]]; then
+        echo 127.0.0.1/32
+    else
+        echo "$1/32"
+    fi
 }
 
 reload_config() {
@@ -91,32 +114,19 @@ reload_config() {
 # Saves the password with which this standby logs in to its primary. The server reads it for each connection.
 save_password() { sed 's/[\\:]/\\&/g; s/^/*:*:*:postgres:/' <<<"$1" | write_file "$PGPASSFILE"; }
 
-# Runs a command that creates the data in the folder which is its last argument. Incomplete data never gets the name
-# from which a server would start: create_data COMMAND...
-create_data() {
-    local output
-    trap 'rm -rf "$DATA.partial"' EXIT
-
-    # The last line becomes the reason of a failure, and PostgreSQL's tools end with news of their clean-up.
-    if ! output=$("$@" "$DATA.partial" 2>&1); then
-        echo "$output" >&2
-        fail "$(grep -m 1 -E 'error:|FATAL:' <<<"$output" || echo "${1##*/} has failed")"
-    fi
-
-    mv "$DATA.partial" "$DATA"
-}
-
 # ---- the server ----
 
 # Prints NAME=VALUE for each limit of which a standby needs more than it is configured for. That happens if the limit
 # was lowered while the standby was down or behind.
 raised_limits() {
-    local name needed
+    local name needed value
     [ -e "$DATA/standby.signal" ] || return 0
 
     for name in "${!LIMITS[@]}"; do
         needed=$(control_field "${LIMITS[$name]} setting")
-        if ((needed > $(configured "$HEARSAY_ROOT" "$name"))); then echo "$name=$needed"; fi
+        # A message would follow the server's last words in the log, and be taken for the cause of its exit.
+        value=$(configured "$HEARSAY_ROOT" "$name" 2>/dev/null) || return 0
+        if ((needed > value)); then echo "$name=$needed"; fi
     done
 }
 
@@ -137,16 +147,20 @@ serve() {
 
         # A command in the background would ignore SIGINT until it has installed its own handler.
         env --default-signal=INT --unset=POSTGRES_PASSWORD "$BIN/postgres" -D "$DATA" -k "\"$sockets\"" \
-            --config-file="$HEARSAY_ROOT/postgresql.conf" --hba-file="$HEARSAY_ROOT/pg_hba.conf" "${limits[@]/#/--}" &
+            --config-file="$HEARSAY_ROOT/postgresql.conf" --hba-file="$HEARSAY_ROOT/pg_hba.conf" \
+            --external-pid-file="$SERVER_PID" "${limits[@]/#/--}" &
         server=$!
         # A signal that came while the server was being started has not reached it.
         [ -z "$is_stopping" ] || kill -INT "$server" 2>/dev/null || true
 
         # A signal interrupts `wait`.
-        while kill -0 "$server" 2>/dev/null; do wait "$server" || true; done
+        while kill -0 "$server" 2>/dev/null; do wait "$server" || true; done 2>/dev/null
         status=0
-        wait "$server" || status=$?
+        wait "$server" 2>/dev/null || status=$?
 
+        # The last error in the log becomes the reason of the exit.
+        ((status <= 128)) || echo "FATAL: the server was ended by signal $((status - 128))" >&2
+        require_data
         [ -e "$DATA/standby.signal" ] || exit "$status"
         # A standby that is starting exits if the WAL asks for a higher limit.
         ((status == 0)) || have_limits_changed || exit "$status"
@@ -154,15 +168,23 @@ serve() {
 }
 
 require_data() {
-    [ -e "$DATA/PG_VERSION" ] ||
-        fail "$DATA has no database: restore it, or empty the storage and run" \
-            "\`hearsay service start $HEARSAY_SERVICE --force\`"
+    local remedy="empty the storage, and run \`hearsay service start $HEARSAY_SERVICE --force\`"
+    [ "$HEARSAY_ROLE" = standby ] || remedy='promote a standby'
+    [ -e "$DATA/PG_VERSION" ] || fail "FATAL: the storage of this member is lost: restore $DATA, or $remedy"
+}
+
+# Ends a server whose data is gone. It would run on for up to a minute, and meanwhile save commits in deleted files.
+require_data_or_stop() {
+    [ -e "$DATA/PG_VERSION" ] || [ ! -e "$SERVER_PID" ] || kill -QUIT "$(cat "$SERVER_PID")" 2>/dev/null || true
+    require_data
 }
 
 # ---- SQL ----
 
 # The scripts' own commits must not wait for standbys, and no default of the user's may change what they mean.
-SESSION_OPTIONS='-c synchronous_commit=local -c search_path=pg_catalog -c default_transaction_read_only=off'
+SESSION_OPTIONS='-c synchronous_commit=local -c search_path=pg_catalog -c role=none -c client_min_messages=error
+    -c default_transaction_read_only=off -c default_transaction_isolation=read\ committed
+    -c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0 -c standard_conforming_strings=on'
 
 # Runs psql as the superuser. It exits with 124 if the response is late: run_psql ARGUMENT...
 run_psql() {
@@ -198,8 +220,12 @@ sql_at() {
 
 is_wrong_password() { [[ $1 = *'password authentication failed'* || $1 = *'no password supplied'* ]]; }
 
-# Prints the cause in an error message of psql, as one line.
-short_error() { sed -E '1!d; s/^psql:.* failed: //; s/^(FATAL|ERROR): +//' <<<"${1:-timeout expired}"; }
+# Prints the cause in the output of a failed psql, as one line. Rows may precede it, and psql is silent if it is late.
+short_error() {
+    local line
+    line=$(grep -m 1 -E '^(psql:|ERROR:|FATAL:|[a-z]+: )|closed the connection' <<<"$1") || line='timeout expired'
+    sed -E 's/^psql:.* failed: //; s/^psql:[^ ]* //; s/^(FATAL|ERROR|error): +//' <<<"$line"
+}
 
 # Prints a position in the WAL, such as 0/16B3748, as a number of bytes.
 lsn_bytes() { echo $((16#${1%/*} << 32 | 16#${1#*/})); }

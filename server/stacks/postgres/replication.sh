@@ -7,6 +7,7 @@
 #   received    the position up to which it has the WAL
 #   role        `primary` if it accepts writes, and otherwise `standby`
 #   replayed    the position up to which it has applied the WAL
+#   activity    `streaming`, `replaying` while a standby has yet to find the end of the WAL that it has, or `idle`
 #   primary     the host that its configuration calls the primary
 # shellcheck source=server/stacks/postgres/postgres.sh
 . "$HEARSAY_STACK/postgres.sh"
@@ -16,6 +17,9 @@ STATE_CONNECTION=--dbname='dbname=postgres replication=database'
 STATE_QUERY="IDENTIFY_SYSTEM;
     SELECT CASE WHEN pg_is_in_recovery() THEN 'standby' ELSE 'primary' END,
         CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END,
+        CASE WHEN EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming') THEN 'streaming'
+            WHEN pg_is_in_recovery() AND pg_last_wal_receive_lsn() IS NULL AND current_setting('primary_conninfo') <> ''
+            THEN 'replaying' ELSE 'idle' END,
         current_setting('hearsay.primary', true)"
 
 # This file exists if a standby has streamed since its start, and has not lost its primary for good.
@@ -30,7 +34,8 @@ REBUILD="to copy the primary anew, shrink $HEARSAY_HOST and grow it again"
 # Fills an array from the response to STATE_QUERY: parse_state ARRAY RESPONSE
 parse_state() {
     declare -gA "$1"
-    read -r "$1[system]" "$1[timeline]" "$1[received]" _ "$1[role]" "$1[replayed]" "$1[primary]" <<<"${2//$'\n'/ }"
+    read -r "$1[system]" "$1[timeline]" "$1[received]" _ "$1[role]" "$1[replayed]" "$1[activity]" "$1[primary]" \
+        <<<"${2//$'\n'/ }"
 }
 
 # Fills the array `own`, or ends the script.

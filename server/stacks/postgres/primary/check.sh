@@ -1,7 +1,7 @@
 #!/bin/bash
 # Healthy: it is a primary, clients reach it with the password, and it has the standbys that its commits wait for.
-# shellcheck source=server/stacks/postgres/replication.sh disable=SC2153
-. "$HEARSAY_STACK/replication.sh"
+# shellcheck source=server/stacks/postgres/stakes.sh disable=SC2153
+. "$HEARSAY_STACK/stakes.sh"
 
 # psql sends only a hash, so the password appears in no log. Without a terminal, it reads the standard input.
 set_password() {
@@ -21,12 +21,13 @@ depose() {
     fi
 }
 
+require_data_or_stop
 read_own_state
 [ "${own[role]}" = primary ] || fail 'it has stepped down or is still recovering, and accepts no writes:' \
     'if a promotion was interrupted, repeat it'
 
 # The password is part of the data, so this is where a new database and a rotation get theirs.
-if ! log_in && is_wrong_password "$response" && [ -n "${POSTGRES_PASSWORD:-}" ]; then
+if ! log_in && is_wrong_password "$response"; then
     set_password || fail 'cannot set the password of the user postgres: see its log'
     log_in || true
 fi
@@ -52,10 +53,17 @@ done
 for_responding depose "${missing[@]}"
 
 # Within an operation, the standbys may start only after this check.
-[ -n "${HEARSAY_OPERATION:-}" ] || ((streaming >= SYNCHRONOUS_STANDBYS)) ||
-    fail "commits wait, since synchronous_standbys is $SYNCHRONOUS_STANDBYS and $streaming standbys are streaming"
+read -r awaited synchronous <<<"$(sql "$SYNCHRONY_QUERY")"
+[ -n "${HEARSAY_OPERATION:-}" ] || ((streaming >= awaited)) ||
+    fail "commits wait, since synchronous_standbys is $awaited and $streaming standbys are streaming"
 
 detail="primary, $streaming of ${#PEERS[@]} standbys streaming"
-((SYNCHRONOUS_STANDBYS == 0)) || detail+=", $SYNCHRONOUS_STANDBYS synchronous"
+((synchronous == 0)) || detail+=", $synchronous synchronous"
 ((streaming == 0)) || detail+=", $(lag_text "$lag")"
+
+if ((synchronous < SYNCHRONOUS_STANDBYS)); then
+    detail+=", unsafe: commits do not wait for a standby, since ALTER SYSTEM overrides the settings"
+elif ((synchronous)) && hasty=$(hasty_committers) && [ -n "$hasty" ]; then
+    detail+=", unsafe: synchronous_commit is lowered for $hasty"
+fi
 echo "$detail"

@@ -1,13 +1,7 @@
 #!/bin/bash
-# Creates an empty database, unless a standby has the real one.
-# shellcheck source=server/stacks/postgres/replication.sh
-. "$HEARSAY_STACK/replication.sh"
-
-refuse() {
-    fail "the standby on $1 has data, and this primary would be empty: use that data with" \
-        "\`hearsay service promote $HEARSAY_SERVICE $1\`, or stop the service before you start it empty"
-}
-for_responding refuse "${PEERS[@]}"
+# Creates an empty database. Hearsay does not run this while a standby has data.
+# shellcheck source=server/stacks/postgres/data.sh
+. "$HEARSAY_STACK/data.sh"
 
 # check.sh sets the password. The two methods only matter to somebody who starts a backup of this data by hand.
 create_data "$BIN/initdb" --username=postgres --encoding=UTF8 --locale="$LOCALE" --data-checksums \

@@ -4,19 +4,25 @@
 . "$HEARSAY_STACK/postgres.sh"
 
 check_password() {
+    [ -n "${POSTGRES_PASSWORD:-}" ] ||
+        fail 'PostgreSQL needs a password: give POSTGRES_PASSWORD with --secret or --env-file'
+    [[ $POSTGRES_PASSWORD != *[$'\n\r']* ]] || fail 'POSTGRES_PASSWORD has a line break: remove it'
+}
+
+# The members and the health checks connect to the member's own address. A name or `*` may stand for it.
+check_bind() {
     local address addresses
-    [[ ${POSTGRES_PASSWORD:-} != *[$'\n\r']* ]] || fail 'POSTGRES_PASSWORD has a line break: remove it'
-    [ -z "${POSTGRES_PASSWORD:-}" ] || return 0
+    [[ $ADDRESS = *:* || $ADDRESS != *[!0-9.]* ]] || return 0
 
     IFS=', ' read -ra addresses <<<"$LISTEN_ADDRESSES"
     for address in "${addresses[@]}"; do
-        [[ $address =~ ^(127\.[0-9.]+|::1|localhost)$ ]] || fail "PostgreSQL at $address needs a password:" \
-            'give POSTGRES_PASSWORD with --secret or --env-file'
+        [[ $address != "$ADDRESS" && $address != 0.0.0.0 && $address != :: ]] || return 0
+        [[ $address = *:* || $address != *[!0-9.]* ]] || return 0
     done
+    fail "bind lacks this member's own address: add $ADDRESS"
 }
 
 check_settings() {
-    ((SYNCHRONOUS_STANDBYS >= 0)) || fail 'synchronous_standbys is negative: 0 means asynchronous replication'
     ((SYNCHRONOUS_STANDBYS <= ${#PEERS[@]})) ||
         fail "synchronous_standbys is $SYNCHRONOUS_STANDBYS, and the service would have ${#PEERS[@]} standbys," \
             'so no commit would end: lower the setting, or add standbys first'
@@ -74,7 +80,19 @@ check_configuration() {
     fi
 }
 
+# These settings would let the primary acknowledge a commit that no standby has saved.
+check_durability() {
+    local value remedy='remove it, or accept the loss of commits with synchronous_standbys=0'
+    ((SYNCHRONOUS_STANDBYS)) || return 0
+
+    value=$(configured "$HEARSAY_CONFIG" synchronous_commit 2>/dev/null)
+    is_durable_commit "$value" || fail "conf.synchronous_commit=$value defeats the synchronous standby: $remedy"
+    [ "$(configured "$HEARSAY_CONFIG" fsync 2>/dev/null)" = on ] ||
+        fail "conf.fsync=off defeats the synchronous standby: $remedy"
+}
+
 check_password
+check_bind
 check_settings
 check_port
 
@@ -82,3 +100,4 @@ check_port
 (($(major_version) >= 14)) || fail "this stack needs PostgreSQL 14 or later, and found $(major_version)"
 keep_package
 check_configuration
+check_durability

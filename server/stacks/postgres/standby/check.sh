@@ -1,15 +1,16 @@
 #!/bin/bash
 # Healthy: it streams from the primary. If it never will, the reason says what to do.
-# shellcheck source=server/stacks/postgres/replication.sh
-. "$HEARSAY_STACK/replication.sh"
+# shellcheck source=server/stacks/postgres/stakes.sh
+. "$HEARSAY_STACK/stakes.sh"
 
 # Ends the check of a standby that cannot catch up by itself.
 give_up() {
     rm -f "$HAS_STREAMED"
     fail "$*"
 }
-KEEP="To keep its data, promote it with --force, and $REBUILD"
+KEEP="To keep its data, promote it with --force --accept-loss, and $REBUILD"
 
+require_data_or_stop
 read_own_state
 [ "${own[role]}" = standby ] || fail "it has become a primary. $KEEP"
 [ ! -e "$DIVERGED" ] || give_up "it has writes that the primary lacks. $KEEP"
@@ -47,5 +48,12 @@ while IFS='=' read -r name value; do
 done < <(grep -s = "$RAISED_LIMITS")
 
 [ -e "$HAS_STREAMED" ] || touch "$HAS_STREAMED"
+save_synchrony
 [ "$(sql 'SELECT pg_is_wal_replay_paused()')" = f ] || fail 'it has paused applying the WAL: see its log'
+
+# An operation must not be rolled back for a slot, which it has not caused.
+slots=$(abandoned_slots)
+[[ -z $slots || -n ${HEARSAY_OPERATION:-} ]] || fail "the unused replication slot $slots keeps more WAL than" \
+    'wal_keep_size, and will fill the disk: run pg_drop_replication_slot on this member'
+
 echo "standby of $PRIMARY_HOST, $(lag_text "$lag")"

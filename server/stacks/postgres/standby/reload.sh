@@ -1,11 +1,13 @@
 #!/bin/bash
 # Follows the primary of the new files. If this fails after a promotion, Hearsay sets the data aside, and init.sh makes
 # a new copy.
-# shellcheck source=server/stacks/postgres/replication.sh
-. "$HEARSAY_STACK/replication.sh"
+# shellcheck source=server/stacks/postgres/stakes.sh
+. "$HEARSAY_STACK/stakes.sh"
 
 if [ "$HEARSAY_OPERATION" != promote ]; then
     reload_config
+    # The number of standbys decides whether the primary waits for one.
+    save_synchrony
     exit
 fi
 
