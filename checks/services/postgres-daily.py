@@ -6,6 +6,8 @@
 
 import contextlib
 import os
+import re
+import shutil
 import signal
 
 from lib.harness import Failure, Scene, equal, expect, main, proc_files, run, until
@@ -86,6 +88,17 @@ class Database(Service):
         data.rename(self.demo.folder / "newer")
         (self.demo.folder / "older").rename(data)
 
+    def furthest_standby(self) -> str:
+        """Returns a standby that no other is ahead of. The primary must be down."""
+        standbys = [host for host, role in self.members("role").items() if role == "standby"]
+        return max(standbys, key=lambda host: int(self.sql(host, "SELECT pg_last_wal_receive_lsn() - '0/0'")))
+
+    def empty_storage(self, *hosts: str) -> None:
+        """Deletes the members' files, also under a running server."""
+        for host in hosts:
+            data = self.storage(host) / "data"
+            shutil.rmtree(data.rename(data.with_name("lost")), ignore_errors=True)
+
     def set_aside(self) -> list[str]:
         """Returns the hosts that have set data aside."""
         return [host for host in self.members("role") if any(self.storage(host).glob("set-aside-*/data"))]
@@ -105,7 +118,8 @@ def changes(scene: Scene) -> None:
         equal([db.sql(host, "SHOW max_connections") for host in ("h1", "h3")], ["50", "50"], "the setting")
 
         equal(starts(db.run("set", "conf.work_mem=much", state="FAILED", says='"work_mem"')), [], "the restarts")
-        db.run("set", "hba=host all all nonsense", state="ROLLED_BACK", says="end-of-line before authentication")
+        refusal = db.run("set", "hba=host all all nonsense", state="FAILED", says="end-of-line before authentication")
+        equal(starts(refusal), [], "the restarts")
         db.run("set", "conf.port=1", state="", says="port")
         db.run("grow", "--role", "standby=h4")
 
@@ -138,7 +152,8 @@ def passwords(scene: Scene) -> None:
     """A new password is rolled back with its change, and ends the old one. All members also follow a new port."""
     db = Database(scene)
     db.write_secrets(POSTGRES_PASSWORD="second:*")
-    db.run("set", "hba=nonsense", state="ROLLED_BACK")
+    # Only a running server shows that this is wrong.
+    db.run("set", "conf.max_wal_senders=0", "--ready", "10s", state="ROLLED_BACK")
     db.settle()
     equal([db.accepts("h1", it) for it in (PASSWORD, "second:*")], [True, False], "the passwords after a rollback")
 
@@ -156,12 +171,12 @@ def passwords(scene: Scene) -> None:
     db.await_rows(2000)
 
     db.write_secrets()
-    db.run("set", "bind=0.0.0.0", state="FAILED", says="needs a password")
+    db.run("restart", state="FAILED", says="needs a password")
 
 
 def synchronous(scene: Scene) -> None:
-    """With a synchronous standby, no change stalls the commits, and a crash of the primary loses none."""
-    db = Database(scene, "synchronous_standbys=1")
+    """With the default of a synchronous standby, no change stalls the commits, and a crash loses none."""
+    db = Database(scene)
     db.run("set", "synchronous_standbys=3", state="FAILED", says="no commit would end")
 
     with Writer(db.client) as writer:
@@ -181,7 +196,8 @@ def synchronous(scene: Scene) -> None:
         db.disconnect("h1")
         db.signal_server("h1", signal.SIGKILL)
         db.mend_stream("h2")
-        db.run("promote", "h2", state="ROLLED_BACK", says="the standby on h3 has more data")
+        db.run("promote", "h2", "--accept-loss", state="ROLLED_BACK", says="the standby on h3 has more data")
+        db.run("promote", "h2", "--force", state="ROLLED_BACK", says="--accept-loss")
         db.run("promote", "h3", says="has all its synchronous commits")
 
         writer.take_pause()
@@ -190,9 +206,26 @@ def synchronous(scene: Scene) -> None:
         writer.verify([0, 1, 2])
 
 
-def death(scene: Scene) -> None:
-    """A promotion after a death names the loss, and the former primary returns as a standby with its data aside."""
+def growth(scene: Scene) -> None:
+    """The second standby makes commits synchronous, and a promotion trusts only what the primary really did."""
     db = Database(scene)
+    db.run("shrink", "--on", "h3")
+    until(lambda: db.sql("h1", "SHOW synchronous_standby_names"), "", "the synchronous standbys of two members")
+    db.run("grow", "--role", "standby=h4")
+    until(lambda: db.sql("h1", "SHOW synchronous_standby_names"), 'ANY 1 ("h2", "h4")', "those of three members")
+
+    db.sql("h1", "ALTER SYSTEM SET synchronous_commit = off; SELECT pg_reload_conf()")
+    until(lambda: "unsafe: " in db.members("detail")["h1"], True, "the status of the primary", 60)
+    for host in ("h2", "h4"):
+        until((db.storage(host).parent / "root/synchrony").read_text, "0\n", f"what {host} has seen", 60)
+
+    db.signal_server("h1", signal.SIGKILL)
+    db.run("promote", "h2", "--force", state="ROLLED_BACK", says="may lose the writes that h1 acknowledged")
+
+
+def death(scene: Scene) -> None:
+    """Without a synchronous standby, a promotion names the loss. The former primary returns with its data aside."""
+    db = Database(scene, "synchronous_standbys=0")
     db.fill(0)
     db.await_rows(1000)
 
@@ -208,7 +241,8 @@ def death(scene: Scene) -> None:
     # systemd runs this step before it starts a member.
     guard = [scene.program, "step", "guard-member", db.storage("h1").parent]
     run(*guard, env={"HEARSAY_HOST": "h1"})
-    db.run("promote", "h2", says="writes that h1 acknowledged after WAL position")
+    db.run("promote", "h2", state="ROLLED_BACK", says="may lose the writes that h1 acknowledged after")
+    db.run("promote", "h2", "--accept-loss", says="may have lost the writes that h1 acknowledged after")
     expect("0 standbys confirm" in run(*guard, code=1, env={"HEARSAY_HOST": "h1"}), "the former primary would start")
 
     db.fill(2000)
@@ -226,9 +260,9 @@ def hung_primary(scene: Scene) -> None:
 
     db.signal_server("h1", signal.SIGSTOP)
     try:
-        db.run("promote", "h2", state="ROLLED_BACK", says="may still run, but does not respond")
+        db.run("promote", "h2", "--accept-loss", state="ROLLED_BACK", says="may still run, but does not respond")
         db.disconnect("h1")
-        db.run("promote", "h2", says="may be lost")
+        db.run("promote", db.furthest_standby(), says="has all its synchronous commits")
     finally:
         db.signal_server("h1", signal.SIGCONT)
 
@@ -255,15 +289,15 @@ def added_again(scene: Scene) -> None:
     db.run("start")
     db.run("rm")
 
-    db.run("add", *db.flags, "--on", "h1,h2,h3", state="FAILED", says="--role primary=h2")
+    db.run("add", *db.flags, "--old-data=keep", "--on", "h1,h2,h3", state="FAILED", says="primary=h2")
     db.run("rm")
-    db.run("add", *db.flags, "--role", "primary=h2", "--role", "standby=h1,h3")
+    db.run("add", *db.flags, "--old-data=keep", "--role", "primary=h2", "--role", "standby=h1,h3")
     db.fill(2000)
     db.await_rows(3000)
 
 
-def lost_storage(scene: Scene) -> None:
-    """An empty primary does not replace the standbys' data, and a standby that fell too far behind says what to do."""
+def far_behind(scene: Scene) -> None:
+    """A standby that fell too far behind says what to do."""
     db = Database(scene)
     # With this setting from the start, the checkpoint of one standby's copy could delete the WAL of the other's.
     db.run("set", "wal_keep_size=0")
@@ -279,18 +313,63 @@ def lost_storage(scene: Scene) -> None:
     db.mend_stream("h3")
     until(lambda: "shrink h3 and grow it again" in db.members("detail")["h3"], True, "the advice for h3", 90)
     db.run("shrink", "--on", "h3")
-    # After the promotion below, the checkpoint of h1's copy must not delete the WAL that h3 needs.
-    db.run("set", "wal_keep_size=1GB")
     db.run("grow", "--role", "standby=h3")
     db.await_rows(4000)
 
-    db.signal_server("h1", signal.SIGKILL)
-    os.rename(db.storage("h1") / "data", scene.folder / "lost")
-    until(lambda: db.members("state")["h1"], "unhealthy", "the primary without data", 60)
-    db.run("start", state="FAILED", says="is lost")
-    db.run("start", "--force", state="FAILED", says="hearsay service promote db h2")
-    db.run("promote", "h2")
-    db.await_rows(4000)
+
+def lose_storage(db: Database, hosts: list[str], is_stopped: bool) -> None:
+    """Empties the storage of some members, the primary's among them, which no `start` may then initialise."""
+    if is_stopped:
+        db.run("stop")
+    db.empty_storage(*hosts)
+    if not is_stopped:
+        until(lambda: all("is lost" in db.members("detail")[host] for host in hosts), True, "the status", 30)
+
+    equal(starts(db.run("start", "--force", state="FAILED", says="promote")), [], "the members that have started")
+    equal([list(db.storage(host).glob("data")) for host in hosts], [[]] * len(hosts), "the new data")
+
+
+def lost_primary(scene: Scene) -> None:
+    """Running or stopped, a primary with empty storage is repaired by a promotion, which loses nothing."""
+    db = Database(scene)
+    for rows, is_stopped, lost, heir in ((0, False, "h1", "h2"), (1000, True, "h2", "h3")):
+        db.fill(rows)
+        db.await_rows(rows + 1000)
+        lose_storage(db, [lost], is_stopped)
+
+        # The standbys may differ by a record that is no commit, and then the refusal names the one to promote.
+        output = db.begin("promote", heir).communicate()[0]
+        if ahead := re.search(r"the standby on (h\d) has more data", output):
+            output = db.run("promote", ahead[1])
+        expect("has all its synchronous commits" in output and "SUCCESSFUL" in output, output)
+        db.await_rows(rows + 1000)
+        if db.host_of("primary") != heir:
+            db.run("promote", heir)
+
+
+def lost_majority(scene: Scene) -> None:
+    """Running or stopped, the only member that still has data serves it again, once the user accepts the risk."""
+    db = Database(scene)
+    for rows, is_stopped, lost, heir in ((0, False, ["h1", "h2"], "h3"), (1000, True, ["h3", "h2"], "h1")):
+        db.fill(rows)
+        db.await_rows(rows + 1000)
+        lose_storage(db, lost, is_stopped)
+
+        db.run("promote", heir, "--force", state="ROLLED_BACK", says="--accept-loss")
+        db.run("promote", heir, "--force", "--accept-loss")
+        db.await_rows(rows + 1000)
+
+
+def lost_standbys(scene: Scene) -> None:
+    """Standbys with empty storage copy the primary."""
+    db = Database(scene)
+    for rows, is_stopped in ((0, False), (1000, True)):
+        db.fill(rows)
+        if is_stopped:
+            db.run("stop")
+        db.empty_storage("h2", "h3")
+        db.run("start", "--force")
+        db.await_rows(rows + 1000)
 
 
 def older_primary(scene: Scene) -> None:
@@ -299,7 +378,8 @@ def older_primary(scene: Scene) -> None:
     db.set_primary_back()
     db.run("start", "--ready", "15s", state="FAILED", says="it has writes that the primary lacks")
     db.run("promote", "h2", state="ROLLED_BACK", says="may each have writes that the other lacks")
-    db.run("promote", "h2", "--force")
+    db.run("promote", "h2", "--force", state="ROLLED_BACK", says="may lose the writes that only h1 has")
+    db.run("promote", "h2", "--force", "--accept-loss")
     db.await_rows(1000)
     equal(db.set_aside(), ["h1"], "the members that have set data aside")
 
@@ -314,7 +394,7 @@ def older_primary(scene: Scene) -> None:
 
 def forked_primary(scene: Scene) -> None:
     """A standby does not follow an older copy of its primary, even if that has written more than it had lost."""
-    db = Database(scene)
+    db = Database(scene, "synchronous_standbys=0")
     db.set_primary_back()
     for host in ("h2", "h3"):
         db.disconnect(host)
@@ -346,5 +426,6 @@ def backup(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    failures = [death, hung_primary, lost_storage, older_primary, forked_primary]
-    main(changes, missed_limits, passwords, synchronous, *failures, added_again, backup)
+    failures = [death, hung_primary, far_behind, older_primary, forked_primary]
+    losses = [lost_primary, lost_majority, lost_standbys]
+    main(changes, missed_limits, passwords, synchronous, growth, *failures, *losses, added_again, backup)
