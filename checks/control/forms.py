@@ -7,6 +7,7 @@ The check plays a colleague through the API, while a form is open in the browser
 # needs: apt:chromedriver=chromium-driver isolated
 # minutes: 2
 
+import shutil
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,13 @@ from lib.harness import Scene, equal, expect, run, until
 
 HOSTS = 2
 JOB = {"stage": [{"on": "h1", "exec": {"command": ["true"]}}]}
+
+MANIFEST = """version = '1'
+format = 4
+settings = { word = 'one', colour = 'red' }
+role = [{ name = 'node' }]
+unsafe = [{ when = "settings.colour == 'red'", text = 'red is risky' }]
+"""
 
 # Records the page's changes in `sent`. With `losesResponse`, the next one reaches the server, but fails in the page.
 WATCH_REQUESTS = """const original = window.originalFetch ??= window.fetch
@@ -260,12 +268,13 @@ def no_form_chooses_among_clusters(desk: Desk) -> None:
     equal(page.value("on"), "", "the hosts of a patch")
 
 
-def add_service(desk: Desk, name: str) -> None:
+def add_service(desk: Desk, name: str, keys: str = "") -> None:
     """Adds a service on h1, which is unhealthy while its setting `word` is `bad`."""
     stack = desk.demo.folder / name
     (stack / "node/templates").mkdir(parents=True)
-    manifest = f"name = '{name}'\nversion = '1'\n[settings]\nword = 'one'\ncolour = 'red'\n[[role]]\nname = 'node'\n"
-    (stack / "stack.toml").write_text(manifest)
+    (stack / "client").mkdir()
+    (stack / "stack.toml").write_text(f"name = '{name}'\n{keys}\n{MANIFEST}")
+    (stack / "client/env.j2").write_text("WORD={{ settings.word }}\n")
     (stack / "node/templates/words.j2").write_text("{{ settings.word }} {{ settings.colour }}\n")
     (stack / "node/run.sh").write_text("exec sleep 3600\n")
     (stack / "node/check.sh").write_text('! grep bad "$HEARSAY_CONFIG/words"\n')
@@ -327,6 +336,60 @@ def a_service_gets_a_named_secret(desk: Desk) -> None:
     desk.demo.run("service", "rm", "keeper")
 
 
+def old_data_and_its_loss_need_a_choice(desk: Desk) -> None:
+    page = desk.page
+    add_service(desk, "heir")
+    storage = desk.demo.folder / "demo/h1/services/heir/node/storage"
+    (storage / "rows").write_text("precious\n")
+    desk.demo.run("service", "rm", "heir")
+
+    for choice, result in [("Refuse", 'use it with "Old data: keep"'), ("Keep", "1 healthy")]:
+        desk.visit("services/new")
+        page.click(None, "option[value=heir]")
+        page.click(None, "summary")
+        page.write(name="heir", soak="0s", **{"role-node": "h1"})
+        page.click(choice, "[name=old_data] option")
+        page.click("Preview")
+        desk.look("new-service")
+        page.click("Install and start")
+        page.see(result)
+    equal((storage / "rows").read_text(), "precious\n", "the kept data")
+
+    page.confirm("Stop")
+    page.see("1 stopped")
+    shutil.rmtree(storage)
+    page.click(None, "summary")
+    page.write(soak="0s")
+    page.click(None, "[name=force]")
+    page.click("Start")
+    page.see('"Accept a loss"', ".cause")
+    desk.look("refused-loss")
+
+    page.click(None, "[name=force]")
+    page.click(None, "[name=accept_loss]")
+    page.confirm("Start")
+    page.see("1 healthy")
+    equal(page.texts("details input:checked"), [], "the options after their operation")
+    desk.demo.run("service", "rm", "heir")
+
+
+def a_service_shows_its_risks_and_how_to_reach_it(desk: Desk) -> None:
+    page = desk.page
+    add_service(desk, "vault", "password = 'PASSWORD'")
+    page.see("Unsafe: red is risky")
+    password = desk.demo.run("service", "password", "vault").strip()
+    expect(password not in page.text(), "the password is hidden at first")
+    page.click("Show the password")
+    page.see(password, "pre")
+    page.click("Show the settings for clients")
+    page.see("WORD=one", "pre")
+    desk.look("unsafe-service")
+
+    page.click("Overview")
+    page.see("red is risky", ".attention")
+    desk.demo.run("service", "rm", "vault")
+
+
 def an_update_starts_on_the_hosts_of_its_preview(desk: Desk) -> None:
     page = desk.page
     archive = desk.demo.folder / "web.tar.gz"
@@ -385,6 +448,8 @@ STORIES = [
     no_form_chooses_among_clusters,
     a_service_form_shows_what_is_in_effect,
     a_service_gets_a_named_secret,
+    old_data_and_its_loss_need_a_choice,
+    a_service_shows_its_risks_and_how_to_reach_it,
     an_update_starts_on_the_hosts_of_its_preview,
     errors_name_the_controls_of_the_page,
 ]

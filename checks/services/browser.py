@@ -50,6 +50,9 @@ def add(page: Page, archive: Path) -> None:
     page.click("Preview")
     page.see("the setting port must be an integer")
     page.write(port=28080)
+    # The run at the other width has left its data.
+    page.click(None, "summary")
+    page.click("Set aside", "option")
     page.click("Preview")
     page.see("+PORT=28080")
     page.look("new-service")

@@ -185,6 +185,7 @@ export const Account = {
           <p class="line"><button :disabled="isBusy">Change</button></p>
         </form>
       </section>
-      <button v-if="isAdminOfAll()" class="second danger" :disabled="isBusy" @click="remove">Remove this account</button>
+      <button v-if="isAdminOfAll()" class="second danger" :disabled="isBusy" @click="remove"
+        >Remove this account</button>
     </template>`,
 }

@@ -61,7 +61,8 @@ export const Ask = {
           <button class="danger" :disabled="isBusy" @click="run"
             >Run on {{ hosts.length === 1 ? hosts[0] : hosts.length + ' hosts' }}</button></p>
       </template>
-      <p v-else-if="advice.job_dropped" class="warning">The proposed job was dropped: {{ lines(advice.job_dropped) }}</p>
+      <p v-else-if="advice.job_dropped" class="warning">
+        The proposed job was dropped: {{ lines(advice.job_dropped) }}</p>
       <p v-else class="quiet">It proposes no job.</p>
     </div>`,
 }

@@ -96,7 +96,8 @@ export function findings(data, since) {
     ...services.flatMap(service => {
       const [title, link] = [`Service ${service.name}`, `#/${pathOf(service)}`]
       const operation = badEnd(`${title}: ${service.operation?.kind}`, link, service.operation)
-      return [...sickness(title, link, service.members), ...operation]
+      const unsafe = service.unsafe.map(detail => ({ tone: 'WARNING', state: 'unsafe', title, link, detail }))
+      return [...sickness(title, link, service.members), ...unsafe, ...operation]
     }),
     ...failing('Source', '#/jobs', sources),
     ...failing('Webhook', '#/webhooks', webhooks),

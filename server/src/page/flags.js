@@ -3,6 +3,7 @@ import { clean } from './terminal.js'
 
 /** The beginning of the label of each flag's control. */
 const LABELS = new Map(Object.entries({
+  'accept-loss': 'Accept a loss',
   cluster: 'Cluster',
   force: 'Force',
   'ignore-services': 'Ignore services',
@@ -18,6 +19,7 @@ const LABELS = new Map(Object.entries({
   previous: 'Files of installed versions',
   repack: 'Rebuild installed Debian packages',
   role: 'Hosts',
+  secret: 'Add a secret',
   shared: 'Shared paths',
   'skip-absent': 'Skip hosts that are not connected',
   stack: 'Version of the stack',
@@ -25,14 +27,15 @@ const LABELS = new Map(Object.entries({
   use: 'Service of',
 }))
 
-/**
- * A whole command in backticks, which stays, or a flag with its placeholder and its name in the API. The word before
- * a flag tells it from those in the output of other programs.
- */
-const FLAG = /`[^`]*`|(?<=(?:\b(?:add|and|needs|or|see|unless|use|with|without)|[,:]) )--([a-z-]+)(?: \S*[A-Z]{4,})?(?: \(`\w+`\))?/g
+/** What precedes a flag in a remedy. It tells such flags from those in the output of other programs. */
+const LEAD_IN = /(?:\b(?:add|and|needs|Only|or|see|unless|use|with|without)|[.,:]) /.source
+
+/** A whole command in backticks, which stays, or a flag with its placeholder and its name in the API. */
+const FLAG = new RegExp(`\`[^\`]*\`|(?<=${LEAD_IN})--([a-z-]+)(?: \\S*[A-Z]{4,})?(?: \\(\`\\w+\`\\))?`, 'g')
 
 /** @param {string} text An error, a warning or a reason from the server. */
 export const explain = text => clean(text)
+  .replace(/(?<=with )--old-data (keep|set-aside)/g, (_, choice) => `"Old data: ${choice.replace('-', ' ')}"`)
   .replace(/add --param \S+=VALUE/, 'enter a value for it')
   .replace(/add --replace \(`replace`\)/, 'edit that one')
   .replace(FLAG, (whole, flag) => LABELS.has(flag) ? `"${LABELS.get(flag)}"` : whole)

@@ -25,8 +25,10 @@ export const NewService = {
       services.value = await get('api/services')
     }, () => false)
     const stack = computed(() => stacks.value.find(({ name }) => name === form.stack))
+    // The roles that keep a copy of another's storage.
+    const rescuers = computed(() => stack.value.role.map(role => role.rescue_by).filter(Boolean))
     watch(() => form.stack, () => {
-      Object.assign(form, { roles: {}, uses: {}, settings: asTexts(stack.value.settings) })
+      Object.assign(form, { roles: {}, without: [], uses: {}, settings: asTexts(stack.value.settings) })
       file.value = undefined
     })
     const { plan, transfer, failure, isBusy, attach, preview, start } = usePlan([form, file])
@@ -37,6 +39,8 @@ export const NewService = {
         name: form.name,
         stack: `${stack.value.name}=${stack.value.version}`,
         roles: filled(form.roles),
+        without: form.without,
+        old_data: form.old_data,
         uses: Object.values(form.uses),
         settings: changedEntries(asTexts(stack.value.settings), form.settings),
         secrets: secretTable(form.secrets),
@@ -48,7 +52,7 @@ export const NewService = {
     const apply = () => start(({ cluster, service }) => { location.hash = `#/${pathOf({ cluster, name: service })}` })
     const choose = ({ target }) => { [file.value] = target.files }
     return { plan, transfer, failure, isBusy, stacks, services, form, stack, problem, submit, apply, choose,
-      limits, clean }
+      rescuers, limits, clean }
   },
   template: `
     <div class="title"><h1>New service</h1></div>
@@ -70,8 +74,11 @@ export const NewService = {
           <label v-for="role in stack.role" :key="role.name">{{ role.name }}
             <input v-model.trim="form.roles[role.name]" :name="'role-' + role.name" :required="role.min > 0"
               placeholder="h1,h2 or role=db" autocapitalize="off" autocomplete="off" spellcheck="false">
-            <small>{{ limits(role) }}</small></label>
+            <small>{{ limits(role) }}{{ rescuers.includes(role.name) ? '. By default one is chosen.' : '' }}</small>
+          </label>
         </div>
+        <label v-for="role in rescuers" class="switch">
+          <input v-model="form.without" type="checkbox" :value="role"> Do without a {{ role }}</label>
         <div class="fields">
           <label v-for="needed in stack.needs" :key="needed">Service of {{ needed }}
             <select v-model="form.uses[needed]" :name="'uses-' + needed" required>

@@ -91,7 +91,8 @@ export const Schedule = {
       <b>A run would be refused now:</b> {{ explain(schedule.obstacle) }}</p>
     <div v-if="schedule" class="columns schedule">
       <div>
-        <schedule-run-form v-if="schedule.may.run" :schedule="schedule" :may-open-runs="mayOpenRuns"></schedule-run-form>
+        <schedule-run-form v-if="schedule.may.run" :schedule="schedule" :may-open-runs="mayOpenRuns">
+        </schedule-run-form>
         <dl>
           <dt>When</dt><dd><when :schedule="schedule"></when></dd>
           <template v-if="schedule.cron">

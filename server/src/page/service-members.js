@@ -1,7 +1,7 @@
 // The members of a service, and what can be done to each of them.
 import { computed, reactive, watch } from './vendor/vue.js'
+import { explain } from './flags.js'
 import { TONES } from './service-parts.js'
-import { clean } from './terminal.js'
 
 // It emits `plan` with the route and the body of an operation, and `logs` with a host.
 export const Members = {
@@ -15,7 +15,7 @@ export const Members = {
       restart: isRunning.value && !joining && !isDown,
       stop: props.service.established && !joining && !isDown,
       start: isDown,
-      promote: isRunning.value && !joining && !isDown && roles.value.some(it => it.successor === role),
+      promote: !joining && !isDown && roles.value.some(it => it.successor === role),
       leave: joining || roles.value.some(it => it.name === role && it.shrink),
     })
     const movable = computed(() => {
@@ -25,7 +25,7 @@ export const Members = {
     watch(movable, hosts => {
       if (form.old && !hosts.includes(form.old)) [form.old, form.new] = ['', '']
     })
-    return { form, roles, isRunning, may, movable, clean, TONES }
+    return { form, roles, isRunning, may, movable, explain, TONES }
   },
   template: `
     <table class="rows">
@@ -40,7 +40,7 @@ export const Members = {
             <span v-if="it.kept_down" class="label warning">kept down</span></td>
           <td class="when">{{ it.settings_version ? 'version ' + it.settings_version : '' }}
             <span v-if="it.stale" class="label warning">stale</span></td>
-          <td class="detail">{{ clean(it.detail) }}</td>
+          <td class="detail">{{ explain(it.detail) }}</td>
           <td v-if="mayAct" class="member-actions">
             <button class="link" :aria-label="'Logs of ' + it.host" @click="$emit('logs', it.host)">Logs</button>
             <template v-if="isIdle">

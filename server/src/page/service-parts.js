@@ -15,8 +15,8 @@ export const pathOf = ({ cluster, name }) => `services/${encodeURIComponent(clus
 export const concernsServices = event => /^(service|host)\./.test(event.what) || event.what === 'task.ended'
 
 // Returns the fields of a request from the form of `Options`.
-export const manner = ({ ready, soak, force, skip_absent }) =>
-  ({ ready: ready || null, soak: soak || null, force, skip_absent })
+export const manner = ({ ready, soak, force, accept_loss, skip_absent }) =>
+  ({ ready: ready || null, soak: soak || null, force, accept_loss, skip_absent })
 
 export const MemberCounts = {
   props: { members: Array },
@@ -84,7 +84,8 @@ export const SecretFields = {
   components: { SecretChoice },
   props: { form: Object },
   template: `
-    <div v-for="(row, index) in form.secrets" class="variable secret" role="group" :aria-label="'Secret ' + (index + 1)">
+    <div v-for="(row, index) in form.secrets" class="variable secret" role="group"
+      :aria-label="'Secret ' + (index + 1)">
       <input v-model.trim="row.variable" :name="'secret-' + (index + 1) + '-variable'" aria-label="Variable"
         placeholder="VARIABLE" required autocapitalize="off" autocomplete="off">
       <secret-choice v-model="row.name" :name="'secret-' + (index + 1) + '-name'"></secret-choice>
@@ -116,12 +117,19 @@ export const Options = {
           <small>A member must be healthy, or safe to stop, within this time.</small></label>
         <label>Soak <input v-model.trim="form.soak" name="soak" placeholder="10s">
           <small>A started member must stay healthy this long.</small></label>
+        <label>Old data
+          <select v-model="form.old_data" name="old_data">
+            <option :value="undefined">Refuse</option><option value="keep">Keep</option>
+            <option value="set-aside">Set aside</option>
+          </select>
+          <small>If a new member finds that of a removed service.</small></label>
       </div>
       <label class="switch"><input v-model="form.skip_absent" name="skip_absent" type="checkbox">
         Skip hosts that are not connected</label>
       <label class="switch"><input v-model="form.force" name="force" type="checkbox">
-        Force: ignore the quorum and a waiting rollback. A start accepts lost storage,
-        and a promotion lost writes.</label>
+        Force: ignore the quorum and a waiting rollback. A start repairs lost storage.</label>
+      <label class="switch"><input v-model="form.accept_loss" name="accept_loss" type="checkbox">
+        Accept a loss of data, once a refusal has said what is at stake</label>
     </details>`,
 }
 

@@ -1,6 +1,7 @@
 // One service: its members, its settings, and what was done to it.
 import { computed, reactive, shallowRef } from './vendor/vue.js'
 import { get, live, send } from './api.js'
+import { attempt } from './attempt.js'
 import { DraftConflicts, useDraft } from './draft.js'
 import { explain } from './flags.js'
 import { canonical, changedEntries } from './json.js'
@@ -75,9 +76,31 @@ const Operations = {
     </table>`,
 }
 
+// What a client needs to reach the service. It is read on request, so that no password is shown in passing.
+const ClientSettings = {
+  props: { path: String, hasPassword: Boolean },
+  setup({ path }) {
+    const { failure, outcome, isBusy, act } = attempt()
+    const showFiles = () => act(async () => {
+      const files = Object.entries((await get(`${path}/client`)).files)
+      return files.map(([name, text]) => `# ${name}\n${text}`).join('\n') || 'Its stack has no settings for clients.'
+    })
+    const showPassword = () => act(async () => (await get(`${path}/password`)).value)
+    return { failure, outcome, isBusy, showFiles, showPassword }
+  },
+  template: `
+    <p class="line search">
+      <button class="link" :disabled="isBusy" @click="showFiles">Show the settings for clients</button>
+      <button v-if="hasPassword" class="link" :disabled="isBusy" @click="showPassword">Show the password</button>
+    </p>
+    <pre v-if="outcome" class="text" tabindex="0">{{ outcome }}</pre>
+    <p v-if="failure" class="problem" role="alert">{{ failure }}</p>`,
+}
+
 export const Service = {
   components: {
-    DraftConflicts, MemberCounts, Members, Operations, Options, PlanOutcome, SecretFields, SettingFields, UpdateState,
+    ClientSettings, DraftConflicts, MemberCounts, Members, Operations, Options, PlanOutcome, SecretFields,
+    SettingFields, UpdateState,
   },
   props: { cluster: String, name: String },
   setup(props) {
@@ -105,12 +128,13 @@ export const Service = {
         file.value = undefined
         if (fileField.value) fileField.value.value = ''
       }
-      // Force is for one operation.
-      options.force = false
+      // These are for one operation.
+      Object.assign(options, { force: false, accept_loss: false, old_data: undefined })
       scrollTo(0, 0)
     }
     const order = (verb, url = `${path}/${verb}`, body = manner(options)) => act(async () => {
-      if (!QUESTIONS[verb] || confirm(QUESTIONS[verb](props.name))) onStart(await send('POST', url, body))
+      const question = QUESTIONS[verb]?.(props.name) ?? (body.accept_loss && `Start ${props.name}, and lose data?`)
+      if (!question || confirm(question)) onStart(await send('POST', url, body))
     })
     const cancel = () => order('cancel', `api/jobs/${service.value.operation.id}/cancel`, {})
     const set = () => preview(async () => {
@@ -119,8 +143,10 @@ export const Service = {
       if (file.value) body.package = await attach('package', file.value)
       return { method: 'PUT', path: `${path}/settings`, body }
     })
-    const propose = (verb, body) =>
-      preview(async () => ({ method: 'POST', path: `${path}/${verb}`, body: { ...body, ...manner(options) } }))
+    const propose = (verb, body) => preview(async () => {
+      const joining = ['grow', 'replace'].includes(verb) && { old_data: options.old_data }
+      return { method: 'POST', path: `${path}/${verb}`, body: { ...body, ...joining, ...manner(options) } }
+    })
     const logs = host => act(async () => {
       location.hash = `#/jobs/${(await send('POST', `${path}/logs`, { on: host })).id}`
     })
@@ -131,7 +157,7 @@ export const Service = {
     const stack = computed(() => stacks.value.find(it => it.version === service.value.stack_version))
     const choose = ({ target }) => { [file.value] = target.files }
     return { plan, transfer, failure, isBusy, service, operations, stacks, stack, draft, options, fileField, problem,
-      mayAct, isWorking, order, cancel, set, propose, logs, choose, apply: () => start(onStart), pathOf, explain }
+      mayAct, isWorking, order, cancel, set, propose, logs, choose, apply: () => start(onStart), path, pathOf, explain }
   },
   template: `
     <div class="title">
@@ -167,9 +193,11 @@ export const Service = {
           {{ role }} on {{ host }} is not rolled back: {{ explain(reason) }}</p>
       </template>
       <p v-for="note in service.operation?.notes" class="warning">{{ explain(note) }}</p>
+      <p v-for="text in service.unsafe" class="notice" role="status"><b>Unsafe:</b> {{ explain(text) }}</p>
       <p v-if="service.stale" class="warning">Stale: a restart gives all members their current files.</p>
       <members :service="service" :stack="stack" :may-act="mayAct" :is-idle="!isBusy && !isWorking" @plan="propose"
         @logs="logs"></members>
+      <client-settings :path="path" :has-password="mayAct && service.has_password"></client-settings>
       <section>
         <h2>Settings</h2>
         <form v-if="draft.form" class="run" :inert="isBusy" @submit.prevent="set">

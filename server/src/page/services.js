@@ -63,6 +63,7 @@ export const Services = {
       <tbody>
         <tr v-for="service in services" :key="pathOf(service)">
           <td class="name"><a :href="'#/' + pathOf(service)">{{ service.name }}</a>
+            <span v-if="service.unsafe.length" class="label warning">unsafe</span>
             <span v-if="service.stale" class="label warning">stale</span>
             <span v-if="service.members.some(it => it.kept_down)" class="label warning">member kept down</span></td>
           <td class="quiet">{{ service.cluster }}</td>

@@ -137,7 +137,8 @@ export const Update = {
           <span :title="moment(update.created_at) + ' UTC'">{{ ago(update.created_at) }}</span></span>
       </p>
       <p v-if="update.reason" class="cause">{{ explain(update.reason) }}</p>
-      <p v-if="update.rollback_refusal" class="warning">It was not rolled back: {{ explain(update.rollback_refusal) }}</p>
+      <p v-if="update.rollback_refusal" class="warning">
+        It was not rolled back: {{ explain(update.rollback_refusal) }}</p>
       <p v-if="meaning(update)" class="reason">{{ meaning(update) }}</p>
       <p v-if="job?.state === 'PENDING'" class="warning">{{ explain(job.reason ?? 'It waits for other jobs.') }}</p>
       <p v-for="copy in update.copies" class="warning">
