@@ -69,6 +69,12 @@ impl Engine {
         Err(refuse(Problem::Conflict, detail))
     }
 
+    /// Returns whether the agent of a host is of the former release.
+    pub(crate) fn has_old_agent(&self, name: &str) -> bool {
+        let facts = self.host_row(name).map_or("", |host| &host.facts);
+        serde_json::from_str::<AgentFacts>(facts).is_ok_and(|facts| facts.is_older_than(CURRENT_AGENT))
+    }
+
     /// Refuses `work` that agents of the former release cannot do safely. `remedy` says how to do without an upgrade.
     pub(crate) fn check_current_agents<'a>(
         &self,
@@ -76,11 +82,7 @@ impl Engine {
         work: &str,
         remedy: &str,
     ) -> Result<(), Refusal> {
-        let is_old = |name: &&String| {
-            let facts = self.host_row(name).map_or("", |host| &host.facts);
-            serde_json::from_str::<AgentFacts>(facts).is_ok_and(|facts| facts.is_older_than(CURRENT_AGENT))
-        };
-        let Some(hosts) = list_hosts(hosts.into_iter().filter(is_old)) else {
+        let Some(hosts) = list_hosts(hosts.into_iter().filter(|name| self.has_old_agent(name))) else {
             return Ok(());
         };
 

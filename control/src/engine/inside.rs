@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Answer, Effect, Engine, Refusal, TaskPlace};
+use crate::model::action::Action;
 use crate::model::host::Host;
-use crate::model::job::{JobId, State, Task};
+use crate::model::job::{JobId, Stage, State, Task};
 use crate::model::step::Step;
 use crate::model::time::Now;
 
@@ -61,15 +62,36 @@ impl Engine {
         stage.is_some_and(|stage| matches!(stage.row.action.step(), Some(Step::Install(_))))
     }
 
-    /// Returns the step of a job's running stage, and the hosts that wait for their turn in it. Returns `None` unless
-    /// the stage leaves the turns to the fleet.
-    pub(crate) fn waiting_for_turns(&self, id: JobId) -> Option<(&Step, BTreeSet<&str>)> {
+    /// Returns a job's running stage, and the hosts that wait for their turn in it. Returns `None` unless the stage
+    /// leaves the turns to the fleet.
+    pub(crate) fn waiting_for_turns(&self, id: JobId) -> Option<(&Stage, BTreeSet<&str>)> {
         let job = self.jobs.get(&id).filter(|job| !job.is_cancelled())?;
         let stage = job.stages.get(job.current_stage)?;
-        let step = stage.row.action.step().filter(|step| step.takes_turns())?;
 
         let waiting = stage.tasks.iter().filter(|task| is_waiting(task));
-        (stage.row.state == State::Running).then(|| (step, waiting.map(|task| &*task.host).collect()))
+        (stage.row.state == State::Running && stage.row.action.takes_turns())
+            .then(|| (&stage.row, waiting.map(|task| &*task.host).collect()))
+    }
+
+    /// Returns the open jobs that have a stage with the action `reboot`.
+    pub(crate) fn jobs_with_reboots(&self) -> impl Iterator<Item = JobId> {
+        let open = self.jobs.values().filter(|job| job.row.state.is_open());
+        open.filter(|job| {
+            job.stages
+                .iter()
+                .any(|stage| matches!(stage.row.action, Action::Reboot(_)))
+        })
+        .map(|job| job.row.id)
+    }
+
+    /// Returns the hosts that the action `reboot` of a job is restarting now.
+    pub(crate) fn rebooting_hosts(&self, id: JobId) -> impl Iterator<Item = &str> {
+        let stage = self.jobs.get(&id).and_then(|job| job.stages.get(job.current_stage));
+        let stage = stage.filter(|stage| matches!(stage.row.action, Action::Reboot(_)));
+        let tasks = stage.into_iter().flat_map(|stage| &stage.tasks);
+        tasks
+            .filter(|task| task.state.is_open() && !is_waiting(task))
+            .map(|task| &*task.host)
     }
 
     /// Gives their turn to these hosts, which must come from [`waiting_for_turns`](Self::waiting_for_turns).

@@ -15,6 +15,9 @@ use crate::model::reason;
 use crate::model::step::Step;
 use crate::model::time::Now;
 
+/// The reason of a task, and of its job, whose host has asked for the step to be repeated later.
+pub(super) const PUT_OFF: &str = "put off: the server repeats it in a later job";
+
 impl JobEntry {
     /// Creates the in-memory state of a job, positioned at its first open stage.
     pub(super) fn new(row: job::Job, keep_going: bool, stages: Vec<StageEntry>) -> Self {
@@ -57,6 +60,14 @@ impl JobEntry {
     /// Returns whether the job was cancelled or halted, so that its running tasks must be cancelled.
     pub(super) fn is_cancelled(&self) -> bool {
         self.row.cancelled_at.is_some() || self.halt_reason.is_some()
+    }
+
+    /// Returns whether the job has stopped only because a host has put its work off.
+    fn is_put_off(&self) -> bool {
+        self.stages.get(self.current_stage).is_some_and(|stage| {
+            let has_failed = stage.tasks.iter().any(|task| task.state == State::Failed);
+            !has_failed && stage.tasks.iter().any(|task| stage.is_put_off(task))
+        })
     }
 
     /// Returns the reason for the job's failure.
@@ -144,6 +155,12 @@ impl StageEntry {
         }
     }
 
+    /// Returns whether a task of this stage has ended because its host has put the work off.
+    pub(super) fn is_put_off(&self, task: &Task) -> bool {
+        let ending = self.row.action.step().zip(task.exit_code);
+        ending.is_some_and(|(step, code)| step.is_put_off_by(code))
+    }
+
     /// Returns the final state of a stage that has not stopped its job.
     fn outcome(&self, keep_going: bool) -> State {
         if self.skipped == self.tasks.len() {
@@ -159,7 +176,7 @@ impl StageEntry {
     /// reached, or if the fleet gives the turns of this stage.
     fn take_next_task(&mut self) -> Option<usize> {
         let is_full = self.row.parallel != 0 && self.active >= self.row.parallel as usize;
-        if is_full || self.row.action.step().is_some_and(Step::takes_turns) {
+        if is_full || self.row.action.takes_turns() {
             return None;
         }
 
@@ -284,7 +301,19 @@ impl Engine {
 
         let Some(job) = self.jobs.get(&id) else { return };
         if job.stages.iter().all(|stage| stage.open == 0) {
-            let state = if is_cancelled { State::Canceled } else { State::Failed };
+            let is_put_off = job.is_put_off();
+            let state = if is_cancelled || is_put_off {
+                State::Canceled
+            } else {
+                State::Failed
+            };
+            if is_put_off && !is_cancelled {
+                self.change_job(id, |row| {
+                    row.reason = Some(PUT_OFF.to_owned());
+                    // The row is saved with the job's end.
+                    false
+                });
+            }
             self.end_stages(id, state, |row| row.state == State::Running);
             self.end_job(now, id, state);
         }

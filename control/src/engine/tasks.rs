@@ -5,11 +5,13 @@
 
 use std::time::Duration;
 
+use super::jobs::PUT_OFF;
 use super::{Change, Engine, TaskPlace, Timer};
+use crate::model::action::{Action, Reboot};
 use crate::model::event;
 use crate::model::job::{NewStage, State, Task};
 use crate::model::options::Work;
-use crate::model::step::Step;
+use crate::model::step::{MEMBER_RULES_VARIABLE, Step};
 use crate::model::time::{Now, Time};
 use crate::services::lineage;
 use crate::services::repair::Findings;
@@ -96,8 +98,15 @@ impl Engine {
         let stage = &job.stages[place.stage];
         let host = self.hosts.get(&stage.tasks[place.task].host)?;
 
+        // The keys of a reboot travel in `MEMBER_RULES_VARIABLE`.
+        let bare_reboot = Action::Reboot(Reboot::default());
+        let action = match &stage.row.action {
+            Action::Reboot(_) => &bare_reboot,
+            action => action,
+        };
+
         match self.resolve_secrets(&stage.row.options, &host.row.cluster) {
-            Ok(options) => Some(Work::order_json(&stage.row.action, &options)),
+            Ok(options) => Some(Work::order_json(action, &options)),
             Err(reason) => {
                 self.end_task(now, place, State::Failed, Some(reason));
                 None
@@ -125,6 +134,11 @@ impl Engine {
             .flat_map(|earlier| &earlier.tasks)
             .filter_map(|task| task.reason.as_deref());
 
+        let member_rules = match &stage.row.action {
+            Action::Reboot(reboot) => serde_json::to_string(&reboot.members).ok(),
+            _ => None,
+        };
+
         let order = Order {
             number,
             action,
@@ -133,6 +147,7 @@ impl Engine {
                 .into_iter()
                 .chain(survey)
                 .chain(Findings::variable(findings))
+                .chain(member_rules.map(|json| (MEMBER_RULES_VARIABLE.to_owned(), json)))
                 .collect(),
             timeout_seconds: u32::try_from(stage.row.timeout.as_secs()).unwrap_or(u32::MAX),
             // An exclusive order waits at the host for other exclusive orders.
@@ -213,6 +228,11 @@ impl Engine {
             return;
         };
         let stage = &mut job.stages[place.stage];
+        let (state, reason) = if stage.is_put_off(&stage.tasks[place.task]) {
+            (State::Canceled, Some(PUT_OFF.to_owned()))
+        } else {
+            (state, reason)
+        };
         let task = &mut stage.tasks[place.task];
         if !task.state.is_open() {
             return;

@@ -16,7 +16,7 @@
 //!
 //! `turns` lets the hosts of one service change one at a time, `reboots` reboots the hosts of a patch, and `tested`
 //! finds the package versions that earlier patches have installed. `rollback_check` keeps a rollback from removing a
-//! program that a service needs.
+//! program that a service needs. `job_reboots` gives turns to the hosts that an ordinary job reboots.
 //!
 //! `tests/updates/` has a test case for each rule.
 
@@ -24,6 +24,7 @@ mod api;
 pub mod batches;
 mod components;
 mod driving;
+mod job_reboots;
 mod patches;
 mod reboots;
 mod requests;
@@ -48,6 +49,7 @@ use std::iter::from_fn;
 use std::time::Duration;
 
 use crate::engine::{self, Effect, Engine};
+use crate::model::action::Action;
 use crate::model::event::{self, Event};
 use crate::model::job::{self, JobId};
 use crate::model::time::Now;
@@ -80,6 +82,8 @@ pub struct Fleet {
     restore_jobs: BTreeMap<JobId, JobId>,
     /// For each open job that reboots a host, the patch to which it belongs.
     reboot_jobs: BTreeMap<JobId, JobId>,
+    /// The open jobs that have a stage with the action `reboot`.
+    jobs_with_reboots: BTreeSet<JobId>,
     /// The updates that the current input has affected, and that have yet to be advanced.
     updates_to_advance: BTreeSet<JobId>,
     /// The installed components, by host and then by component name.
@@ -107,6 +111,7 @@ impl Fleet {
         let mut fleet = Self { engine, ..Self::default() };
         // The jobs from here on are new, so no earlier server can have run them.
         fleet.engine.begin_new_jobs();
+        fleet.jobs_with_reboots = fleet.engine.jobs_with_reboots().collect();
 
         for (name, secret) in secrets {
             fleet.engine.put_secret(name, Some(secret));
@@ -237,7 +242,15 @@ impl Fleet {
                 self.batches.on_facts(&host);
             }
 
-            _ => self.engine.handle(now, input),
+            _ => {
+                let mut input = input;
+                if let engine::Input::Request { id, request } = &mut input
+                    && let Err(refusal) = self.plan_reboots(request)
+                {
+                    return self.engine.queue_answer(*id, Err(refusal));
+                }
+                self.engine.handle(now, input);
+            }
         }
     }
 
@@ -278,10 +291,11 @@ impl Fleet {
                 self.wake_updates();
                 continue;
             }
-            let Some(id) = self.updates_to_advance.pop_first() else {
+            if let Some(id) = self.updates_to_advance.pop_first() {
+                self.advance_update(now, id);
+            } else if !self.give_reboot_turns(now) {
                 break;
-            };
-            self.advance_update(now, id);
+            }
         }
 
         self.settle_batches(now);
@@ -311,6 +325,15 @@ impl Fleet {
                 engine::Change::Job(job) if self.reboot_jobs.contains_key(&job.id) && !job.state.is_open() => {
                     self.on_reboot_ended(job.id);
                 }
+                engine::Change::NewJob(saved)
+                    if saved
+                        .stages
+                        .iter()
+                        .any(|stage| matches!(stage.action, Action::Reboot(_))) =>
+                {
+                    self.jobs_with_reboots.insert(saved.job.id);
+                }
+                engine::Change::Task(task) if self.jobs_with_reboots.contains(&task.job) => self.wake_updates(),
                 engine::Change::Task(task) if task.state == job::State::Failed => {
                     if let Some(id) = self.update_checked_by(task.job) {
                         self.on_rollback_objection(id, task.reason_with_host());

@@ -8,7 +8,8 @@
 use super::Fleet;
 use crate::model::job::JobId;
 use crate::model::patch::{PACKAGES_MAX, Planned};
-use crate::model::report::{LINES_MAX, Plan, Report};
+use crate::model::report::{LINES_MAX, LeftOut, Omission, Plan, Report};
+use crate::model::update::HostState;
 
 impl Fleet {
     /// Stores the notes of a host's report on update `id`, and its plan if a patch still waits for that.
@@ -22,6 +23,12 @@ impl Fleet {
             notes.warnings.truncate(LINES_MAX);
             notes.declined |= row.notes.declined;
             notes.stays_up |= row.notes.stays_up;
+            notes.has_all_options |= row.notes.has_all_options;
+            // These two are known once the host has prepared.
+            if notes.left_out.is_empty() && notes.not_installed.is_empty() {
+                notes.left_out = std::mem::take(&mut row.notes.left_out);
+                notes.not_installed = std::mem::take(&mut row.notes.not_installed);
+            }
             row.notes = notes.cleaned();
         });
 
@@ -29,6 +36,25 @@ impl Fleet {
         let is_awaited = rollout.row.release.is_patch() && rollout.hosts[host].row.packages.is_none();
         if let Some(plan) = report.plan.filter(|_| is_awaited) {
             self.merge_patch_plan(id, host, plan);
+        }
+    }
+
+    /// Counts the names of a patch that none of its hosts has installed as left out. They are probably misspelt.
+    pub(super) fn leave_out_unknown_names(&mut self, id: JobId) {
+        let rollout = &self.rollouts[&id];
+        let hosts = rollout.hosts_in(&[HostState::Updated]);
+        let lacked_by = |host: &String| &rollout.hosts[host].row.notes.not_installed;
+
+        let names = hosts.first().into_iter().flat_map(lacked_by);
+        let unknown = names.filter(|name| hosts.iter().all(|host| lacked_by(host).contains(name)));
+        let unknown = Vec::from_iter(unknown.map(|name| LeftOut::new(name, "", Omission::NotInstalled)));
+
+        for host in hosts {
+            self.change_update_host(id, &host, |row| {
+                // After a refused rollback, the patch ends a second time.
+                row.notes.left_out.retain(|upgrade| !unknown.contains(upgrade));
+                row.notes.left_out.extend_from_slice(&unknown);
+            });
         }
     }
 

@@ -93,6 +93,7 @@ impl Fleet {
             services: Vec::new(),
             reboot_job: None,
             rebooted: false,
+            old_agent: update.release.is_patch() && self.engine.has_old_agent(host),
             notes: Notes::default(),
         };
 
@@ -136,6 +137,7 @@ impl Fleet {
             format!("just enrolled, and not ready yet: {hosts}. Try again in a moment")
         })?;
         self.engine.check_agents(hosts, Some("an update"))?;
+        self.check_old_agents(hosts, release)?;
 
         for (id, rollout) in &self.rollouts {
             let noun = rollout.row.release.noun();
@@ -181,6 +183,25 @@ impl Fleet {
         })
     }
 
+    /// Refuses an update that an old agent may get wrong without a sign, unless it is forced.
+    fn check_old_agents(&self, hosts: &[String], release: &Release) -> Result<(), Refusal> {
+        let work = match release.kind {
+            _ if release.force => return Ok(()),
+            Kind::Archive => "keeping the data in older releases",
+            Kind::Container if release.artifact.is_none() && !release.no_pull => "stopping after a failed pull",
+            _ => return Ok(()),
+        };
+
+        // A host that gets its first archive has no older release.
+        let is_exposed =
+            |host: &&String| release.kind != Kind::Archive || self.component(host, &release.name).is_some();
+        self.engine.check_current_agents(
+            hosts.iter().filter(is_exposed),
+            work,
+            "take the risk with --force (`force`)",
+        )
+    }
+
     /// Starts an update as one exclusive job, and returns the job's number.
     pub(super) fn start_update(&mut self, now: Now, start: Start) -> Result<JobId, Refusal> {
         // `key` is the request's idempotency key. If `update sync` brings the release of an earlier update to further
@@ -207,6 +228,7 @@ impl Fleet {
             reason: None,
             ticket,
             author,
+            on: sync_of.is_none().then(|| update.on.into()),
             parallel,
             ignore_services: update.ignore_services,
             rollback_check: None,
@@ -285,7 +307,13 @@ fn update_stages(update: &Update, hosts: &[UpdateHost], placement: &Placement) -
     // An install step may wait for the host's lock, then install, and then restore.
     let install_timeout = release.timeout * 2 + ready + release.soak + restore_timeout(release) + members_time * 2;
 
-    let prepare = Step::Prepare(ticket.clone(), Box::new(release.clone()));
+    // An old agent would also restart the units that carry its host's network or guests.
+    let mut cautious = release.clone();
+    if let Some(choice) = &mut cautious.patch {
+        choice.restart_stale = false;
+    }
+    let [prepare, prepare_old] =
+        [release.clone(), cautious].map(|release| Step::Prepare(ticket.clone(), Box::new(release)));
     let prepare_timeout = release.timeout + members_time + TIMEOUT_MARGIN;
     let install = Step::Install(target.clone());
     // Hosts that take turns share one stage, because their canaries are chosen only after they have prepared.
@@ -296,10 +324,22 @@ fn update_stages(update: &Update, hosts: &[UpdateHost], placement: &Placement) -
     };
 
     let stages = [
-        step_stage(&prepare, PARALLEL_PREPARES_MAX, prepare_timeout, all_hosts.clone()),
+        step_stage(
+            &prepare,
+            PARALLEL_PREPARES_MAX,
+            prepare_timeout,
+            hosts_where(|row| !row.old_agent),
+        ),
+        step_stage(
+            &prepare_old,
+            PARALLEL_PREPARES_MAX,
+            prepare_timeout,
+            hosts_where(|row| row.old_agent),
+        ),
         step_stage(&install, *parallel, install_timeout, canaries),
         step_stage(&install, *parallel, install_timeout, others),
-        step_stage(&Step::Verify(target), 0, members_time + TIMEOUT_MARGIN, all_hosts),
+        // The last step also deletes older releases, which takes about as long as preparing one.
+        step_stage(&Step::Verify(target), 0, prepare_timeout, all_hosts),
     ];
     stages.into_iter().filter(|(_, hosts)| !hosts.is_empty()).collect()
 }

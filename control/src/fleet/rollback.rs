@@ -40,7 +40,9 @@ impl Fleet {
             State::Running => Some(format!(
                 "is running: `hearsay {noun} cancel {id}` stops it and rolls it back"
             )),
-            State::RolledBack if !saved.hosts.iter().any(has_leftovers) => Some("is rolled back already".to_owned()),
+            State::RolledBack if !saved.hosts.iter().any(UpdateHost::has_leftovers) => {
+                Some("is rolled back already".to_owned())
+            }
             _ if saved.update.release.no_rollback => {
                 Some("was started with `no_rollback`: install the old version with a new update".to_owned())
             }
@@ -67,7 +69,7 @@ impl Fleet {
                 None => HostState::Removed,
                 // The host has nothing to undo, and after the later update it may no longer have its record of this
                 // one.
-                Some(_) if is_followed && (!has_changed(row) || has_leftovers(row)) => HostState::Restored,
+                Some(_) if is_followed && (!has_changed(row) || row.has_leftovers()) => HostState::Restored,
                 Some(_) => HostState::Owed,
             };
             row.failed_restores = 0;
@@ -125,7 +127,7 @@ impl SavedUpdate {
         // A later update that stayed on a host may have deleted the old version there.
         let has_stayed = match state {
             State::Failed => release.no_rollback,
-            State::RolledBack => is_same_component && later.update.succeeded_at.is_some(),
+            State::RolledBack | State::RollbackIncomplete => is_same_component && later.update.succeeded_at.is_some(),
             _ => true,
         };
 
@@ -169,23 +171,22 @@ impl SavedUpdate {
 
 /// Returns whether a rollback may have something to restore on this host.
 fn can_be_restored(row: &UpdateHost) -> bool {
-    matches!(row.state, HostState::Updated | HostState::Inconsistent) || has_leftovers(row)
-}
-
-/// Returns true if the host's restore has left some packages unrestored, which another attempt may be able to restore.
-fn has_leftovers(row: &UpdateHost) -> bool {
-    row.state == HostState::Restored && !row.notes.kept.is_empty()
+    matches!(row.state, HostState::Updated | HostState::Inconsistent) || row.has_leftovers()
 }
 
 /// Returns the reason why a rollback cannot be repeated after a later update of the same name, if that is the case.
 /// Preparing the later update has deleted the old packages.
 fn obstacle_to_repetition(saved: &SavedUpdate, later: &SavedUpdate) -> Option<String> {
     let Update { id, release, .. } = &later.update;
-    if saved.update.state != State::RolledBack || release.name != saved.update.release.name {
+    if !saved.update.state.is_rolled_back() || release.name != saved.update.release.name {
         return None;
     }
 
-    let incomplete = saved.hosts.iter().filter(|row| has_leftovers(row)).map(|row| &row.host);
+    let incomplete = saved
+        .hosts
+        .iter()
+        .filter(|row| row.has_leftovers())
+        .map(|row| &row.host);
     let hosts = list_hosts(incomplete.filter(|host| later.host(host).is_some()))?;
     let remedy = "install the old versions with `hearsay update`";
     Some(format!(

@@ -10,13 +10,13 @@ use super::requests::{TIMEOUT_MARGIN, step_stage};
 use crate::model::job::{self, Job, JobId};
 use crate::model::step::{Step, Target};
 use crate::model::time::Now;
-use crate::model::update::{HostState, SavedUpdate, State, UpdateHost};
+use crate::model::update::{HostState, SavedUpdate, UpdateHost};
 
 impl Fleet {
     /// Starts the job that checks the rollback of an update, unless none of its hosts needs to be asked and can be.
     pub(super) fn start_rollback_check(&mut self, now: Now, who: &str, saved: &SavedUpdate) -> Option<JobId> {
         let update = &saved.update;
-        if update.state != State::Successful || update.ignore_services {
+        if !update.state.is_applied() || update.ignore_services {
             return None;
         }
 

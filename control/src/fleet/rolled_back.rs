@@ -5,13 +5,13 @@
 //! installed packages. An update has `sync_of` set if `update sync` made it as a copy of an earlier one.
 
 use crate::model::job::JobId;
-use crate::model::update::{HostState, SavedUpdate, State};
+use crate::model::update::{HostState, SavedUpdate};
 
 /// Returns true if an update or a patch had succeeded, and somebody has asked for its rollback. A rollback after a
 /// failure does not count: its cause may have been one host, and a repetition reports the failure again.
 #[must_use]
 pub fn is_withdrawn(saved: &SavedUpdate) -> bool {
-    saved.update.succeeded_at.is_some() && saved.update.state != State::Successful
+    saved.update.succeeded_at.is_some() && !saved.update.state.is_applied()
 }
 
 /// Returns true if an update or a patch installs this version of a component.
@@ -84,7 +84,7 @@ impl RollbackHistory<'_> {
                     .update
                     .ended_at
                     .is_some_and(|end| later.update.created_at >= end);
-                is_later && later.update.state == State::Successful && later.update.sync_of.is_none()
+                is_later && later.update.state.is_applied() && later.update.sync_of.is_none()
             })
         };
 

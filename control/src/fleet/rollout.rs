@@ -231,7 +231,18 @@ impl Fleet {
                 self.start_due_reboots(now, id);
                 self.give_due_turns(now, id);
             } else {
-                self.end_update(now, id, State::Successful);
+                self.leave_out_unknown_names(id);
+                let Rollout { row, hosts, .. } = &self.rollouts[&id];
+                let has_left_work = hosts.values().any(|host| host.row.has_left_work(&row.release));
+                self.end_update(
+                    now,
+                    id,
+                    if has_left_work {
+                        State::Incomplete
+                    } else {
+                        State::Successful
+                    },
+                );
             }
             return;
         };
@@ -259,6 +270,9 @@ impl Fleet {
 
         let state = match rollout.row.state {
             _ if has_host_in(HostState::Inconsistent) => State::Inconsistent,
+            State::RollingBack if rollout.hosts.values().any(|host| host.row.has_leftovers()) => {
+                State::RollbackIncomplete
+            }
             State::RollingBack => State::RolledBack,
             _ => State::Failed,
         };
@@ -270,16 +284,16 @@ impl Fleet {
         // A host is `unchanged` if it had the release installed already.
         let unchanged = hosts.all(|row| row.unchanged || row.state == HostState::Skipped);
         self.change_update(id, |row| {
-            row.unchanged = unchanged && state == State::Successful;
+            row.unchanged = unchanged && state.is_applied();
             row.state = state;
             row.ended_at = Some(now.wall);
-            row.succeeded_at = row.succeeded_at.or((state == State::Successful).then_some(now.wall));
+            row.succeeded_at = row.succeeded_at.or(state.is_applied().then_some(now.wall));
         });
 
         let Some(rollout) = self.rollouts.remove(&id) else {
             return;
         };
-        if state == State::Successful {
+        if state.is_applied() {
             for host in rollout.hosts_in(&[HostState::Updated]) {
                 self.mark_consistent(now, &host, &rollout.row.release.name, None);
             }

@@ -178,11 +178,14 @@ fn start_request(
     is_complete: bool,
     (author, ticket): (String, Ticket),
 ) -> Result<Start, Refusal> {
-    let inherits = wanted.inherit;
+    // A lagging host keeps its options, unless the author of the original has asked to drop them.
+    let inherits = wanted.inherit != Some(false);
     // The host itself must refuse a downgrade, because it may have a newer package, container or module than the server
     // knows of.
     let release = Release {
         force: false,
+        leave_files: false,
+        inherit: Some(inherits),
         no_downgrade: wanted.kind != Kind::Archive,
         skip_newer: false,
         ..wanted
@@ -255,10 +258,11 @@ pub fn inheritance(release: &Release, hosts: &[String], updates: &[SavedUpdate])
     let (earlier, is_complete) = effective_release(latest);
     let is_mixed =
         !release.arguments.is_empty() && !earlier.arguments.is_empty() && release.arguments != earlier.arguments;
-    let Release { services, check, arguments, .. } = earlier;
+    let Release { services, check, shared, arguments, .. } = earlier;
     Inherited {
         services,
         check,
+        shared,
         arguments,
         is_complete: Some(is_complete && !is_mixed),
     }
@@ -281,9 +285,9 @@ fn successful_updates_on<'a>(updates: &'a [SavedUpdate], host: &str) -> impl Ite
 /// containers may have further options that the server does not know.
 fn effective_release(saved: &SavedUpdate) -> (Release, bool) {
     let mut release = saved.update.release.clone();
-    let Inherited { services, check, arguments, is_complete } = saved.update.inherited.clone().unwrap_or_default();
-    // This adds the inherited services, and the inherited health check unless the release has its own.
-    release.inherit_checks(&Release { services, check, ..release.clone() });
+    let Inherited { services, check, shared, arguments, is_complete } =
+        saved.update.inherited.clone().unwrap_or_default();
+    release.inherit_from(&Release { services, check, shared, ..release.clone() });
     if release.arguments.is_empty() {
         release.arguments = arguments;
     }
@@ -291,6 +295,8 @@ fn effective_release(saved: &SavedUpdate) -> (Release, bool) {
     // Without an earlier update, options can only have been inherited from containers that somebody started by hand. So
     // the options are complete if no host had a previous version.
     let is_complete = is_complete.unwrap_or_else(|| saved.hosts.iter().all(|row| row.previous.is_none()));
-    let is_complete = is_complete || !release.inherit || release.kind != Kind::Container;
+    let mut updated = saved.hosts.iter().filter(|row| row.state == HostState::Updated);
+    let has_all_options = updated.all(|row| row.notes.has_all_options);
+    let is_complete = is_complete || has_all_options || !release.inherits() || release.kind != Kind::Container;
     (release, is_complete)
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::model::patch::{Choice, TestedVersions};
-use crate::model::update::{HostState, SavedUpdate, State};
+use crate::model::update::{HostState, SavedUpdate};
 
 /// The largest size of the versions as JSON, in bytes. They reach a host within one argument of a command, which Linux
 /// limits to 128 KiB.
@@ -25,7 +25,7 @@ pub fn tested_versions(
     is_tester: impl Fn(&str) -> bool,
     choice: &Choice,
 ) -> Result<TestedVersions, String> {
-    let mut patches = Vec::from_iter(patches.iter().filter(|saved| saved.update.state == State::Successful));
+    let mut patches = Vec::from_iter(patches.iter().filter(|saved| saved.update.state.is_applied()));
     patches.sort_by_key(|saved| saved.update.id);
 
     let mut tested = TestedVersions::new();

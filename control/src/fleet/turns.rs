@@ -38,10 +38,10 @@ impl Fleet {
     /// Gives their turn to the hosts of a running update that may have it now. Does nothing if the update's hosts
     /// simply go in the order of their names, because it reboots none, skips none, and none has a member.
     pub(super) fn give_due_turns(&mut self, now: Now, id: JobId) {
-        let Some((step, waiting)) = self.engine.waiting_for_turns(id) else {
+        let Some((stage, waiting)) = self.engine.waiting_for_turns(id) else {
             return;
         };
-        let is_install = matches!(step, Step::Install(_));
+        let is_install = matches!(stage.action.step(), Some(Step::Install(_)));
         let waiting: BTreeSet<String> = waiting.into_iter().map(str::to_owned).collect();
 
         let rollout = &self.rollouts[&id];
@@ -135,17 +135,20 @@ impl Fleet {
         })
     }
 
-    /// Returns the services of which an update or an operation may be stopping a member now.
+    /// Returns the services of which an update, an operation or a reboot may be stopping a member now.
     pub(super) fn busy_services(&self, placement: &Placement) -> BTreeSet<ServiceKey> {
         self.hosts_in_turn()
-            .flat_map(|(_, host)| placement.services_on(&host.row.host).cloned())
+            .map(|(_, host)| &*host.row.host)
+            .chain(self.hosts_rebooted_by_jobs())
+            .flat_map(|host| placement.services_on(host).cloned())
             .chain(self.services_in_operation())
             .collect()
     }
 
-    /// Returns whether the host of one of a service's members has its turn in an update.
+    /// Returns whether the host of one of a service's members has its turn in an update, or reboots.
     pub(super) fn is_changed_by_update(&self, service: &ServiceKey) -> bool {
-        self.turns_in(service).next().is_some()
+        let has_member = |host| self.placement().services_on(host).any(|other| other == service);
+        self.turns_in(service).next().is_some() || self.hosts_rebooted_by_jobs().any(has_member)
     }
 
     /// Describes the restore that is running on the host of one of a service's members, if there is one.

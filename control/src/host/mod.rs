@@ -299,6 +299,11 @@ impl<S: System> Host<S> {
         let found = folder.is_locked().and_then(|is_locked| {
             if is_locked {
                 Ok(None)
+            } else if runner.is_none()
+                && let Some(second) = self.orders.system.resume_after_reboot(folder.path())?
+            {
+                *runner = Some(second);
+                Ok(None)
             } else {
                 determine_result(&self.orders.system, &folder, number)
             }

@@ -81,6 +81,12 @@ pub trait System {
     /// not a reboot, or has not got that far.
     fn has_restarted(&self, folder: &Path) -> io::Result<Option<bool>>;
 
+    /// Starts a second runner for an order that has rebooted the machine, and has work left. Returns `None` for any
+    /// other order, and does so at most once for each.
+    fn resume_after_reboot(&self, _folder: &Path) -> io::Result<Option<Self::Runner>> {
+        Ok(None)
+    }
+
     /// Undoes what the dead runner of an order has left half done. The error describes what could not be undone.
     fn undo(&self, folder: &Path) -> Result<(), String>;
 

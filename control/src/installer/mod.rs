@@ -12,8 +12,8 @@
 //! exactly its release was installed already.
 //!
 //! `succession` compares a new release with the one that the host has, and `tracker` follows the health of components
-//! between updates. `members` protects the members of services on the host, and `reboot` has the steps around the
-//! reboot that a patch may ask for.
+//! between updates. `members` protects the members of services on the host, and `reboot` has the steps around a
+//! reboot.
 
 mod health;
 mod members;
@@ -24,7 +24,7 @@ mod surroundings;
 mod tracker;
 
 pub use members::{HostMember, MemberCheck, Sparing};
-pub use reboot::{prepare_reboot, resume};
+pub use reboot::{await_members, await_sparing, prepare_reboot, resume};
 pub use record::{FORMAT, Findings, Phase, Record, Side, current, unfinished};
 pub use surroundings::Surroundings;
 pub use tracker::{Duty, Tracker, Verdict, describe};
@@ -89,7 +89,7 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
     // A patch, which upgrades the host's installed packages, is independent of earlier patches and so has no
     // predecessor.
     let current = current(&records).filter(|_| !release.is_patch());
-    let release = &succession::successor_release(host, current.map(|record| &record.release), release)?;
+    let release = &succession::successor_release(current.map(|record| &record.release), release)?;
 
     let mut record = Record {
         format: FORMAT,
@@ -124,9 +124,11 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
     }
 
     host.write(&record).await?;
-    if let Err(error) = prune_old_releases(host, &record, &records).await {
-        host.say(&format!("warning: cannot delete older releases: {error}"));
-    }
+    // Nothing that has stayed installed is deleted before this update has succeeded. The files of failed attempts go
+    // now, since they would otherwise fill the disk.
+    let kept = records.iter().filter(|other| other.stands() || other.is_unfinished());
+    let kept = Vec::from_iter([&record].into_iter().chain(kept));
+    prune(host, &records, &kept, &kept).await;
 
     host.say(&format!("prepared {}", release.title()));
     Ok(())
@@ -134,7 +136,7 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
 
 /// Deletes the records and stored versions that are not needed to undo either the new update or the last change.
 /// `others` holds the earlier records, the newest first.
-async fn prune_old_releases(host: &mut impl Surroundings, new: &Record, others: &[Record]) -> Result<(), String> {
+async fn prune_old_releases(host: &mut impl Surroundings, new: &Record, others: &[Record]) {
     // The record before the last change is kept too, because undoing that change makes it current again.
     let last_change = others
         .iter()
@@ -144,19 +146,28 @@ async fn prune_old_releases(host: &mut impl Surroundings, new: &Record, others: 
             .iter()
             .find(|record| record.stands() && record.number < last_change.number)
     });
-    let standing: Vec<&Record> = [current(others), last_change, before].into_iter().flatten().collect();
 
-    for record in others.iter().skip(RECORDS_KEPT) {
-        if !record.is_unfinished() && !standing.contains(&record) {
-            host.remove(record).await?;
+    let kept = [Some(new), current(others), last_change, unfinished(others)];
+    let kept = Vec::from_iter(kept.into_iter().flatten());
+    let remembered = Vec::from_iter(kept.iter().copied().chain(before));
+    prune(host, others, &remembered, &kept).await;
+}
+
+/// Deletes the older ones of `records` unless they are `remembered`, and the stored versions that no `kept` record
+/// needs. A failure is only logged, because a later update tries again.
+async fn prune(host: &mut impl Surroundings, records: &[Record], remembered: &[&Record], kept: &[&Record]) {
+    let delete = async {
+        for record in records.iter().skip(RECORDS_KEPT) {
+            if !record.is_unfinished() && !remembered.contains(&record) {
+                host.remove(record).await?;
+            }
         }
-    }
+        host.prune(kept).await
+    };
 
-    let kept: Vec<&Record> = [Some(new), current(others), last_change, unfinished(others)]
-        .into_iter()
-        .flatten()
-        .collect();
-    host.prune(&kept).await
+    if let Err(error) = delete.await {
+        host.say(&format!("warning: cannot delete older releases: {error}"));
+    }
 }
 
 /// Installs a prepared release, and checks its health. After a failure it restores the old version at once.
@@ -266,12 +277,13 @@ async fn abandon_unfinished(host: &mut impl Surroundings, records: &[Record]) ->
     Ok(())
 }
 
-/// Checks that an installed release is still healthy.
+/// Checks that an installed release is still healthy, once all hosts have installed it. Then deletes older releases.
 ///
 /// # Errors
 /// The release is no longer installed, or it fails its health check.
 pub async fn verify(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), Failure> {
-    let record = find_record(&host.records().await?, ticket)?;
+    let mut records = host.records().await?;
+    let record = find_record(&records, ticket)?;
     if record.is_skipped() {
         return Ok(());
     }
@@ -291,6 +303,12 @@ pub async fn verify(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(),
         record.release.title()
     };
     host.say(&format!("{title} is healthy"));
+
+    records.sort_by_key(|record| std::cmp::Reverse(record.number));
+    // A step that comes late must not delete what a later update has prepared.
+    if let Some((_, others)) = records.split_first().filter(|(newest, _)| newest.ticket == *ticket) {
+        prune_old_releases(host, &record, others).await;
+    }
     Ok(())
 }
 

@@ -1,11 +1,17 @@
-//! The two steps around the reboot of a host that has installed a patch.
+//! The steps before and after a reboot, which a patch or an ordinary job asks for.
 //!
 //! A `Record` is the host's saved state of the patch, and a `Ticket` is the random name by which hosts know it. A
 //! *member* is one role of a service on this host. `Surroundings` does the IO, and its method `say` writes a line to
 //! the log.
 
+use std::time::Duration;
+
 use super::health::{self, CHECK_INTERVAL};
-use super::{CANCELLED, Failure, Phase, Record, Surroundings, await_lock, find_record, members};
+use super::{
+    CANCELLED, FORMAT, Failure, Findings, HostMember, Phase, Record, Surroundings, await_lock, find_record, members,
+};
+use crate::model::patch::Choice;
+use crate::model::release::Release;
 use crate::model::step::Ticket;
 
 /// Waits until this host may reboot, and saves what must run again afterwards. The caller reboots if this succeeds.
@@ -13,11 +19,6 @@ use crate::model::step::Ticket;
 /// # Errors
 /// The patch is no longer installed, or a service cannot spare its member.
 pub async fn prepare_reboot(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), Failure> {
-    let refused = |reason: String| match &*reason {
-        CANCELLED => reason,
-        _ => format!("not rebooted: {reason}"),
-    };
-
     await_lock(host, ticket).await.map_err(refused)?;
     let mut record = installed_record(host, ticket).await.map_err(refused)?;
     host.save_boot_state(&record).await.map_err(refused)?;
@@ -50,6 +51,54 @@ pub async fn resume(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(),
     health::await_ready_and_soak(host, &record).await.map_err(failed)?;
     host.say("healthy after the reboot");
     Ok(())
+}
+
+/// Waits before a job's reboot until the services can spare their members on this host, for up to `limit`. Returns the
+/// members that must be healthy afterwards.
+///
+/// # Errors
+/// A service cannot spare its member.
+pub async fn await_sparing(host: &mut impl Surroundings, limit: Duration) -> Result<Vec<HostMember>, Failure> {
+    let mut record = record_of_job(limit, Vec::new());
+    members::await_clearance(host, &mut record).await.map_err(refused)?;
+    Ok(record.members)
+}
+
+/// Waits after a job's reboot until these members are healthy again, for up to `limit` each.
+///
+/// # Errors
+/// A member has not recovered in time.
+pub async fn await_members(
+    host: &mut impl Surroundings,
+    limit: Duration,
+    members: Vec<HostMember>,
+) -> Result<(), Failure> {
+    let health = members::await_healthy(host, &record_of_job(limit, members)).await;
+    Ok(health.map_err(|reason| format!("after the reboot: {reason}"))?)
+}
+
+/// Returns a record that is never saved. For its members, a job's reboot is a patch that changes no package.
+fn record_of_job(ready: Duration, members: Vec<HostMember>) -> Record {
+    Record {
+        format: FORMAT,
+        ticket: 0.into(),
+        number: 0,
+        phase: Phase::Installed,
+        release: Release { ready, ..Release::of_patch(Choice::default()) },
+        old_release: None,
+        findings: Findings::default(),
+        was_healthy: false,
+        mark: None,
+        recoveries: 0,
+        members,
+    }
+}
+
+fn refused(reason: String) -> String {
+    match &*reason {
+        CANCELLED => reason,
+        _ => format!("not rebooted: {reason}"),
+    }
 }
 
 async fn installed_record(host: &mut impl Surroundings, ticket: &Ticket) -> Result<Record, String> {

@@ -5,18 +5,12 @@
 
 use std::path::Path;
 
-use super::Surroundings;
 use crate::model::release::Release;
 
-/// Returns the new release as this host installs it, including the services and the health check that it inherits from
-/// `old`. Warns about any services and check that it drops.
+/// Returns the new release as this host installs it, including what it inherits from `old`.
 ///
 /// Fails if the new release has another kind or another installation folder than the old one.
-pub(super) fn successor_release(
-    host: &mut impl Surroundings,
-    old: Option<&Release>,
-    new: &Release,
-) -> Result<Release, String> {
+pub(super) fn successor_release(old: Option<&Release>, new: &Release) -> Result<Release, String> {
     let mut new = new.clone();
     let Some(old) = old else { return Ok(new) };
 
@@ -37,27 +31,9 @@ pub(super) fn successor_release(
         ));
     }
 
-    if new.inherit {
-        new.inherit_checks(old);
+    if new.inherits() {
+        new.inherit_from(old);
     }
-
-    // An update of Hearsay itself needs no warning, because it gets its unit and a check automatically.
-    if !new.is_hearsay() {
-        let services = old
-            .services
-            .iter()
-            .filter(|unit| !new.has_service(unit))
-            .map(|unit| format!("--service {unit}"));
-        let check = old
-            .check
-            .iter()
-            .filter(|_| new.check.is_none())
-            .map(|check| format!("--check {check:?}"));
-        for dropped in services.chain(check) {
-            host.warn(&format!("this update drops {dropped}: --inherit keeps it"));
-        }
-    }
-
     Ok(new)
 }
 

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::step::Step;
+use super::step::{MemberRules, Step};
 use super::text;
 
 /// Something that a task does. Its JSON is in the API, in the database and in the orders that the server sends to
@@ -131,7 +131,14 @@ impl PrivateSource {
 /// A restart of the machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Reboot {}
+pub struct Reboot {
+    /// True if the hosts reboot without regard to the services that have members there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignore_services: bool,
+    /// The rules for those members. The server fills them in when it accepts the job.
+    #[serde(default, skip_serializing_if = "MemberRules::is_default")]
+    pub members: MemberRules,
+}
 
 impl Action {
     /// The maximum size of an action, as the total bytes of its strings.
@@ -152,6 +159,15 @@ impl Action {
     #[must_use]
     pub fn is_exclusive(&self) -> bool {
         matches!(self, Self::Reboot(_)) || self.file().is_some_and(|file| !file.dry_run)
+    }
+
+    /// Returns whether the hosts of a stage with this action wait until the fleet gives each its turn.
+    pub(crate) fn takes_turns(&self) -> bool {
+        match self {
+            Self::Reboot(reboot) => reboot.members.takes_turns,
+            Self::Step(step) => step.takes_turns(),
+            Self::Exec(_) | Self::File(_) => false,
+        }
     }
 
     /// Returns the step, if the action is one.

@@ -138,7 +138,7 @@ impl From<Command> for NewJob {
                 )
             }
             Command::Configure { on, file } => (format!("configure {}", file.to), on, Action::File(file)),
-            Command::Reboot { on } => ("reboot".to_owned(), on, Action::Reboot(Reboot {})),
+            Command::Reboot { on } => ("reboot".to_owned(), on, Action::Reboot(Reboot::default())),
         };
 
         Self {

@@ -269,8 +269,8 @@ pub struct NewPatch {
     exclude: Vec<String>,
     #[serde(default)]
     restart: Vec<String>,
-    #[serde(default)]
-    restart_stale: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    restart_stale: Option<bool>,
     #[serde(default)]
     no_refresh: bool,
     manager: Option<Manager>,
@@ -336,6 +336,10 @@ impl From<NewPatch> for NewUpdate {
             like,
             ..
         } = patch;
+        // Whoever turns off one of the two ways of restarting daemons wants no such restarts.
+        let restart_stale = restart_stale.unwrap_or(!patch.no_needrestart);
+        let no_needrestart = patch.no_needrestart || !restart_stale;
+
         let defaults = Release::of_patch(Choice {
             packages,
             security,
@@ -350,7 +354,7 @@ impl From<NewPatch> for NewUpdate {
         });
         let mut release = Release {
             repack: patch.repack,
-            no_needrestart: patch.no_needrestart,
+            no_needrestart,
             check: patch.check,
             ready: patch.ready.unwrap_or(defaults.ready),
             soak: patch.soak.unwrap_or(defaults.soak),

@@ -115,9 +115,13 @@ pub struct Release {
     /// lasts across versions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shared: Vec<String>,
-    /// Archives: true if the files below `into` get the owners that the archive names.
+    /// Archives: true if the files below `into` must get the owners that the archive names, and false if they belong to
+    /// the agent's user. Without a value they get those owners, unless these are only the account of the packer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_owners: Option<bool>,
+    /// Archives: true if the new version may start without the files that programs have written into the old release.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub keep_owners: bool,
+    pub leave_files: bool,
     /// Archives: true if symbolic links may lead anywhere.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub outside_links: bool,
@@ -127,9 +131,13 @@ pub struct Release {
     /// Containers: true if the component's images that no rollback needs are removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
-    /// True if each host keeps its former services and check, and the options of its container.
+    /// Containers: true if each host uses the image that it has, instead of pulling it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub inherit: bool,
+    pub no_pull: bool,
+    /// True if each host keeps its former services, check and shared paths, and the options of its container. A patch
+    /// has no value, and neither has an update that release 0.1.4 started without this option.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherit: Option<bool>,
     /// True if preparing fails on a host that has a newer version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_downgrade: bool,
@@ -227,9 +235,15 @@ impl Release {
         self.more_previous = files.collect();
     }
 
-    /// Adds the services of an earlier release to this one. Also takes over the earlier health check, unless this
-    /// release has its own.
-    pub(crate) fn inherit_checks(&mut self, earlier: &Self) {
+    /// Returns whether each host keeps the options of its former version.
+    #[must_use]
+    pub fn inherits(&self) -> bool {
+        self.inherit == Some(true)
+    }
+
+    /// Adds the services and the shared paths of an earlier release to this one. Also takes over the earlier health
+    /// check, unless this release has its own.
+    pub(crate) fn inherit_from(&mut self, earlier: &Self) {
         let services: Vec<String> = earlier
             .services
             .iter()
@@ -238,10 +252,21 @@ impl Release {
             .collect();
         self.services.extend(services);
         self.check = self.check.take().or_else(|| earlier.check.clone());
+
+        // Shared paths must not overlap, so of two that do, the outer one stays.
+        let is_within = |path: &String, outer: &String| Path::new(path).starts_with(outer);
+        let mut shared = earlier.shared.clone();
+        for path in std::mem::take(&mut self.shared) {
+            if !shared.iter().any(|outer| is_within(&path, outer)) {
+                shared.retain(|inner| !is_within(inner, &path));
+                shared.push(path);
+            }
+        }
+        self.shared = shared;
     }
 
     /// Returns whether `services` lists a unit, with or without the suffix `.service`.
-    pub(crate) fn has_service(&self, unit: &str) -> bool {
+    fn has_service(&self, unit: &str) -> bool {
         self.services
             .iter()
             .any(|listed| listed.trim_end_matches(".service") == unit.trim_end_matches(".service"))
@@ -276,11 +301,13 @@ impl Release {
             into: None,
             keep_top: false,
             shared: Vec::new(),
-            keep_owners: false,
+            keep_owners: None,
+            leave_files: false,
             outside_links: false,
             patch: None,
             prune: false,
-            inherit: false,
+            no_pull: false,
+            inherit: None,
             no_downgrade: false,
             skip_newer: false,
             image: None,
@@ -349,7 +376,7 @@ impl Release {
             let options = [
                 ("keep_top", self.keep_top),
                 ("shared", !self.shared.is_empty()),
-                ("keep_owners", self.keep_owners),
+                ("keep_owners", self.keep_owners == Some(true)),
             ];
             return match options.iter().find(|(_, is_set)| *is_set) {
                 Some((field, _)) => Err(format!("`{field}` needs `into`: remove it")),
@@ -390,7 +417,7 @@ impl Release {
     /// Checks that the release has the field that its kind needs, and no field that its kind does not support.
     fn check_kind(&self) -> Result<(), String> {
         let (needed, allowed): (Option<&str>, &[&str]) = match self.kind {
-            Kind::Archive => (Some("artifact"), &["into", "outside_links"]),
+            Kind::Archive => (Some("artifact"), &["into", "outside_links", "leave_files"]),
             Kind::Apt => (
                 None,
                 &[
@@ -403,7 +430,7 @@ impl Release {
                 ],
             ),
             Kind::Dnf => (None, &["artifact", "previous", "more_previous", "module"]),
-            Kind::Container => (Some("image"), &["artifact", "arguments", "prune"]),
+            Kind::Container => (Some("image"), &["artifact", "arguments", "prune", "no_pull"]),
             Kind::Driver => (Some("artifact"), &["module"]),
             Kind::Patch => (
                 Some("patch"),
@@ -422,6 +449,8 @@ impl Release {
             ("outside_links", self.outside_links),
             ("patch", self.patch.is_some()),
             ("prune", self.prune),
+            ("no_pull", self.no_pull),
+            ("leave_files", self.leave_files),
             ("repack", self.repack),
             ("no_needrestart", self.no_needrestart),
         ];

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::patch::Upgrade;
+use super::patch::{PACKAGES_MAX, Upgrade};
 use super::step::Ticket;
 use super::text;
 
@@ -41,6 +41,21 @@ pub struct Notes {
     /// The units that were restarted on request.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub restarted: Vec<String>,
+    /// The upgrades that a patch has chosen, and does not install.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<LeftOut>,
+    /// The names and patterns of a patch that match no installed package.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub not_installed: Vec<String>,
+    /// True if the host's new container inherits nothing, so that the update's own options describe it completely.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_all_options: bool,
+    /// What the last restore has failed to undo, apart from packages.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unrestored: Vec<String>,
+    /// The accounts and rights that restores have brought back, such as `u1 in the group sudo`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub brought_back: Vec<String>,
     /// The packages that the last restore has left unchanged. A warning gives the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub kept: Vec<String>,
@@ -62,6 +77,64 @@ pub struct Notes {
     /// The processes that still use replaced files.
     #[serde(flatten)]
     pub staleness: Staleness,
+}
+
+/// An upgrade that a patch has chosen, and does not install.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeftOut {
+    /// Name of the package.
+    pub name: String,
+    /// The version that the host does not get. It is empty if the host lacks the package.
+    pub version: String,
+    /// True if it contains a security update.
+    pub security: bool,
+    /// The reason.
+    pub reason: Omission,
+}
+
+/// The reason why a patch leaves an upgrade out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Omission {
+    /// The package is held, or its upgrade needs a held package or removes another.
+    KeptBack,
+    /// It is a security update, and the patch installs only the versions that other hosts have tested.
+    Untested,
+    /// The patch names an older version than the installed one.
+    NewerInstalled,
+    /// No host of the patch has a package of that name.
+    NotInstalled,
+}
+
+impl LeftOut {
+    /// Returns the entry for a pending upgrade.
+    #[must_use]
+    pub fn upgrade(upgrade: &Upgrade, reason: Omission) -> Self {
+        Self {
+            security: upgrade.security,
+            ..Self::new(&upgrade.name, &upgrade.new, reason)
+        }
+    }
+
+    /// Returns the entry for a version that is not known to be a security update.
+    #[must_use]
+    pub fn new(name: &str, version: &str, reason: Omission) -> Self {
+        Self {
+            name: name.to_owned(),
+            version: version.to_owned(),
+            security: false,
+            reason,
+        }
+    }
+
+    fn cleaned(self) -> Self {
+        let clean = |text: &str| text::clean(text, LINE_BYTES_MAX / 4);
+        Self {
+            name: clean(&self.name),
+            version: clean(&self.version),
+            ..self
+        }
+    }
 }
 
 /// A file that a restore has left different from its state before the update.
@@ -117,6 +190,16 @@ impl Notes {
         Self {
             warnings: truncate_lines(&self.warnings),
             restarted: truncate_lines(&self.restarted),
+            left_out: self
+                .left_out
+                .into_iter()
+                .take(PACKAGES_MAX)
+                .map(LeftOut::cleaned)
+                .collect(),
+            not_installed: truncate_lines(&self.not_installed),
+            has_all_options: self.has_all_options,
+            unrestored: truncate_lines(&self.unrestored),
+            brought_back: truncate_lines(&self.brought_back),
             kept: truncate_lines(&self.kept),
             different_files: truncate_files(&self.different_files),
             leads: truncate_lines(&self.leads),

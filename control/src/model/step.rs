@@ -12,12 +12,14 @@ pub mod transfer;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::action::Exec;
 use super::digest::Digest;
+use super::duration;
 use super::patch::Scan;
 use super::release::{self, Release};
 use service::ServiceStep;
@@ -29,6 +31,10 @@ pub const LATER: u8 = 75;
 /// Exit code of a restore that has done nothing, because a member on its host leads a service and other hosts should go
 /// first. See [`MemberRules::yields_if_leader`].
 pub const YIELDED: u8 = 76;
+
+/// The variable of an order to reboot that has its [`MemberRules`], as JSON. They are not in the order's action,
+/// because the agents of release 0.1.4 refuse any key there.
+pub const MEMBER_RULES_VARIABLE: &str = "HEARSAY_MEMBER_RULES";
 
 /// The words of a step's command that come before its verb. The program is named by `/proc/self/exe`, because an
 /// upgrade may have removed it from its usual path.
@@ -60,6 +66,20 @@ pub enum Step {
     Resume(Target),
     /// Fails if a restore would remove a program that a member of a service runs. It changes nothing.
     CheckRestore(Target),
+    /// Waits until the services can spare their members on a host that the action `reboot` is about to restart.
+    BeforeReboot(MemberWait),
+    /// Waits until those members are healthy again.
+    AfterReboot(MemberWait),
+}
+
+/// The parameters of the two steps around the action `reboot`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberWait {
+    /// The time limit for each member.
+    #[serde(with = "duration")]
+    pub limit: Duration,
+    /// The rules for the members.
+    pub members: MemberRules,
 }
 
 /// The random name that identifies an update, or an operation of a service, on the hosts.
@@ -104,7 +124,7 @@ pub struct MemberRules {
 }
 
 impl MemberRules {
-    fn is_default(&self) -> bool {
+    pub(super) fn is_default(&self) -> bool {
         *self == Self::default()
     }
 }
@@ -164,7 +184,7 @@ impl Step {
             | Self::CheckRestore(target)
             | Self::Reboot(target)
             | Self::Resume(target) => release::check_folder_name(&target.name)?,
-            Self::Scan(_) => {}
+            Self::Scan(_) | Self::BeforeReboot(_) | Self::AfterReboot(_) => {}
             Self::Put(put) => put.check()?,
             Self::Get(get) => get.check()?,
             Self::Service(step) => step.check()?,
@@ -181,6 +201,7 @@ impl Step {
             Self::Prepare(_, release) => release.artifact.iter().chain(release.previous_files()).collect(),
             Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Reboot(_) | Self::Resume(_) => Vec::new(),
             Self::CheckRestore(_) | Self::Get(_) | Self::Scan(_) => Vec::new(),
+            Self::BeforeReboot(_) | Self::AfterReboot(_) => Vec::new(),
             Self::Put(put) => vec![&put.artifact],
             Self::Service(step) => step.artifacts(),
         }
@@ -195,6 +216,15 @@ impl Step {
     /// Returns whether the hosts of the step's stage wait until the fleet gives each its turn.
     pub(crate) fn takes_turns(&self) -> bool {
         matches!(self, Self::Install(target) | Self::Verify(target) if target.members.takes_turns)
+    }
+
+    /// Returns whether the step puts its work off with this exit code. That is no failure: the server repeats it.
+    pub(crate) fn is_put_off_by(&self, exit_code: i32) -> bool {
+        let is_repeated = match self {
+            Self::Service(step) => matches!(step.verb, service::Verb::Undo | service::Verb::UndoFailed),
+            step => matches!(step, Self::Restore(_)),
+        };
+        is_repeated && [LATER, YIELDED].map(i32::from).contains(&exit_code)
     }
 
     /// Returns whether the step reports a result even when it succeeds. The result becomes the task's `reason`, and is
@@ -227,6 +257,8 @@ impl fmt::Display for Step {
             Self::CheckRestore(target) => write!(f, "check the rollback of {target}"),
             Self::Reboot(_) => f.write_str("reboot"),
             Self::Resume(_) => f.write_str("wait for units and members"),
+            Self::BeforeReboot(_) => f.write_str("wait until the services can spare this host"),
+            Self::AfterReboot(_) => f.write_str("wait for members"),
             Self::Put(put) => put.fmt(f),
             Self::Service(step) => step.fmt(f),
             Self::Get(get) => get.fmt(f),

@@ -61,14 +61,16 @@ struct RequestFields {
     keep_top: bool,
     #[serde(default)]
     shared: Vec<String>,
+    keep_owners: Option<bool>,
     #[serde(default)]
-    keep_owners: bool,
+    leave_files: bool,
     #[serde(default)]
     outside_links: bool,
     #[serde(default)]
     prune: bool,
     #[serde(default)]
-    inherit: bool,
+    no_pull: bool,
+    inherit: Option<bool>,
     #[serde(default)]
     no_downgrade: bool,
     #[serde(default)]
@@ -128,9 +130,11 @@ impl From<RequestFields> for NewUpdate {
             keep_top: fields.keep_top,
             shared: fields.shared,
             keep_owners: fields.keep_owners,
+            leave_files: fields.leave_files,
             outside_links: fields.outside_links,
             prune: fields.prune,
-            inherit: fields.inherit,
+            no_pull: fields.no_pull,
+            inherit: fields.inherit.or(Some(true)),
             no_downgrade: fields.no_downgrade,
             skip_newer: fields.skip_newer,
             image: fields.image,
@@ -166,12 +170,16 @@ pub enum State {
     Running,
     /// All hosts that were not skipped have the new version.
     Successful,
+    /// A patch has succeeded, but has left out upgrades that were chosen.
+    Incomplete,
     /// The update failed, and either changed no host or forbids a rollback.
     Failed,
     /// Some hosts still have to restore their old version.
     RollingBack,
     /// All hosts have their old version.
     RolledBack,
+    /// The rollback has ended, but some hosts have not got everything back.
+    RollbackIncomplete,
     /// The version of some hosts is uncertain.
     Inconsistent,
 }
@@ -183,15 +191,29 @@ impl State {
         matches!(self, Self::Running | Self::RollingBack)
     }
 
+    /// Returns whether the hosts keep what the update has installed, even if that is not all that was chosen.
+    #[must_use]
+    pub fn is_applied(self) -> bool {
+        matches!(self, Self::Successful | Self::Incomplete)
+    }
+
+    /// Returns whether all hosts have run their restore, even if that has left something behind.
+    #[must_use]
+    pub fn is_rolled_back(self) -> bool {
+        matches!(self, Self::RolledBack | Self::RollbackIncomplete)
+    }
+
     /// Returns its name in the API and in the database.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Running => "RUNNING",
             Self::Successful => "SUCCESSFUL",
+            Self::Incomplete => "INCOMPLETE",
             Self::Failed => "FAILED",
             Self::RollingBack => "ROLLING_BACK",
             Self::RolledBack => "ROLLED_BACK",
+            Self::RollbackIncomplete => "ROLLBACK_INCOMPLETE",
             Self::Inconsistent => "INCONSISTENT",
         }
     }
@@ -252,6 +274,9 @@ pub struct Update {
     pub ticket: Ticket,
     /// Account that started it.
     pub author: String,
+    /// The choice of hosts in its request. A sync has none, and neither has an update of release 0.1.4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on: Option<String>,
     /// The maximum number of hosts that are changed at once.
     pub parallel: u32,
     /// True if its hosts change, or are restored, without regard to the services that have members there.
@@ -293,6 +318,9 @@ pub struct Inherited {
     pub services: Vec<String>,
     /// The most recent health check.
     pub check: Option<String>,
+    /// The paths that the earlier updates shared.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub shared: Vec<String>,
     /// The most recent options of the container.
     pub arguments: Vec<String>,
     /// False if the containers have further options that the server does not know. `None` if there was no earlier
@@ -337,9 +365,34 @@ pub struct UpdateHost {
     /// For a patch: true once the host has rebooted, and is healthy again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rebooted: bool,
+    /// For a patch: true if the host's agent is too old to be trusted with stale units, or to name what it leaves out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub old_agent: bool,
     /// The host's warnings and findings, in addition to the results of its steps.
     #[serde(flatten)]
     pub notes: Notes,
+}
+
+impl UpdateHost {
+    /// Returns whether the host has installed a patch without a part of the chosen work, or may have.
+    #[must_use]
+    pub fn has_left_work(&self, release: &Release) -> bool {
+        let Some(choice) = release.patch.as_ref().filter(|_| self.state == HostState::Updated) else {
+            return false;
+        };
+
+        // An old agent only warns of an upgrade that is kept back, and says nothing of one that is untested.
+        let is_in_doubt = (!self.notes.warnings.is_empty() && !choice.is_only_reboot())
+            || choice.like.is_some()
+            || (choice.restart_stale && !self.notes.staleness.stale.is_empty());
+        !self.notes.left_out.is_empty() || (self.old_agent && is_in_doubt)
+    }
+
+    /// Returns whether the host's restore has left something behind, which another attempt may be able to restore.
+    #[must_use]
+    pub fn has_leftovers(&self) -> bool {
+        self.state == HostState::Restored && !(self.notes.kept.is_empty() && self.notes.unrestored.is_empty())
+    }
 }
 
 /// An update together with the rows of all its hosts.

@@ -24,7 +24,7 @@ use control::model::host::Host;
 use control::model::job::{self, Job, JobId, Stage, Task};
 use control::model::options::Work;
 use control::model::patch::NewPatch;
-use control::model::step::{LATER, Step};
+use control::model::step::{LATER, MEMBER_RULES_VARIABLE, MemberWait, Step};
 use control::model::time::{Now, Time};
 use control::model::update::{SavedUpdate, State, Update, UpdateHost};
 use control::services::Service;
@@ -85,8 +85,14 @@ impl Server {
         for effect in effects {
             match effect {
                 Effect::Send { host, message: ToHost::Order(order) } => {
-                    let Action::Step(step) = Work::from_json(&order.action).unwrap().action else {
-                        panic!("{order:?}")
+                    let step = match Work::from_json(&order.action).unwrap().action {
+                        Action::Step(step) => step,
+                        // A job's reboot is represented by the step with which a host begins it.
+                        _ if order.action == r#"{"reboot":{}}"# => {
+                            let members = serde_json::from_str(&order.variables[MEMBER_RULES_VARIABLE]).unwrap();
+                            Step::BeforeReboot(MemberWait { limit: Duration::ZERO, members })
+                        }
+                        _ => panic!("{order:?}"),
                     };
                     self.open_orders.insert(host, (order.number, step));
                 }

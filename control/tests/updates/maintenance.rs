@@ -1,7 +1,7 @@
 //! Tests how the fleet orders the hosts of an update that have members of services, and how it reboots them.
 //!
 //! A host has its *turn* from the order to install until it is healthy again. In `running_steps`, `wait` is the step
-//! that follows a reboot, and `roll` is a restore.
+//! that follows a patch's reboot, or a job's reboot, and `roll` is a restore.
 
 use control::fleet::tested::tested_versions;
 use control::model::patch::Choice;
@@ -90,10 +90,31 @@ impl Server {
         *self.updates.keys().last().unwrap()
     }
 
+    /// Submits a job with one stage.
+    fn submit_stage(&mut self, stage: &Value) -> Result<Answer, Refusal> {
+        let job = serde_json::from_value(json!({ "stage": [stage] })).unwrap();
+        let submission = engine::Submission {
+            author: "olga".to_owned(),
+            job,
+            key: None,
+            former: None,
+        };
+        self.request_engine(engine::Request::Submit(submission))
+    }
+
+    fn report_old_agent(&mut self, host: &str, report: &Value) {
+        let components = json!([{"name": "web", "version": "1", "state": "healthy"}]);
+        self.report_facts(
+            host,
+            &json!({"agent": "0.1.4", "components": components, "report": report}),
+        );
+    }
+
     /// Returns the rules for members in the host's unfinished order.
     fn rules_of(&self, host: &str) -> &MemberRules {
         match &self.open_orders[host].1 {
             Step::Install(target) | Step::Restore(target) | Step::Reboot(target) => &target.members,
+            Step::BeforeReboot(wait) => &wait.members,
             other => panic!("{other}"),
         }
     }
@@ -191,6 +212,7 @@ fn restores_take_turns_and_a_leader_lets_the_others_go_first() {
 
     assert_eq!(server.rounds(), ["h2 roll", "h3 roll", "h1 roll"]);
     assert_eq!(server.state_summary(id), "ROLLED_BACK: restored restored restored");
+    assert!(server.jobs.values().all(|job| job.state != job::State::Failed));
 }
 
 #[test]
@@ -219,6 +241,7 @@ fn a_restore_waits_for_its_service_until_a_rollback_ignores_it() {
     server.report_result("h1", Outcome::Failed, LATER.into(), "");
     let mut saved = server.saved_update(id);
     assert_eq!(server.state_summary(id), "ROLLING_BACK: owed");
+    assert_eq!(server.jobs.values().last().unwrap().state, job::State::Canceled);
     assert_eq!(saved.hosts[0].reason.as_deref(), Some("zk cannot spare its member"));
 
     saved.update.ignore_services = true;
@@ -329,4 +352,80 @@ fn a_rollback_that_one_host_refuses_changes_no_host_and_can_be_repeated() {
         "ROLLED_BACK: restored restored restored restored"
     );
     assert_eq!(server.updates[&id].rollback_refusal, None);
+}
+
+#[test]
+fn a_job_reboots_the_hosts_of_a_service_in_turn_also_after_a_restart_of_the_server() {
+    let mut server = server_with_services(5, &[("zk", &["h1", "h2", "h3"]), ("one", &["h4"])]);
+    server.submit_stage(&json!({"on": "all", "reboot": {}})).unwrap();
+    assert_eq!(
+        json!(server.rules_of("h4").indispensable),
+        json!({"h4": ["one/server"]})
+    );
+
+    server.restart_and_reconnect();
+    assert_eq!(server.rounds(), ["h1 wait, h4 wait, h5 wait", "h2 wait", "h3 wait"]);
+
+    server
+        .submit_stage(&json!({"on": "all", "parallel": 2, "reboot": {}}))
+        .unwrap();
+    assert_eq!(server.rounds(), ["h1 wait, h4 wait", "h2 wait, h5 wait", "h3 wait"]);
+
+    server
+        .submit_stage(&json!({"on": "h1,h2", "reboot": {"ignore_services": true}}))
+        .unwrap();
+    assert!(server.rules_of("h1").ignore && server.rules_of("h2").ignore);
+}
+
+#[test]
+fn reboots_take_turns_with_other_jobs_and_updates_and_stop_at_a_failure() {
+    let mut server = server_with_ensemble();
+    server.submit_stage(&json!({"on": "h1", "reboot": {}})).unwrap();
+    server.submit_stage(&json!({"on": "h2", "reboot": {}})).unwrap();
+    server.start_update(&json!({"on": "h3"})).unwrap();
+    server.succeed("h3");
+    assert_eq!(server.rounds(), ["h1 wait", "h3 install", "h2 wait, h3 verify"]);
+
+    server.submit_stage(&json!({"on": "all", "reboot": {}})).unwrap();
+    server.fail("h1");
+    assert_eq!(server.running_steps(), "");
+}
+
+#[test]
+fn an_old_agent_gets_no_work_that_it_would_get_wrong() {
+    let mut server = server_with_ensemble();
+    server.report_old_agent("h2", &Value::Null);
+
+    let reboot = server.submit_stage(&json!({"on": "all", "reboot": {}})).unwrap_err();
+    let archive = server
+        .start_update(&json!({"kind": "archive", "artifact": "0".repeat(64)}))
+        .unwrap_err();
+    let container = server
+        .start_update(&json!({"kind": "container", "image": "web:2"}))
+        .unwrap_err();
+    for Refusal { detail, .. } in [reboot, archive, container] {
+        assert!(detail.contains("needs Hearsay 0.2.0 on h2: "), "{detail}");
+    }
+
+    let patch = NewPatch::deserialize(json!({"on": "h1,h2"})).unwrap();
+    server
+        .request_update(Request::Start(Box::new(Start::new(
+            "olga".to_owned(),
+            patch.into(),
+            1.into(),
+        ))))
+        .unwrap();
+    let report = json!({"ticket": server.updates[&1].ticket, "plan": {"system": "", "packages": []}, "stale": ["frr"]});
+    server.report_with("h1", &report, "healthy");
+    server.report_old_agent("h2", &report);
+
+    for (host, restarts_stale) in [("h1", true), ("h2", false)] {
+        let Step::Prepare(_, release) = &server.open_orders[host].1 else {
+            panic!()
+        };
+        assert_eq!(release.patch.as_ref().unwrap().restart_stale, restarts_stale);
+        server.succeed(host);
+    }
+    server.succeed_all();
+    assert_eq!(server.state_summary(1), "INCOMPLETE: updated updated");
 }

@@ -30,10 +30,12 @@ pub(super) struct LogWriter {
 }
 
 impl LogWriter {
+    /// Begins a log, or continues the one that the task has written before a reboot.
     pub(super) fn new(folder: &Path) -> Self {
+        let is_continued = piece_path(folder, 0).exists();
         Self {
             folder: folder.to_owned(),
-            length: 0,
+            length: is_continued.then(|| length(folder).ok()).flatten().unwrap_or(0),
             piece_offsets: Vec::new(),
             file: None,
         }

@@ -138,6 +138,16 @@ impl System for Machine {
         reboot::has_rebooted(&OrderFolder::new(self, folder.to_owned()))
     }
 
+    fn resume_after_reboot(&self, folder: &Path) -> io::Result<Option<Child>> {
+        if !reboot::begin_rest(&OrderFolder::new(self, folder.to_owned()))? {
+            return Ok(None);
+        }
+
+        let order = File::open(folder.join("order"))?;
+        order.try_lock()?;
+        self.start_runner(folder, order).map(Some)
+    }
+
     /// Undoes what the dead runner of an order has left half done.
     fn undo(&self, folder: &Path) -> Result<(), String> {
         runner::recover(&OrderFolder::new(self, folder.to_owned()))

@@ -3,32 +3,70 @@
 //! The reboot kills the process that runs the task. So that process first saves an id of the current boot in the task's
 //! folder, and the agent reports success when it later finds a different id. The host knows a task as an *order* from
 //! the server, so that folder is an `OrderFolder`.
+//!
+//! On a host with members of services, the task first waits until the services can spare them. After the boot, the
+//! agent starts a second process for the task, which waits until they are healthy again.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
+use std::time::Duration;
 
 use base::stored;
+use control::model::options::HostOptions;
+use control::model::step::{MEMBER_RULES_VARIABLE, MemberRules, MemberWait, Step};
 
 use super::command::CommandSpec;
 use super::machine::OrderFolder;
-use super::processes;
+use super::steps::boot::MEMBERS_FILE;
 use super::steps::members::maintenance::started_members;
 use super::task::{Task, TaskStop};
+use super::{exec, processes};
 
-/// Performs the action `reboot`, which does not ask the services whether they can spare their members on this host.
+/// The file in an order's folder that has the id of the boot in which the order asked for a reboot.
+const BOOT_FILE: &str = "start";
+
+/// The name that this file gets after the reboot, while the order waits for members.
+const REBOOTED_FILE: &str = "rebooted";
+
+/// Performs the action `reboot`, or its rest after the boot.
 pub(super) fn run(task: &mut Task<'_>) -> Result<i32, TaskStop> {
-    // An order's folder lies two levels below the agent's data folder.
-    let data_folder = task.folder.path().ancestors().nth(2);
-    let members = data_folder.and_then(|data| started_members(data, &[]).ok());
-    for member in members.unwrap_or_default() {
-        task.warn(&format!(
-            "this reboot stops {member}, without asking whether the service can spare it"
-        ));
-    }
-    task.flush();
+    let rules = task.order.variables.get(MEMBER_RULES_VARIABLE);
+    let members: MemberRules = rules
+        .and_then(|json| serde_json::from_str(json).ok())
+        .unwrap_or_default();
+    // The two waits leave half of the task's time for the boot itself.
+    let limit = Duration::from_secs((task.order.timeout_seconds / 4).into());
+    let wait = MemberWait { limit, members };
 
+    if task.folder.path().join(REBOOTED_FILE).exists() {
+        return exec::run_step(&Step::AfterReboot(wait), &HostOptions::default(), task);
+    }
+
+    // An order's folder lies two levels below the agent's data folder. The step reports a member that is unreadable.
+    let data_folder = task.folder.path().ancestors().nth(2);
+    let has_members = data_folder.is_some_and(|data| !started_members(data, &[]).is_ok_and(|found| found.is_empty()));
+    if has_members && !wait.members.ignore {
+        let exit_code = exec::run_step(&Step::BeforeReboot(wait), &HostOptions::default(), task)?;
+        if exit_code != 0 {
+            return Ok(exit_code);
+        }
+    }
+
+    task.flush();
     reboot_machine(task)
+}
+
+/// Returns whether an order has rebooted the machine, and has yet to wait for members. Its runner will then do that.
+pub(super) fn begin_rest(folder: &OrderFolder<'_>) -> io::Result<bool> {
+    let path = folder.path();
+    if !path.join(MEMBERS_FILE).exists() || path.join("result").exists() || has_rebooted(folder)? != Some(true) {
+        return Ok(false);
+    }
+
+    // Without this file, the order counts as interrupted if that runner dies too.
+    fs::rename(path.join(BOOT_FILE), path.join(REBOOTED_FILE))?;
+    Ok(true)
 }
 
 /// Reboots for a patch, whose step has already waited for the services.
@@ -87,7 +125,7 @@ pub(super) fn refuse_shared_machine(folder: &OrderFolder<'_>, machine_id: &str) 
 
 /// Saves the id of the current boot durably in the task's folder.
 fn save_boot_identity(folder: &OrderFolder<'_>) -> io::Result<()> {
-    let mut file = File::create_new(folder.path().join("start"))?;
+    let mut file = File::create_new(folder.path().join(BOOT_FILE))?;
     file.write_all(processes::boot_identity()?.as_bytes())?;
     file.sync_all()?;
     base::atomic::sync_folder(folder.path())
@@ -96,7 +134,7 @@ fn save_boot_identity(folder: &OrderFolder<'_>) -> io::Result<()> {
 /// Returns whether the machine has rebooted since the task with this folder asked it to. Returns `None` if the task is
 /// not a reboot, or has not got that far.
 pub(super) fn has_rebooted(folder: &OrderFolder<'_>) -> io::Result<Option<bool>> {
-    match fs::read_to_string(folder.path().join("start")) {
+    match fs::read_to_string(folder.path().join(BOOT_FILE)) {
         Ok(saved_boot) if saved_boot.is_empty() => Ok(None),
         Ok(saved_boot) => Ok(Some(saved_boot != processes::boot_identity()?)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

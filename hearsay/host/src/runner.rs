@@ -18,7 +18,7 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::process::setsid;
 
 use super::machine::{Machine, OrderFolder};
-use super::steps::members;
+use super::steps::{members, transaction};
 use super::task::{Task, TaskStop};
 use super::{exec, file, reboot, script, transfer};
 use crate::Error;
@@ -73,6 +73,7 @@ fn run_action(task: &mut Task<'_>) -> Result<i32, TaskStop> {
     }
 
     let Work { action, options, .. } = work;
+    let _job_lock = transaction::admit(&action, &options, task)?;
     match &action {
         Action::Exec(exec) => exec::run(exec, &options, task),
         // `None` says that the content is the text in the action, and not an artifact on the server.

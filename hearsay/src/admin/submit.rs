@@ -5,7 +5,6 @@
 //!
 //! `Error::Lost` means that the response did not arrive, so the request may have taken effect.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use control::model::job::NewJob;
@@ -193,10 +192,4 @@ struct Plan {
     /// The hosts of each stage.
     hosts: Vec<Vec<String>>,
     waits_for: Vec<String>,
-}
-
-/// Returns the hosts on which a job would run now.
-pub(super) async fn planned_hosts(client: &Client, spec: &NewJob) -> Result<BTreeSet<String>, Error> {
-    let Plan { hosts, .. } = parse(&fetch_plan(client, spec).await?)?;
-    Ok(hosts.into_iter().flatten().collect())
 }

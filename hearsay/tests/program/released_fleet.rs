@@ -69,7 +69,8 @@ fn the_hosts_of_0_1_3_run_its_job_schedule_and_service_and_roll_back_its_update_
         assert!(variables.contains(&format!("DPKG_ROOT={}\0", demo.0.path("demo/apt").display())));
 
         assert!(read("apt/var/lib/dpkg/status").contains("Version: 1.1\n"));
-        demo.run_ok(&["patch", "rollback", "6"]);
+        // That release has saved no copy of `/etc`, so the rollback is incomplete.
+        assert_eq!(demo.run(&["patch", "rollback", "6"]).code, Some(4));
 
         // Both packages now have this version.
         assert_eq!(read("apt/var/lib/dpkg/status").matches("Version: 1.0\n").count(), 2);

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use control::fleet::tested::tested_versions;
 use control::model::account::Role;
 use control::model::patch::{Choice, Like};
-use control::model::update::State;
 use gossip_node::http::Problem;
 
 use super::App;
@@ -37,7 +36,7 @@ impl App {
                     .await
                     .map_err(invalid)?;
                 let saved = self.update_view(id).await?.saved;
-                if saved.update.state != State::Successful {
+                if !saved.update.state.is_applied() {
                     let state = saved.update.state.name();
                     return Err(conflict(format!(
                         "patch {id} is {state}, so it has tested nothing: name another"

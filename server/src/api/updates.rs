@@ -238,7 +238,7 @@ impl App {
         }
 
         // With `inherit`, the systemd units, health check and container options come from the previous release.
-        let inherited = if update.release.inherit {
+        let inherited = if update.release.inherits() {
             Some(self.inherited_settings(&account, &update).await?)
         } else {
             None

@@ -40,11 +40,11 @@ pub(crate) struct UpdateFilter {
 ///
 /// The column `rollout_host.content` is the JSON of one host's part in an update. Its state is `skipped` if the host
 /// was not connected, and it is `unchanged` if the host already had the release.
-const IS_STANDING: &str = "(state = 'SUCCESSFUL' AND EXISTS (
+const IS_STANDING: &str = "(state IN ('SUCCESSFUL', 'INCOMPLETE') AND EXISTS (
     SELECT 1 FROM rollout_host AS own JOIN component ON component.host = own.host AND component.name = rollout.name
     WHERE own.rollout_id = rollout.id AND NOT EXISTS (
       SELECT 1 FROM rollout AS later JOIN rollout_host AS theirs ON theirs.rollout_id = later.id
-      WHERE later.name = rollout.name AND later.id > rollout.id AND later.state = 'SUCCESSFUL'
+      WHERE later.name = rollout.name AND later.id > rollout.id AND later.state IN ('SUCCESSFUL', 'INCOMPLETE')
         AND theirs.host = own.host
         AND theirs.content NOT LIKE '%\"state\":\"skipped\"%'
         AND (theirs.content NOT LIKE '%\"unchanged\":true%' OR own.content LIKE '%\"unchanged\":true%'))))";
@@ -96,7 +96,8 @@ pub(super) fn delete_expired(database: &Database, cutoff: Time) -> Result<()> {
     let sql = format!(
         "DELETE FROM rollout WHERE ended_at < ?1 AND NOT {IS_STANDING} AND id NOT IN (
            SELECT undone.id FROM rollout AS undone
-           WHERE undone.state = 'ROLLED_BACK' AND undone.content NOT LIKE '%\"succeeded_at\":null%' AND EXISTS (
+           WHERE undone.state IN ('ROLLED_BACK', 'ROLLBACK_INCOMPLETE')
+           AND undone.content NOT LIKE '%\"succeeded_at\":null%' AND EXISTS (
              SELECT 1 FROM rollout
              WHERE undone.name IN (rollout.name, ?2) AND rollout.ended_at <= undone.ended_at AND {IS_STANDING}))"
     );
@@ -161,11 +162,11 @@ impl Store {
 
         let standing_sql = format!("SELECT id FROM rollout WHERE id = ?1 AND {IS_STANDING}");
         let is_successful_patch =
-            |later: &SavedUpdate| later.update.release.is_patch() && later.update.state == State::Successful;
+            |later: &SavedUpdate| later.update.release.is_patch() && later.update.state.is_applied();
         Ok(match update.state {
             // The update has left the version of some hosts uncertain.
             State::Inconsistent => self.components()?.iter().any(|row| row.update == Some(update.id)),
-            State::Successful if update.release.is_patch() => {
+            State::Successful | State::Incomplete if update.release.is_patch() => {
                 !self.later_updates(update)?.iter().any(is_successful_patch)
             }
             _ => self
@@ -220,7 +221,8 @@ impl Store {
     /// than the oldest of them. Only updates of which the account sees all hosts are included.
     pub(crate) fn rollback_history(&self, name: &str, account: &str) -> Result<Vec<SavedUpdate>> {
         let related = format!("name IN (?1, '{}')", patch::NAME);
-        let undone = format!("{related} AND state IN ('ROLLING_BACK', 'ROLLED_BACK', 'INCONSISTENT')");
+        let undone =
+            format!("{related} AND state IN ('ROLLING_BACK', 'ROLLED_BACK', 'ROLLBACK_INCOMPLETE', 'INCONSISTENT')");
         let mut history = self.visible_updates(&undone, name, account)?;
 
         let has_package =
@@ -228,7 +230,7 @@ impl Store {
         history.retain(|saved| is_withdrawn(saved) && (!saved.update.release.is_patch() || has_package(saved)));
 
         if let Some(oldest) = history.last().map(|saved| saved.update.id) {
-            let successful_since = format!("{related} AND state = 'SUCCESSFUL' AND id > {oldest}");
+            let successful_since = format!("{related} AND state IN ('SUCCESSFUL', 'INCOMPLETE') AND id > {oldest}");
             history.extend(self.visible_updates(&successful_since, name, account)?);
         }
         Ok(history)
@@ -236,7 +238,11 @@ impl Store {
 
     /// Returns the successful patches that have changed a package, and of which an account sees all hosts.
     pub(crate) fn successful_patches(&self, account: &str) -> Result<Vec<SavedUpdate>> {
-        let mut patches = self.visible_updates("name = ?1 AND state = 'SUCCESSFUL'", patch::NAME, account)?;
+        let mut patches = self.visible_updates(
+            "name = ?1 AND state IN ('SUCCESSFUL', 'INCOMPLETE')",
+            patch::NAME,
+            account,
+        )?;
         patches.retain(|saved| !saved.update.unchanged);
         Ok(patches)
     }

@@ -12,6 +12,9 @@ pub(crate) enum WebhookEventKind {
     BatchFailed,
     #[serde(rename = "update.rollback")]
     Rollback,
+    /// A patch or a rollback has ended without a part of its work.
+    #[serde(rename = "update.incomplete")]
+    Incomplete,
     #[serde(rename = "component.unhealthy")]
     Unhealthy,
     #[serde(rename = "host.lost")]
@@ -35,10 +38,11 @@ pub(crate) enum WebhookEventKind {
 
 impl WebhookEventKind {
     /// The kinds that a webhook gets if it names none. Receivers treat them as alerts, so good news is not among them.
-    pub(super) const DEFAULTS: [Self; 6] = [
+    pub(super) const DEFAULTS: [Self; 7] = [
         Self::JobFailed,
         Self::BatchFailed,
         Self::Rollback,
+        Self::Incomplete,
         Self::Unhealthy,
         Self::HostLost,
         Self::Skipped,
@@ -49,6 +53,7 @@ impl WebhookEventKind {
             Self::JobFailed => "job.failed",
             Self::BatchFailed => "batch.failed",
             Self::Rollback => "update.rollback",
+            Self::Incomplete => "update.incomplete",
             Self::Unhealthy => "component.unhealthy",
             Self::HostLost => "host.lost",
             Self::Skipped => "schedule.skipped",
@@ -64,7 +69,12 @@ impl WebhookEventKind {
     pub(crate) fn can_have_schedule(self) -> bool {
         matches!(
             self,
-            Self::JobFailed | Self::JobSucceeded | Self::Rollback | Self::UpdateSucceeded | Self::Skipped
+            Self::JobFailed
+                | Self::JobSucceeded
+                | Self::Rollback
+                | Self::Incomplete
+                | Self::UpdateSucceeded
+                | Self::Skipped
         )
     }
 }

@@ -1,14 +1,17 @@
-//! Finds out whether a host has come back whole from the reboot that a patch has asked for.
+//! Finds out whether a host has come back whole from a reboot.
 //!
-//! Before the reboot, it saves which daemons run. Afterwards, each of them that systemd starts at boot must run again.
+//! Before a patch's reboot, it saves which daemons run. Afterwards, each of them that systemd starts at boot must run
+//! again. The reboot of an ordinary job only waits for the members of services.
+//!
 //! A patch's *neighbours* are the units that its packages affect, and a `Record` is its saved state on this host. The
 //! module `reserved` keeps JSON files that can be replaced even on a full disk.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use control::installer::Record;
+use control::installer::{self, Failure, Record};
 use control::model::patch::RebootRule;
 use control::model::release::Release;
+use control::model::step::MemberWait;
 
 use super::health::CHECK_TIMEOUT;
 use super::kind::StepContext;
@@ -16,8 +19,32 @@ use super::neighbours::Neighbours;
 use super::packages::uses_dpkg_root;
 use super::services::{self, Unit};
 use super::shell::is_on_path;
+use super::site::ComponentSite;
 use super::stale::StaleProcesses;
-use super::{cannot, own, reserved, restarts};
+use super::{cannot, own, reserved, restarts, run_to_completion};
+
+/// The file in the folder of an order to reboot that lists the members which must be healthy afterwards.
+pub(crate) const MEMBERS_FILE: &str = "members";
+
+/// Waits before a job's reboot until the services can spare this host, and saves which members must return.
+pub(super) fn await_sparing(data: &Path, order: &Path, wait: &MemberWait) -> Result<(), Failure> {
+    let mut site = ComponentSite::for_reboot(data, order)?.with_member_rules(wait.members.clone());
+    let members = run_to_completion(installer::await_sparing(&mut site, wait.limit))?;
+
+    let path = order.join(MEMBERS_FILE);
+    Ok(reserved::write(&path, &members).map_err(cannot("write", &path))?)
+}
+
+/// Waits after a job's reboot until those members are healthy.
+pub(super) fn await_members(data: &Path, order: &Path, wait: &MemberWait) -> Result<(), Failure> {
+    let path = order.join(MEMBERS_FILE);
+    let members = reserved::read(&path)
+        .map_err(cannot("read", &path))?
+        .unwrap_or_default();
+
+    let mut site = ComponentSite::for_reboot(data, order)?.with_member_rules(wait.members.clone());
+    run_to_completion(installer::await_members(&mut site, wait.limit, members))
+}
 
 /// Fails if a release asks for a reboot from which this host could not return.
 pub(super) fn ensure_possible(context: &mut StepContext, release: &Release) -> Result<(), String> {

@@ -10,11 +10,13 @@
 //!   .recovery          held as well if the agent began that step by itself
 //!   .report            what the last step has to tell the author of its update
 //!   .pending           the result of the last search for patches
+//!   .transaction       says whether jobs have to wait for a package transaction
 //!   .packages/         the files of the installed packages that updates have brought
 //!   _patches/          the patches, like a component
 //!   web/
 //!     root/            HEARSAY_ROOT, which belongs to the hooks
 //!     releases/        the stored versions
+//!     left/            the files that hooks have written into deleted releases
 //!     state/           only the agent's user may enter
 //!       TICKET.json    a record
 //!       TICKET.units   the neighbours before that update

@@ -6,7 +6,7 @@
 //! helpers that all kinds share.
 
 use std::collections::BTreeSet;
-use std::fs::File;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use control::installer::{Findings, Record, Side};
@@ -21,8 +21,9 @@ use super::component::{ComponentFolder, create_folder, delete};
 use super::notes::ReportWriter;
 use super::output::StepOutput;
 use super::shell::{Shell, is_on_path};
+use super::transaction::TransactionGuard;
 use super::usage::without_usr_prefix;
-use super::{archive, container, driver, packages};
+use super::{archive, cannot, container, driver, packages};
 use crate::transfer;
 
 /// A way to install a component. The caller stops and starts the services, runs the release's `check` command
@@ -99,6 +100,14 @@ pub(super) trait UpdateKind {
     /// Checks the health of the old or the new version, as `side` says, once.
     fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<(), String>;
 
+    /// Deletes an entry of the folder `releases`.
+    fn delete_stored(&self, _context: &mut StepContext, path: &Path) -> Result<(), String> {
+        // Rename first, so that an interrupted deletion leaves no incomplete release under a valid name.
+        let trash = path.with_file_name(".deleting");
+        fs::rename(path, &trash).map_err(cannot("delete", path))?;
+        delete(&trash)
+    }
+
     /// Deletes what this kind stores outside the folder `releases`, unless one of the kept records needs it.
     fn prune(&self, _context: &mut StepContext, _kept: &[&Record]) -> Result<(), String> {
         Ok(())
@@ -144,6 +153,8 @@ pub(super) struct StepContext {
     pub(super) shell: Shell,
     /// The package manager's lock, which is held while packages change.
     pub(super) package_lock: Option<File>,
+    /// Keeps jobs waiting, from before a package transaction until its changes to `/etc` are known.
+    pub(super) transaction: Option<TransactionGuard>,
     pub(super) notes: ReportWriter,
 }
 
@@ -160,6 +171,7 @@ impl StepContext {
             component,
             shell,
             package_lock: None,
+            transaction: None,
         })
     }
 
@@ -173,6 +185,15 @@ impl StepContext {
                 report.notes.warnings.push(warning.to_owned());
             }
         });
+    }
+
+    /// Reports something that a restore has failed to undo, which makes the rollback incomplete.
+    pub(super) fn report_unrestored(&mut self, what: &str) {
+        self.shell.log(&format!("not restored: {what}"));
+        // This is in the log too, so a full disk must not fail the restore.
+        let _ = self
+            .notes
+            .update(|report| report.notes.unrestored.push(what.to_owned()));
     }
 
     /// Downloads and verifies an artifact, and returns the path of its file. Unless the caller moves the file away, the

@@ -8,6 +8,7 @@
 //! - `services` controls systemd units. `neighbours` keeps the units running that depend on a component, and `restarts`
 //!   restarts those that still use replaced files, which `stale` finds. `usage` reads which files processes use.
 //! - `boot` finds out whether the daemons have returned from the reboot that a patch has asked for.
+//! - `transaction` keeps jobs apart from the transactions of package managers.
 //! - `notes` saves warnings and results for the user.
 //! - `component` is a component's folder. It has the records of its updates, as `reserved` files that can be rewritten
 //!   on a full disk, and its `lock` files.
@@ -18,7 +19,7 @@
 //!   health checks and recoveries.
 
 mod archive;
-mod boot;
+pub(super) mod boot;
 mod component;
 mod container;
 mod driver;
@@ -40,6 +41,7 @@ mod shell;
 mod site;
 mod stale;
 pub(super) mod tracker;
+pub(super) mod transaction;
 mod usage;
 
 use std::ffi::OsString;
@@ -151,6 +153,8 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
         // The runner, the parent of this process, reboots once this step has succeeded.
         Step::Reboot(target) => run_to_completion(installer::prepare_reboot(&mut site_for(target)?, &target.ticket)),
         Step::Resume(target) => run_to_completion(installer::resume(&mut site_for(target)?, &target.ticket)),
+        Step::BeforeReboot(wait) => boot::await_sparing(data, order, wait),
+        Step::AfterReboot(wait) => boot::await_members(data, order, wait),
         // A scan searches for upgrades of packages, and saves the result.
         Step::Scan(scan) => Ok(packages::scan(data, scan)?),
         Step::Service(step) => members::run(step, data, order),

@@ -114,6 +114,11 @@ impl Shell {
         self.input = Some(input);
     }
 
+    /// Returns what remains of the time limit.
+    pub(super) fn time_left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+
     /// Calls `try_lock` until it gets the lock of another program, for at most half of the remaining time. `try_lock`
     /// returns `None` while the lock is held.
     pub(super) fn await_lock<T>(
@@ -121,7 +126,7 @@ impl Shell {
         program: &str,
         try_lock: impl Fn() -> Result<Option<T>, String>,
     ) -> Result<T, String> {
-        let give_up_at = Instant::now() + self.deadline.saturating_duration_since(Instant::now()) / 2;
+        let give_up_at = Instant::now() + self.time_left() / 2;
         let mut has_logged = false;
 
         loop {

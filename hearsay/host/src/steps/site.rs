@@ -10,13 +10,14 @@
 //! server has sent.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use control::installer::{Findings, HostMember, MemberCheck, Record, Side, Sparing, Surroundings, unfinished};
 use control::model::component::COMPONENTS_MAX;
+use control::model::patch;
 use control::model::release::Release;
 use control::model::report::Notes;
 use control::model::step::{MemberRules, Ticket};
@@ -62,14 +63,25 @@ impl ComponentSite {
     /// update, unless the agent started the step by itself.
     pub(super) fn new(component: ComponentFolder, order: Option<(&Path, &Ticket)>) -> Result<Self, String> {
         let context = StepContext::new(component, order.is_some(), order.map(|(_, ticket)| ticket))?;
-        Ok(Self {
+        Ok(Self::from_context(context, order.map(|(folder, _)| folder)))
+    }
+
+    /// Creates the site for a step around a job's reboot. It concerns no component, and leaves no report.
+    pub(super) fn for_reboot(data: &Path, order: &Path) -> Result<Self, String> {
+        let has_task = true;
+        let context = StepContext::new(ComponentFolder::new(data, patch::NAME), has_task, None)?;
+        Ok(Self::from_context(context, Some(order)))
+    }
+
+    fn from_context(context: StepContext, order: Option<&Path>) -> Self {
+        Self {
             context,
-            order_folder: order.map(|(folder, _)| folder.to_owned()),
+            order_folder: order.map(Path::to_owned),
             started_at: Instant::now(),
             locks: Vec::new(),
             member_rules: MemberRules::default(),
             stale_members: Vec::new(),
-        })
+        }
     }
 
     pub(super) fn with_member_rules(self, member_rules: MemberRules) -> Self {
@@ -349,20 +361,17 @@ impl Surroundings for ComponentSite {
             .chain(artifacts)
             .collect();
 
+        let Some(newest) = kept.first() else { return Ok(()) };
+        let kind = kind::for_release(&newest.release)?;
+        self.context.shell.set_time_limit(newest.release.timeout);
+
         let releases = self.context.component.releases();
         for name in list_names(&releases).map_err(cannot("read", &releases))? {
             if !needed.contains(&*name) {
-                // Rename first, so that an interrupted deletion leaves no incomplete release under a valid name.
-                let path = releases.join(name);
-                let trash = releases.join(".deleting");
-                fs::rename(&path, &trash).map_err(cannot("delete", &path))?;
-                delete(&trash)?;
+                kind.delete_stored(&mut self.context, &releases.join(name))?;
             }
         }
-
-        kept.first().map_or(Ok(()), |record| {
-            kind::for_release(&record.release)?.prune(&mut self.context, kept)
-        })
+        kind.prune(&mut self.context, kept)
     }
 
     /// Checks that the host has not changed since the prepare step, and saves the neighbours that run now.
@@ -437,6 +446,7 @@ impl Surroundings for ComponentSite {
 
     async fn restore(&mut self, record: &Record) -> Result<(), String> {
         self.context.shell.output.log_daemon_tail();
+        self.note(|notes| notes.unrestored.clear());
         self.context.shell.set_time_limit(record.release.timeout);
 
         let kind = kind::for_release(&record.release)?;

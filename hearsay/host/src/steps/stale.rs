@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use control::model::report::Staleness;
 use control::model::select::fits;
@@ -13,29 +13,27 @@ use rustix::system::uname;
 use super::component::list_names;
 use super::usage::{self, ProcessUsage};
 
-/// Patterns of the systemd units that are never restarted unless a patch names them. Their restart would end sessions
-/// or containers, cut off the network, or repeat work of the boot. `fits` matches them, with `*` for any characters.
-const CRITICAL_UNITS: [&str; 19] = [
-    "dbus.service",
-    "dbus-broker.service",
-    "systemd-logind.service",
-    "*getty*.service",
-    "gdm*.service",
-    "lightdm.service",
-    "sddm.service",
-    "docker.service",
-    "containerd.service",
-    "libvirtd.service",
-    "NetworkManager.service",
-    "networking.service",
-    "network.service",
-    "ifup@*",
-    "auditd.service",
-    "cloud-*",
-    "rc-local.service",
-    "apt-daily*",
-    "unattended-upgrades.service",
+/// Patterns of the systemd services that are never restarted unless a patch names them, separated by spaces, in groups
+/// by the harm of a restart. `fits` matches them, with `*` for any characters.
+const CRITICAL_SERVICES: [&str; 6] = [
+    // It would end sessions.
+    "dbus dbus-broker systemd-logind user@* *getty* gdm* lightdm sddm xdm lxdm kdm wdm nodm slim greetd xrdp* usbguard",
+    // It would disturb containers or guests.
+    "docker containerd crio podman* lxc* lxd* incus* snap.lxd.* snap.docker.* systemd-nspawn@* libvirt* virt*d \
+     xendomains xenstored xenconsoled",
+    // It would take down the host's links, addresses or routes.
+    "NetworkManager* networking network ifup@* systemd-networkd wicked* connman dhcpcd* dhclient* wpa_supplicant* iwd \
+     hostapd* ModemManager ppp* openvswitch* ovs* frr* quagga zebra bird* keepalived",
+    // It would drop tunnels, over which the agent itself may be connected.
+    "openvpn* strongswan* ipsec tinc* wg-quick@* tailscaled zerotier-one",
+    // It would interrupt disks, backups or the audit log.
+    "iscsid open-iscsi multipathd bacula-* auditd",
+    // It would repeat work of the boot, or interrupt another upgrade.
+    "cloud-* rc-local emergency rescue apt-daily* unattended-upgrades",
 ];
+
+/// The folders into which packages install firmware and microcode, which the kernel loads at its start.
+const FIRMWARE_FOLDERS: [&str; 2] = ["/lib/firmware", "/usr/share/microcode_ctl"];
 
 /// The stale processes at one moment.
 pub(super) struct StaleProcesses {
@@ -91,15 +89,20 @@ impl StaleProcesses {
             .collect::<BTreeSet<_>>()
             .into_iter()
             .collect();
-        let reboot = new_kernel_reason().or_else(requested_reboot_reason).or_else(|| {
-            (!critical.is_empty()).then(|| format!("replaced files are in use by {}", critical.join(", ")))
-        });
+        let reboot = boot_time()
+            .and_then(|time| new_kernel_reason(time).or_else(|| new_firmware_reason(&FIRMWARE_FOLDERS, time)))
+            .or_else(requested_reboot_reason)
+            .or_else(|| {
+                (!critical.is_empty()).then(|| format!("replaced files are in use by {}", critical.join(", ")))
+            });
         Staleness { stale, reboot }
     }
 }
 
 fn is_critical(unit: &str) -> bool {
-    CRITICAL_UNITS.iter().any(|pattern| fits(pattern, unit))
+    let name = unit.trim_end_matches(".service");
+    let mut patterns = CRITICAL_SERVICES.iter().flat_map(|group| group.split(' '));
+    patterns.any(|pattern| fits(pattern, name))
 }
 
 /// Returns the release of the running kernel.
@@ -107,15 +110,38 @@ pub(super) fn running_kernel() -> String {
     uname().release().to_string_lossy().into_owned()
 }
 
-/// Returns a reason for a reboot if a kernel was installed since the boot.
-fn new_kernel_reason() -> Option<String> {
+/// Returns the time of the boot, in seconds since 1970.
+fn boot_time() -> Option<i64> {
     let statistics = fs::read_to_string("/proc/stat").ok()?;
-    let boot_time: i64 = statistics
+    statistics
         .lines()
         .find_map(|line| line.strip_prefix("btime "))?
         .parse()
-        .ok()?;
+        .ok()
+}
 
+/// Returns a reason for a reboot if firmware or microcode was installed below these folders since the boot.
+///
+/// A package manager renames each new file into place, which changes its folder. So the files need not be examined.
+fn new_firmware_reason(tops: &[&str], boot_time: i64) -> Option<String> {
+    let mut unvisited = Vec::from_iter(tops.iter().map(PathBuf::from));
+    while let Some(folder) = unvisited.pop() {
+        if fs::metadata(&folder).is_ok_and(|found| found.ctime() > boot_time) {
+            return Some(format!(
+                "firmware or microcode was installed in {} after the boot",
+                folder.display()
+            ));
+        }
+
+        let entries = fs::read_dir(&folder).into_iter().flatten().flatten();
+        let subfolders = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+        unvisited.extend(subfolders.map(|entry| entry.path()));
+    }
+    None
+}
+
+/// Returns a reason for a reboot if a kernel was installed since the boot.
+fn new_kernel_reason(boot_time: i64) -> Option<String> {
     let is_new =
         |name: &String| fs::symlink_metadata(Path::new("/boot").join(name)).is_ok_and(|file| file.ctime() > boot_time);
     let name = list_names(Path::new("/boot"))
@@ -137,4 +163,48 @@ fn requested_reboot_reason() -> Option<String> {
     Path::new("/run/reboot-required")
         .exists()
         .then(|| format!("requested by {by}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn what_carries_the_network_or_guests_is_never_restarted_unasked() {
+        let spared = "openvpn@office openvpn-server@a strongswan-starter tinc@net frr bird6 wpa_supplicant \
+            ModemManager lxc-monitord lxcfs virtlogd virtlockd xendomains usbguard bacula-fd xrdp xdm lxdm greetd \
+            dbus serial-getty@ttyS0 libvirtd ifup@eth0 cloud-final";
+        for name in spared.split(' ') {
+            assert!(is_critical(&format!("{name}.service")), "{name}");
+        }
+        for name in [
+            "nginx",
+            "ssh",
+            "postgresql@15-main",
+            "docker-registry",
+            "hearsay-host",
+            "cron",
+        ] {
+            assert!(!is_critical(&format!("{name}.service")), "{name}");
+        }
+    }
+
+    #[test]
+    fn microcode_that_is_newer_than_the_boot_needs_a_reboot() {
+        let top = tempfile::tempdir().unwrap();
+        let folder = top.path().join("intel-ucode");
+        fs::create_dir(&folder).unwrap();
+        let boot_time = fs::metadata(top.path())
+            .unwrap()
+            .ctime()
+            .max(fs::metadata(&folder).unwrap().ctime());
+        let reason = || new_firmware_reason(&["/nonexistent", top.path().to_str().unwrap()], boot_time);
+        assert_eq!(reason(), None);
+
+        std::thread::sleep(Duration::from_millis(1100));
+        fs::write(folder.join("06-55-04"), "new").unwrap();
+        assert!(reason().unwrap().ends_with("intel-ucode after the boot"));
+    }
 }

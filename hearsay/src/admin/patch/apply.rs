@@ -18,7 +18,7 @@ use super::Sources;
 use crate::admin::artifact;
 use crate::admin::target::expand_host_files;
 use crate::admin::update::UpdateFamily;
-use crate::admin::update::rollout::{RolloutFlags, RolloutLimits};
+use crate::admin::update::rollout::{RolloutFlags, RolloutLimits, chosen_of_pair};
 use crate::client::Client;
 use crate::error::Error;
 
@@ -54,13 +54,18 @@ pub(crate) struct PatchApplyArguments {
     #[arg(long, value_name = "WHEN", help_heading = "Health", value_parser = REBOOT_RULES)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "needed")]
     reboot: Option<String>,
-    /// Restart the units that use replaced libraries, except those that would end sessions or containers.
-    #[arg(long, help_heading = "Health")]
+    /// Restart the units that use replaced files, except those that carry sessions, the network or guests. This is the
+    /// default.
+    #[arg(long, help_heading = "Health", overrides_with = "no_restart_stale")]
     restart_stale: bool,
+    /// Leave those units running. They keep the old libraries until somebody restarts them.
+    #[arg(long, help_heading = "Health")]
+    no_restart_stale: bool,
     /// Restart this unit where it runs. May be repeated.
     #[arg(long, value_name = "UNIT", value_delimiter = ',', help_heading = "Health")]
     restart: Vec<String>,
-    /// Keep needrestart, which apt may run, from restarting daemons.
+    /// Keep needrestart, which apt may run, from restarting daemons. Implies --no-restart-stale, unless --restart-stale
+    /// is given.
     #[arg(long, help_heading = "Health")]
     no_needrestart: bool,
     /// A shell command that succeeds on a healthy host.
@@ -100,7 +105,7 @@ impl PatchApplyArguments {
             "packages": self.packages,
             "security": self.security,
             "exclude": self.exclude,
-            "restart_stale": self.restart_stale,
+            "restart_stale": chosen_of_pair(self.restart_stale, self.no_restart_stale),
             "restart": self.restart,
             "check": self.check,
             "no_rollback": limits.no_rollback,

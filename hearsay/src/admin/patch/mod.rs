@@ -20,8 +20,8 @@ use crate::output::escape;
 pub(super) const EXAMPLES: &str = "\
 Examples:
   hearsay patch ls --on all
-  hearsay patch apply --security --on all --restart-stale
-  hearsay patch apply --like-hosts env=test --on env=prod --restart-stale --reboot
+  hearsay patch apply --security --on all
+  hearsay patch apply --like-hosts env=test --on env=prod --reboot
   hearsay patch apply openssl 'libssl*' --on role=front --check 'curl -f localhost'";
 
 #[derive(Debug, clap::Subcommand)]
@@ -40,7 +40,7 @@ pub(crate) enum PatchCommand {
     Show {
         /// Number of the patch.
         id: JobId,
-        /// Wait for its end, and exit with 1 unless it succeeds.
+        /// Wait for its end, and exit with 1 unless it succeeds, or with 4 if it is incomplete.
         #[arg(long)]
         follow: bool,
     },

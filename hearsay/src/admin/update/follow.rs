@@ -239,7 +239,7 @@ fn describe_host(row: &UpdateHost, release: &Release) -> Option<String> {
     let version = if is_patch { "packages" } else { &release.version };
 
     // A host is `Touched` once its installation has begun, and `Owed` while it still needs a restore. `deferred` means
-    // that this restore cannot run now, and `kept` lists the packages that a restore did not bring back.
+    // that this restore cannot run now.
     // An `Inconsistent` host has an uncertain version, and a `Removed` one was removed before the update ended.
     Some(match (row.state, &row.previous, &row.reason) {
         (HostState::Owed, _, Some(reason)) if row.deferred => format!("owes a restore: {reason}"),
@@ -263,7 +263,7 @@ fn describe_host(row: &UpdateHost, release: &Release) -> Option<String> {
         (HostState::Updated | HostState::Restored, ..) if row.unchanged && !is_patch => {
             format!("unchanged: had {version} already")
         }
-        (HostState::Restored, ..) if !row.notes.kept.is_empty() => "not fully restored".to_owned(),
+        (HostState::Restored, ..) if row.has_leftovers() => "not fully restored".to_owned(),
         (HostState::Restored, Some(previous), _) => format!("restored {previous}"),
         (HostState::Restored, None, _) => "restored: not installed".to_owned(),
         (HostState::Removed, ..) => "removed".to_owned(),
@@ -293,8 +293,8 @@ async fn print_outcome(
         .iter()
         .all(|row| matches!(row.state, HostState::Untouched | HostState::Skipped));
     let is_reached = match goal {
-        UpdateGoal::NewVersion => state == State::Successful,
-        UpdateGoal::RolledBack => state == State::RolledBack || (state == State::Failed && is_unchanged),
+        UpdateGoal::NewVersion => state.is_applied(),
+        UpdateGoal::RolledBack => state.is_rolled_back() || (state == State::Failed && is_unchanged),
     };
 
     if let Some(reason) = saved.update.rollback_refusal.as_ref().filter(|_| !is_reached) {
@@ -310,10 +310,11 @@ async fn print_outcome(
             print_logs(client, saved).await;
         }
         // These lines name packages that were not restored, restarted units, and restarts that are still needed.
-        let lines = saved
-            .hosts
-            .iter()
-            .flat_map(|row| notes::condition_lines(row).into_iter().map(|line| (&*row.host, line)));
+        let lines = saved.hosts.iter().flat_map(|row| {
+            notes::condition_lines(row, &saved.update.release)
+                .into_iter()
+                .map(|line| (&*row.host, line))
+        });
         notes::group_by_line(lines).into_iter().for_each(print_line);
     }
 
@@ -328,7 +329,13 @@ async fn print_outcome(
     }
 
     let printed = output::print(json.unwrap_or_else(|| summary(saved)));
-    if is_reached { printed } else { Err(Error::Reported) }
+    match state {
+        _ if !is_reached => Err(Error::Reported),
+        State::Incomplete | State::RollbackIncomplete => Err(Error::Incomplete(format!(
+            "a part of the work is left undone: `hearsay {noun} show {id}` names it"
+        ))),
+        _ => printed,
+    }
 }
 
 /// Prints the end of the logs that explain a failure: those of the update's own job, of a failed reboot, and of the

@@ -27,7 +27,7 @@ Examples:
   hearsay update web=2.0 --archive web.tar.gz --on all --canary 1 --parallel 2
   hearsay update nginx=1.24.0-2 --apt --service nginx --check 'curl -f localhost' --on role=front
   hearsay update app=1.4 --archive app-1.4.zip --into /opt/app --service app --on all
-  hearsay update api=3 --container --image api:3 --inherit --on all
+  hearsay update api=3 --container --image api:3 --on all
   hearsay update e1000e=3.8 --driver e1000e.ko --on all
   hearsay update sync web --on all";
 

@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 
 use control::model::job::JobId;
-use control::model::report::{DifferentFile, Notes, Staleness};
+use control::model::release::Release;
+use control::model::report::{DifferentFile, LeftOut, Notes, Omission, Staleness};
 use control::model::update::{HostState, UpdateHost};
 use serde::Deserialize;
 
@@ -23,9 +24,9 @@ pub(super) fn warning_lines(notes: &Notes) -> Vec<String> {
         .collect()
 }
 
-/// Returns the lines about a host's condition after an update: the packages and files that a restore did not bring
-/// back, the units that were restarted, and any restart or reboot that is still needed.
-pub(super) fn condition_lines(row: &UpdateHost) -> Vec<String> {
+/// Returns the lines about a host's condition after an update: the upgrades that a patch has left out, what a restore
+/// has and has not brought back, the units that were restarted, and any restart or reboot that is still needed.
+pub(super) fn condition_lines(row: &UpdateHost, release: &Release) -> Vec<String> {
     if row.state == HostState::Removed {
         return vec![
             "warning: the host was removed, so no rollback reaches it. It keeps what was installed".to_owned(),
@@ -40,10 +41,57 @@ pub(super) fn condition_lines(row: &UpdateHost) -> Vec<String> {
             notes.kept.join(", ")
         )
     });
-    kept.into_iter()
+    // The files among these get a line with their reason anyway.
+    let is_named = |what: &&String| notes.different_files.iter().any(|file| file.path == **what);
+    let unrestored = notes.unrestored.iter().filter(|what| !is_named(what));
+    let brought_back = (!notes.brought_back.is_empty()).then(|| {
+        format!(
+            "warning: the rollback has brought back {}",
+            notes.brought_back.join(", ")
+        )
+    });
+
+    let left_out = if row.has_left_work(release) {
+        left_out_lines(row)
+    } else {
+        Vec::new()
+    };
+    left_out
+        .into_iter()
+        .chain(kept)
+        .chain(unrestored.map(|what| format!("not restored: {what}")))
+        .chain(brought_back)
         .chain(different_file_lines(&notes.different_files))
         .chain(restarted)
         .chain(staleness_lines(&notes.staleness))
+        .collect()
+}
+
+/// Returns one line for each reason why a patch has left upgrades out, with all those upgrades.
+fn left_out_lines(row: &UpdateHost) -> Vec<String> {
+    let mut by_reason = BTreeMap::<Omission, Vec<String>>::new();
+    for LeftOut { name, version, security, reason } in &row.notes.left_out {
+        let mark = if *security { " (security)" } else { "" };
+        by_reason
+            .entry(*reason)
+            .or_default()
+            .push(format!("{name} {version}{mark}").trim_end().to_owned());
+    }
+
+    let line = |(reason, upgrades): (Omission, Vec<String>)| {
+        let cause = match reason {
+            Omission::KeptBack => "they are held, need a held package or remove another",
+            Omission::Untested => "no host has tested them",
+            Omission::NewerInstalled => "a patch never downgrades, as `hearsay update` does",
+            Omission::NotInstalled => "no host has such a package",
+        };
+        format!("left out, since {cause}: {}", upgrades.join(", "))
+    };
+    let doubt = "its agent is too old to restart stale units, or to name what it has left out: update Hearsay there";
+    by_reason
+        .into_iter()
+        .map(line)
+        .chain(row.old_agent.then(|| doubt.to_owned()))
         .collect()
 }
 

@@ -70,6 +70,11 @@ pub(crate) struct ServicesFlag {
     pub(in crate::admin) ignore_services: bool,
 }
 
+/// Returns which of a pair of flags such as `--inherit` and `--no-inherit` was given, or `None` for neither.
+pub(in crate::admin) fn chosen_of_pair(yes: bool, no: bool) -> Option<bool> {
+    (yes || no).then_some(yes)
+}
+
 impl RolloutFlags {
     /// Returns the flags for a command that chooses its hosts with flags of its own.
     pub(in crate::admin) fn without_hosts(key: Option<String>, dry_run: bool, detach: bool) -> Self {

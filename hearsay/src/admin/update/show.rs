@@ -171,7 +171,7 @@ pub(super) fn print_details(text: &str, json: bool) -> Result<(), Error> {
     let lines = saved.hosts.iter().flat_map(|row| {
         notes::warning_lines(&row.notes)
             .into_iter()
-            .chain(notes::condition_lines(row))
+            .chain(notes::condition_lines(row, release))
             .map(|line| (&*row.host, line))
     });
     // A synced copy is a release that a host got from `hearsay update sync`, and keeps despite the update's rollback.
@@ -187,7 +187,7 @@ const NOT_FULLY_RESTORED: &str = "not fully restored";
 /// Returns the word for a host's state.
 ///
 /// Some cases get words of their own, because the API has no state for them: a host that declined to install, one that
-/// has rebooted, one that already had the release, and one whose restore did not bring back all of its old packages.
+/// has rebooted, one that already had the release, and one whose restore did not bring everything back.
 fn state_label(row: &UpdateHost) -> &'static str {
     if row.state == HostState::Restored && row.notes.declined {
         "untouched"
@@ -199,7 +199,7 @@ fn state_label(row: &UpdateHost) -> &'static str {
         }
     } else if row.unchanged && matches!(row.state, HostState::Updated | HostState::Restored) {
         "unchanged"
-    } else if row.state == HostState::Restored && !row.notes.kept.is_empty() {
+    } else if row.has_leftovers() {
         NOT_FULLY_RESTORED
     } else {
         row.state.name()
@@ -327,9 +327,47 @@ pub(super) fn summary(saved: &SavedUpdate) -> String {
         ""
     };
     format!(
-        "{} {} {}: {parts}{note}{reason}",
+        "{} {} {}: {parts}{note}{}{reason}",
         update.release.noun(),
         update.id,
-        update.state.name()
+        update.state.name(),
+        remaining_work(saved)
     )
+}
+
+/// Returns the end of the summary of an applied update: what was left out, and how many hosts still need a reboot.
+fn remaining_work(SavedUpdate { update, hosts }: &SavedUpdate) -> String {
+    let mut parts = Vec::new();
+
+    let incomplete = Vec::from_iter(hosts.iter().filter(|row| row.has_left_work(&update.release)));
+    let count_left_out = |only_security: bool| {
+        let upgrades = incomplete.iter().flat_map(|row| &row.notes.left_out);
+        let counted = upgrades.filter(|upgrade| upgrade.security || !only_security);
+        BTreeSet::from_iter(counted.map(|upgrade| &upgrade.name)).len()
+    };
+    if !incomplete.is_empty() {
+        let names = abbreviate_hosts(&Vec::from_iter(incomplete.iter().map(|row| &row.host)));
+        parts.push(match count_left_out(false) {
+            0 => format!("; old agents on {names}"),
+            count => format!(
+                "; packages left out: {count}, for security: {}, on {names}",
+                count_left_out(true)
+            ),
+        });
+    }
+
+    let waiting = Vec::from_iter(
+        hosts
+            .iter()
+            .filter(|row| row.notes.staleness.reboot.is_some())
+            .map(|row| &row.host),
+    );
+    if !waiting.is_empty() {
+        parts.push(format!("; a reboot is needed on {}", abbreviate_hosts(&waiting)));
+    }
+    if update.state.is_applied() {
+        parts.concat()
+    } else {
+        String::new()
+    }
 }

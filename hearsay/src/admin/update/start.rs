@@ -12,7 +12,7 @@ use control::model::release::{Kind, Release};
 use control::model::update::NewUpdate;
 
 use super::UpdateFamily;
-use super::rollout::{RolloutFlags, RolloutLimits};
+use super::rollout::{RolloutFlags, RolloutLimits, chosen_of_pair};
 use crate::admin::artifact;
 use crate::client::Client;
 use crate::error::Error;
@@ -80,16 +80,28 @@ struct KindOptions {
     /// A folder or file of the release that lasts across versions, as a link to DIR/shared/PATH. May be repeated.
     #[arg(long, value_name = "PATH", requires = "into")]
     shared: Vec<String>,
-    /// Give the files the users and groups that the archive names.
-    #[arg(long, requires = "into")]
+    /// Start the new version without the files that programs have written into the old release. They are not deleted.
+    #[arg(long, requires = "archive")]
+    leave_files: bool,
+    /// Insist on the users and groups that the archive names. By default, one unknown owner of public files is ignored.
+    #[arg(long, requires = "into", overrides_with = "no_keep_owners")]
     keep_owners: bool,
+    /// Give all files to the agent's user.
+    #[arg(long, requires = "into")]
+    no_keep_owners: bool,
     /// Accept symbolic links that lead out of the archive.
     #[arg(long, requires = "archive")]
     outside_links: bool,
-    /// Keep each host's former services and check, and the volumes, ports, variables, networks and other settings of
-    /// its container.
-    #[arg(long)]
+    /// Keep each host's former services, check and shared paths, and the volumes, ports, variables, networks and other
+    /// settings of its container. This is the default.
+    #[arg(long, overrides_with = "no_inherit")]
     inherit: bool,
+    /// Drop all of these that this command does not name.
+    #[arg(long)]
+    no_inherit: bool,
+    /// Use the image that each host has, instead of pulling it.
+    #[arg(long, requires = "container", conflicts_with = "file")]
+    no_pull: bool,
     /// Remove the component's old images that no rollback needs.
     #[arg(long, requires = "container")]
     prune: bool,
@@ -182,9 +194,11 @@ impl UpdateStartArguments {
         release.into.clone_from(&details.into);
         release.keep_top = details.keep_top;
         release.shared.clone_from(&details.shared);
-        release.keep_owners = details.keep_owners;
+        release.keep_owners = chosen_of_pair(details.keep_owners, details.no_keep_owners);
+        release.leave_files = details.leave_files;
         release.outside_links = details.outside_links;
-        release.inherit = details.inherit;
+        release.inherit = chosen_of_pair(details.inherit, details.no_inherit);
+        release.no_pull = details.no_pull;
         release.prune = details.prune;
         release.image.clone_from(&details.image);
         release.module.clone_from(&details.module);

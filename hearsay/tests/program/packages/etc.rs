@@ -115,7 +115,7 @@ fn the_configuration_of_a_held_package_waits_for_the_repeated_rollback() {
 
     host.assert_exit(PATCH, 0, "patch 2 SUCCESSFUL");
     host.run_shell("apt-mark hold db");
-    let undone = host.assert_exit("patch rollback 2", 0, "1 not fully restored");
+    let undone = host.assert_exit("patch rollback 2", 4, "1 not fully restored");
     assert!(undone.contains("db keeps its new version: /etc/db.ini"), "{undone}");
     assert_eq!(host.in_root("cat etc/db.ini etc/trusted"), "new a");
 
@@ -204,7 +204,7 @@ fn an_update_without_a_copy_still_rolls_back() {
     // An agent of release 0.1.3 leaves the same record and files, but for this folder.
     let copy = host.in_root("find .. -path '*/releases/*' -name etc -type d -prune -perm 700 -print");
     host.in_root(&format!("rm -r '{copy}'"));
-    let undone = host.assert_exit("patch rollback 2", 0, "1 restored");
-    assert!(undone.contains("only the packages are restored"), "{undone}");
+    let undone = host.assert_exit("patch rollback 2", 4, "ROLLBACK_INCOMPLETE");
+    assert!(undone.contains("not restored: /etc, since"), "{undone}");
     assert_eq!(host.package_state(), "web=1 ;");
 }

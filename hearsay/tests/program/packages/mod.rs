@@ -8,6 +8,7 @@
 //! the agent repeats it at the interval `--every`.
 
 mod etc;
+mod jobs;
 mod later;
 mod options;
 mod tested;
@@ -237,10 +238,10 @@ fn a_patch_upgrades_what_is_chosen_and_tracked_components_follow() {
     assert_eq!(host.package_state(), before);
     let patched = host.assert_exit(
         "patch apply --security --on h1 --soak 1s",
-        0,
-        "patch 6 SUCCESSFUL: 1 updated",
+        4,
+        "patch 6 INCOMPLETE: 1 updated; packages left out: 1, for security: 1, on h1",
     );
-    assert!(patched.contains("held does not get the security update 2"), "{patched}");
+    assert!(patched.contains("or remove another: held 2 (security)\n"), "{patched}");
     assert_eq!(host.package_state(), "extra=1 held=1 tool=1 web=2 ; extra tool");
     until("the patched version", || {
         host.run("health").stdout.contains("h1    web   2        healthy")
@@ -254,11 +255,11 @@ fn a_patch_upgrades_what_is_chosen_and_tracked_components_follow() {
 
     let mistyped = host.assert_exit(
         "patch apply web nothing --exclude too --on h1 --soak 0s",
-        0,
-        "1 unchanged",
+        4,
+        "INCOMPLETE: 1 unchanged",
     );
     assert!(
-        mistyped.contains("nothing is not installed") && mistyped.contains("too is not installed"),
+        mistyped.contains("no host has such a package: nothing\n") && mistyped.contains("too is not installed"),
         "{mistyped}"
     );
     assert!(host.run("patch ls --cached").stdout.contains("packages have changed"));
@@ -364,7 +365,7 @@ fn a_rollback_counts_what_stayed_and_a_repetition_restores_it() {
     host.run_shell("apt-mark hold held && apt-mark manual extra");
 
     for _ in 0..2 {
-        let undone = host.assert_exit("patch rollback 2", 0, "ROLLED_BACK: 1 not fully restored (h1)");
+        let undone = host.assert_exit("patch rollback 2", 4, "ROLLBACK_INCOMPLETE: 1 not fully restored (h1)");
         assert!(undone.contains("h1  not restored: extra, held. "), "{undone}");
         assert_eq!(host.package_state(), "extra=1 held=2 tool=1 ;");
     }
@@ -372,7 +373,7 @@ fn a_rollback_counts_what_stayed_and_a_repetition_restores_it() {
     // Somebody installs one of the upgrades again by hand. Repeating the rollback must not undo that.
     host.run_shell("apt-get install --yes tool=2 && apt-mark unhold held");
     assert!(
-        host.assert_exit("patch rollback 2", 0, "1 not fully restored")
+        host.assert_exit("patch rollback 2", 4, "1 not fully restored")
             .contains("not restored: extra. ")
     );
     assert_eq!(host.package_state(), "extra=1 held=1 tool=2 ;");
@@ -404,9 +405,9 @@ fn a_rollback_names_the_later_version_that_it_replaces_and_a_patch_the_one_that_
         "{undone}"
     );
 
-    let patched = host.assert_exit("patch apply web=0.5 --on h1 --soak 0s", 0, "1 unchanged");
+    let patched = host.assert_exit("patch apply web=0.5 --on h1 --soak 0s", 4, "INCOMPLETE: 1 unchanged");
     assert!(
-        patched.contains("web keeps 1, since a patch never downgrades"),
+        patched.contains("never downgrades, as `hearsay update` does: web 0.5"),
         "{patched}"
     );
 }

@@ -52,3 +52,36 @@ fn a_patch_installs_the_tested_versions_although_newer_ones_have_appeared() {
         "{undone:?}"
     );
 }
+
+#[test]
+fn a_security_update_that_nobody_has_tested_makes_the_patch_incomplete() {
+    if !require(&[APT]) {
+        return;
+    }
+    let host = AptHost::up();
+    let apply = "patch apply --on h1 --soak 0s";
+    for package in ["base=1", "base=2", "web=1", "tool=1"] {
+        host.publish("stable", package, &[]);
+    }
+    host.run_shell("apt-get install --yes base=1");
+    host.assert_exit(apply, 0, "patch 2 SUCCESSFUL");
+
+    host.run_shell("apt-get install --yes --allow-downgrades base=1 web tool");
+    host.publish("stable-security", "web=2", &[]);
+    host.publish("stable", "tool=2", &[]);
+    let summary = "patch 3 INCOMPLETE: 1 updated; packages left out: 1, for security: 1, on h1";
+    let output = host.assert_exit(&format!("{apply} --like-hosts h1"), 4, summary);
+    assert!(
+        output.contains("no host has tested them: web 2 (security)\n"),
+        "{output}"
+    );
+    assert_eq!(host.package_state(), "base=2 tool=1 web=1 ;");
+
+    // What the patch has installed counts as tested, and can be rolled back.
+    host.assert_exit(
+        &format!("{apply} --like-patch 3 --exclude web"),
+        0,
+        "SUCCESSFUL: 1 unchanged",
+    );
+    host.assert_exit("patch rollback 3", 0, "ROLLED_BACK: 1 restored");
+}

@@ -100,9 +100,14 @@ fn its_list_of_installed_files_tells_them_from_a_stray_file() {
     let mut update = vec!["update", "app=3.0", "--shared", "var", "--soak", "0s", "--on", "h1"];
     update.extend(["--archive", archive.to_str().unwrap(), "--into", opt.to_str().unwrap()]);
 
-    let updated = demo.run_ok(&update);
-    let warning = updated.lines().find(|line| line.contains("no update has installed"));
-    assert!(warning.is_some_and(|line| line.ends_with(": notes")), "{updated}");
+    let refused = demo.run(&update);
+    assert!(
+        refused.code == Some(1) && refused.stdout.ends_with("--leave-files: notes\n"),
+        "{refused:?}"
+    );
+
+    fs::remove_file(demo.0.path("demo/opt/current/notes")).unwrap();
+    demo.run_ok(&update);
 }
 
 /// Makes `h1` recognise the copy of `opt/releases/2.0`. It knows a folder by its inode and its time of creation.

@@ -86,8 +86,10 @@ fn an_update_and_its_rollback_change_the_leader_last() {
     cluster.update("rollback 2", 0, "3 restored");
     assert_eq!(cluster.take_changes(), "-h2 -h3 -h1");
 
-    let plan = cluster.0.run(&["reboot", "--on", "h1,h2", "--dry-run"]);
-    assert!(plan.stderr.contains("the service q has members on h1, h2"), "{plan:?}");
+    // The leader has yielded once, which is no failure.
+    let jobs = cluster.0.run_ok(&["job", "ls"]);
+    assert!(jobs.contains("CANCELED") && !jobs.contains("FAILED"), "{jobs}");
+    assert!(!cluster.0.run_ok(&["history"]).contains("FAILED"));
 }
 
 #[test]

@@ -82,7 +82,10 @@ fn only_the_last_releases_stay_and_an_installed_one_is_only_checked() {
     for update in &updates {
         host.install(update);
     }
-    assert_eq!(fs::read_dir(host.path("releases")).unwrap().count(), 3);
+    let release_count = || fs::read_dir(host.path("releases")).unwrap().count();
+    assert_eq!(release_count(), 4, "nothing is deleted before all hosts have installed");
+    host.run_step(&updates[3].verify_step());
+    assert_eq!(release_count(), 3);
 
     // A new ticket makes this a further update to the version that is already installed.
     updates[3].ticket = 5.into();
@@ -198,4 +201,27 @@ fn a_folder_in_the_place_of_the_link_stays() {
             .contains("current is no link")
     );
     assert_eq!(host.read("root/current/data"), "mine\n");
+}
+
+#[test]
+fn what_hooks_and_programs_write_into_a_release_is_never_deleted() {
+    let host = StepHost::up();
+    let mut updates = [1, 2, 3, 4].map(|version| host.build_update(version, ["echo built >current/product", "", ""]));
+    host.install(&updates[0]);
+    // Times of files advance in steps of some milliseconds.
+    std::thread::sleep(Duration::from_millis(20));
+    fs::write(host.path("root/current/data.db"), "rows").unwrap();
+
+    let refusal = host.run_failing_step(&updates[1].prepare_step());
+    assert!(refusal.starts_with("the new version would lack data.db: "), "{refusal}");
+
+    updates[1].release.leave_files = true;
+    for update in &updates[1..] {
+        host.install(update);
+        host.run_step(&update.verify_step());
+    }
+
+    let left = fs::read_dir(host.path("left")).unwrap().next().unwrap().unwrap().path();
+    let content = ["data.db", "product", "version"].map(|name| fs::read_to_string(left.join(name)).unwrap_or_default());
+    assert_eq!(content, ["rows", "built\n", ""]);
 }

@@ -38,8 +38,7 @@ fn an_installation_defers_restores_and_finishes_its_hook_when_cancelled() {
     host.wait_for_file("root/hook");
 
     let deferred = wait_for_output(host.start_step(&update.restore_step()));
-    // Exit code 75 (`EX_TEMPFAIL`) means that the step cannot run now, and asks to be repeated.
-    assert!(failure_reason(&deferred).contains("75"), "{deferred:?}");
+    assert!(deferred.stdout.contains("h1  CANCELED  put off"), "{deferred:?}");
     assert_eq!(host.component_state(), "");
 
     // Job 1 was the preparation, and job 2 is the installation.

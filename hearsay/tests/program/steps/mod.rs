@@ -44,6 +44,10 @@ impl ArchiveUpdate {
         Step::Install(Target::new(&self.release, &self.ticket))
     }
 
+    fn verify_step(&self) -> Step {
+        Step::Verify(Target::new(&self.release, &self.ticket))
+    }
+
     fn restore_step(&self) -> Step {
         Step::Restore(Target::new(&self.release, &self.ticket))
     }

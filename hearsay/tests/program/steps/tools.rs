@@ -15,7 +15,7 @@ use crate::jobs::Demo;
 use crate::support::{CommandOutput, Sandbox, hearsay};
 
 /// The stand-in for `docker`. It has the container `web`, whose volume `/data` has a folder `db` unless the file
-/// `docker.empty` exists. The new image has `VOLUME /data/db`.
+/// `docker.empty` exists. The new image has `VOLUME /data/db`. Pulls fail if the file `docker.offline` exists.
 ///
 /// Like an engine with the containerd image store, it cancels a request whose sender has closed its half of the
 /// connection.
@@ -28,6 +28,7 @@ container() {
 case $* in
 'container inspect web') container old web app:1 /data ;;
 'container inspect trial') container trial "$(cat "$0.name")" app:2 /data/db ;;
+pull*) [ ! -e "$0.offline" ] || { echo no route >&2; exit 1; } ;;
 create*) echo "$3" >"$0.name" && echo trial ;;
 *'{{.Id}}'*) echo app:2 ;;
 'system dial-stdio')
@@ -96,7 +97,7 @@ fn inheriting_keeps_its_request_open_and_hides_no_data() {
 
     let mut release = container_release();
     // The new container takes over the options of the old one, including its volumes.
-    release.inherit = true;
+    release.inherit = Some(true);
     let overlap = "the new volume at /data/db lies within the inherited /data";
     let refusal = failure_reason(&host.prepare_with_tools(1, &release));
     assert!(
@@ -118,4 +119,28 @@ fn inheriting_keeps_its_request_open_and_hides_no_data() {
     release.force = false;
     host.0.0.write("tools/docker.empty", "");
     expect_warning(3, &release);
+}
+
+#[test]
+fn a_failed_pull_installs_no_local_image_unless_a_digest_names_it() {
+    let host = StepHost::up();
+    host.write_tool("docker", FAKE_DOCKER);
+    host.0.0.write("tools/docker.offline", "");
+
+    let mut release = container_release();
+    for (ticket, force) in [(1, false), (2, true)] {
+        release.force = force;
+        let refusal = failure_reason(&host.prepare_with_tools(ticket, &release));
+        assert!(
+            refusal.starts_with("cannot pull app:2") && refusal.contains("--no-pull"),
+            "{refusal}"
+        );
+    }
+
+    let local = Release { no_pull: true, ..container_release() };
+    release.image = Some(format!("app@sha256:{}", "0".repeat(64)));
+    for (ticket, release) in [(3, local), (4, release)] {
+        let ended = host.prepare_with_tools(ticket, &release);
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+    }
 }

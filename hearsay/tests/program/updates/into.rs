@@ -74,18 +74,94 @@ fn assert_says(output: &str, expected: &str) {
 }
 
 #[test]
-fn data_in_a_release_is_named_long_before_it_is_deleted() {
+fn no_version_starts_without_the_data_of_the_one_before() {
     let host = IntoHost::up();
     assert!(!host.update(1, "").contains("warning"));
+    fs::create_dir_all(host.path("opt/current/uploads/2027")).unwrap();
+    for name in ["data.db", "var/seed", "uploads/a", "uploads/2027/b"] {
+        host.write(&format!("opt/current/{name}"), "new rows");
+    }
+
+    for flags in ["", "--force", "--no-inherit"] {
+        let refused = host.update(2, flags);
+        assert_says(&refused, " FAILED: 1 untouched");
+        assert_says(&refused, "--leave-files: data.db, uploads, var\n");
+    }
+    assert_says(
+        &host.update(2, "--shared var --shared uploads"),
+        "--leave-files: data.db\n",
+    );
+
+    // The paths are named once, and later updates keep them.
+    assert_says(
+        &host.update(2, "--shared var --shared uploads --shared data.db"),
+        "SUCCESSFUL",
+    );
+    for (version, flags) in [(3, ""), (4, "--check false"), (5, "--shared var/seed"), (6, "")] {
+        let output = host.update(version, flags);
+        assert_eq!(output.contains("SUCCESSFUL"), version != 4, "{output}");
+        assert_eq!(
+            host.read("opt/current/data.db") + &host.read("opt/current/uploads/a"),
+            "new rowsnew rows"
+        );
+    }
+}
+
+#[test]
+fn data_that_is_written_after_preparing_is_not_left_behind_either() {
+    let host = IntoHost::up();
+    // Preparing ends with the check of the old version, when the new one is unpacked.
+    let script = host.path("check.sh");
+    let opt = host.path("opt");
+    let line = "if ls -A releases | grep new; then echo rows >current/data.db; fi";
+    host.write("check.sh", &format!("#!/bin/sh\ncd '{}'\n{line}\n", opt.display()));
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
+    host.update(1, &format!("--check {}", script.display()));
+
+    assert_says(
+        &host.update(2, ""),
+        "ROLLED_BACK: 1 restored; h1: installation failed: the new version would lack",
+    );
+    assert_eq!(host.read("opt/current/data.db"), "rows\n");
+}
+
+#[test]
+fn an_old_release_goes_only_after_a_success_and_without_its_data() {
+    let host = IntoHost::up();
+    host.update(1, "");
     host.write("opt/current/var/app.sqlite", "rows");
+    host.update(2, "--leave-files");
+    host.update(3, "");
 
-    let second = host.update(2, "");
-    assert_says(&second, "a later update deletes");
-    assert_says(&second, "across versions): var/app.sqlite\n");
-    assert!(!host.update(3, "").contains("warning"));
-    assert_eq!(host.read("opt/releases/1/var/app.sqlite"), "rows");
+    for _ in 0..3 {
+        assert_says(&host.update(4, "--check false"), "ROLLED_BACK");
+    }
+    assert_eq!(host.read("opt/releases/1/app"), "program");
+    assert_eq!(
+        fs::read_dir(host.path("opt/releases")).unwrap().count(),
+        4,
+        "failed attempts do not pile up"
+    );
 
-    assert_says(&host.update(4, ""), "this update deletes files in");
+    assert_says(&host.update(4, ""), "opt/left/1: var/app.sqlite\n");
+    assert_eq!(host.read("opt/left/1/var/app.sqlite"), "rows");
+    assert!(!host.path("opt/releases/1").exists() && !host.path("opt/left/1/app").exists());
+}
+
+#[test]
+fn the_data_of_a_version_that_was_rolled_back_is_named_and_kept() {
+    let host = IntoHost::up();
+    host.update(1, "");
+    host.update(2, "");
+    host.write("opt/current/data.db", "rows");
+
+    assert_says(
+        &host.0.run_ok(&["update", "rollback", "2"]),
+        "has written into its release stay in",
+    );
+    host.update(3, "");
+    let left = fs::read_dir(host.path("opt/left")).unwrap().next().unwrap().unwrap();
+    assert_eq!(fs::read_to_string(left.path().join("data.db")).unwrap(), "rows");
 }
 
 #[test]
@@ -110,10 +186,10 @@ fn a_shared_folder_takes_over_the_data_and_outlasts_rollbacks_and_releases() {
     assert!(!host.path("opt/releases/1").exists() && host.path("opt/current/log/app").is_dir());
     assert_eq!(host.read("opt/current/var/app.sqlite"), "more rows");
 
-    assert_says(&host.update(6, "--shared var"), "drops --shared log/app");
+    assert_says(&host.update(6, "--shared var --no-inherit"), "drops --shared log/app");
     assert_says(&host.update(6, "--shared ../var"), "use a path within the release");
     assert_says(&host.update(6, "--shared var --shared var/a"), "overlap");
-    assert_says(&host.update(6, &format!("{shared} --shared app/a")), "leads through");
+    assert_says(&host.update(6, "--shared app/a"), "leads through");
     assert_says(&host.update(5, shared), "1 unchanged");
 }
 
@@ -166,14 +242,16 @@ fn data_that_the_agent_cannot_read_is_not_left_behind() {
 }
 
 #[test]
-fn the_owners_of_an_archive_are_kept_or_missed() {
+fn the_owners_of_an_archive_are_kept_or_the_update_is_refused() {
     let host = IntoHost::up();
     assert_says(&host.update(1, "--keep-owners"), "has no user builder-of-the-test");
 
-    host.pack(&["--owner=0", "--group=61000", "--mode=u=rwX,g=rwX,o="]);
-    assert_says(&host.update(1, ""), "to root:61000: --keep-owners keeps those");
+    host.pack(&["--owner=builder-of-the-test:61000", "--mode=go="]);
+    assert_says(&host.update(1, ""), "With --no-keep-owners");
+    assert_says(&host.update(1, "--no-keep-owners"), "SUCCESSFUL");
 
-    let kept = host.update(1, "--keep-owners");
+    host.pack(&["--owner=0", "--group=61000", "--mode=u=rwX,g=rwX,o="]);
+    let kept = host.update(2, "");
     if geteuid().is_root() {
         let file = fs::metadata(host.path("opt/current/app")).unwrap();
         assert_eq!(

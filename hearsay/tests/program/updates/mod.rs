@@ -6,6 +6,7 @@
 mod api;
 pub(crate) mod backup;
 mod into;
+mod reboots;
 mod releases;
 mod rollbacks;
 mod schedules;

@@ -145,12 +145,8 @@ fn sync_brings_lagging_and_new_hosts_to_the_latest_release_with_its_checks() {
     let check = format!("test ! -e {}$HEARSAY_HOST.sick", fleet.demo.0.path("").display());
     fleet.update_on("h3", "web=10", &[]);
     fleet.update_on("h1", "web=2", &["--check", &check]);
-    // `--inherit` keeps the check of the host's former version.
-    assert!(
-        !fleet
-            .update_on("h1", "web=3", &["--inherit", "--every", "1s"])
-            .contains("warning")
-    );
+    // An update keeps the check of the host's former version.
+    assert!(!fleet.update_on("h1", "web=3", &["--every", "1s"]).contains("warning"));
 
     assert_eq!(fleet.demo.run(&["demo", "up", "4"]).code, Some(0));
     let strict = fleet.demo.run(&["health", "web", "--strict"]);
@@ -184,9 +180,13 @@ fn sync_brings_lagging_and_new_hosts_to_the_latest_release_with_its_checks() {
     assert!(fleet.demo.run_ok(&sync).ends_with("no host is lagging\n"));
     assert!(fleet.demo.run_ok(&["artifact", "ls"]).contains("web 3"));
 
-    let dropped = fleet.update_on("h1,h4", "web=3", &[]);
-    assert!(
-        dropped.contains("h1, h4  warning: this update drops --check"),
-        "{dropped}"
-    );
+    fleet.demo.0.write("h4.sick", "");
+    for flags in [&[][..], &["--inherit"], &["--no-inherit", "--inherit"]] {
+        let checked = fleet.demo.run(&fleet.update_arguments("web=11", flags));
+        assert!(
+            code_and_last_line(&checked).1.contains("h4: health check failed"),
+            "{checked:?}"
+        );
+    }
+    fleet.update_on("h4", "web=11", &["--no-inherit"]);
 }

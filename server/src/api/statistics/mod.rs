@@ -134,14 +134,26 @@ fn unix_seconds(time: Time) -> usize {
 /// Appends the gauges for updates, patches and the health of components. An update installs a version of a component,
 /// which is a named piece of software. A patch upgrades installed packages.
 async fn add_update_metrics(app: &App, text: &mut String) -> Result<(), Problem> {
-    use update::State::{Failed, Inconsistent, RolledBack, RollingBack, Running, Successful};
+    use update::State::{
+        Failed, Incomplete, Inconsistent, RollbackIncomplete, RolledBack, RollingBack, Running, Successful,
+    };
     let read = |store: &Store| {
         let count_by_state = |of_patches: bool| store.updates_by_state(of_patches);
         Ok((count_by_state(false)?, count_by_state(true)?, store.components()?))
     };
     let (updates, patches, mut components) = app.read_in(ReadKind::List, read).await?;
 
-    let states = [Running, Successful, Failed, RollingBack, RolledBack, Inconsistent].map(update::State::name);
+    let states = [
+        Running,
+        Successful,
+        Incomplete,
+        Failed,
+        RollingBack,
+        RolledBack,
+        RollbackIncomplete,
+        Inconsistent,
+    ]
+    .map(update::State::name);
     gauge(
         text,
         "updates",

@@ -40,7 +40,12 @@ pub(super) fn kind_of(event: &Event) -> Option<WebhookEventKind> {
             State::Failed => Some(WebhookEventKind::BatchFailed),
             state => (state == State::Successful).then_some(WebhookEventKind::BatchSucceeded),
         },
-        // An update whose rollback was refused ends as successful again, but its detail then has a reason.
+        ("update" | "patch", "ended")
+            if event.detail == update::State::Incomplete.name() || ends_incomplete_rollback(event) =>
+        {
+            Some(WebhookEventKind::Incomplete)
+        }
+        // An update whose rollback was refused ends in its former state again, but its detail then has a reason.
         ("update" | "patch", "ended") => (event.detail == successful).then_some(WebhookEventKind::UpdateSucceeded),
         // The detail is `KIND SERVICE STATE`, and after a failure a reason follows.
         ("service", "ended") => {
@@ -54,6 +59,10 @@ pub(super) fn kind_of(event: &Event) -> Option<WebhookEventKind> {
         ("schedule", "skipped") => Some(WebhookEventKind::Skipped),
         _ => (event.what == HOST_LOST).then_some(WebhookEventKind::HostLost),
     }
+}
+
+fn ends_incomplete_rollback(event: &Event) -> bool {
+    event.detail.starts_with(update::State::RollbackIncomplete.name())
 }
 
 /// Builds the notice for an event. Returns `None` for a job that is part of larger work with a notice of its own, and
@@ -86,6 +95,7 @@ pub(super) fn build(store: &Store, kind: WebhookEventKind, event: &Event) -> Res
             data["requested_by"] = json!(requested_by);
             (format!("{subject} is being rolled back{cause}"), data)
         }
+        WebhookEventKind::Incomplete => describe_incomplete(store, noun, job, ends_incomplete_rollback(event))?,
         WebhookEventKind::UpdateSucceeded => {
             let (subject, data) = describe_change(store, noun, job)?;
             (format!("{subject} succeeded"), data)
@@ -226,6 +236,31 @@ fn describe_change(store: &Store, noun: &str, id: JobId) -> Result<(String, Valu
     ))
 }
 
+/// Returns the text and the data of the notice about a patch, or a rollback, that has left work undone.
+fn describe_incomplete(store: &Store, noun: &str, id: JobId, is_rollback: bool) -> Result<(String, Value)> {
+    let (subject, mut data) = describe_change(store, noun, id)?;
+    let mut hosts = Vec::new();
+    if let Some(update::SavedUpdate { update, hosts: rows }) = store.update(id)? {
+        let concerned = rows
+            .into_iter()
+            .filter(|row| row.has_leftovers() || row.has_left_work(&update.release));
+        hosts.extend(concerned.map(|row| row.host));
+    }
+
+    data["rollback"] = is_rollback.into();
+    data["hosts"] = json!(&hosts[..hosts.len().min(DATA_HOSTS_MAX)]);
+    data["host_count"] = hosts.len().into();
+    let outcome = if is_rollback {
+        "is not fully rolled back"
+    } else {
+        "is incomplete"
+    };
+    Ok((
+        format!("{subject} {outcome}: `hearsay {noun} show {id}` names the rest"),
+        data,
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -263,6 +298,17 @@ mod tests {
             ("batch.ended", "batch 3: CANCELED", None),
             ("patch.ended", "SUCCESSFUL", Some("Patch 7 succeeded")),
             ("patch.ended", "SUCCESSFUL: not rolled back: secret", None),
+            (
+                "patch.ended",
+                "INCOMPLETE",
+                Some("Patch 7 is incomplete: `hearsay patch show 7` names the rest"),
+            ),
+            ("patch.ended", "INCOMPLETE: not rolled back: secret", None),
+            (
+                "patch.ended",
+                "ROLLBACK_INCOMPLETE: secret",
+                Some("Patch 7 is not fully rolled back: `hearsay patch show 7` names the rest"),
+            ),
             ("service.ended", "restart zk FAILED: SUCCESSFUL", None),
             ("host.connected", "", None),
             (

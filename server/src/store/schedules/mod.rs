@@ -19,9 +19,9 @@ use super::database::{Database, Result, SqlRow, StoreError, params};
 use super::rows::{self, EVENT_COLUMNS, read_json, sql_int, to_json, upsert};
 use crate::schedules::{SCHEDULE_RETRIED, SCHEDULE_SKIPPED, SCHEDULE_STARTED, SavedWork, Schedule};
 
-/// The version of the JSON format in which a schedule and its work are written. Versions 1 and 2 only lack optional
-/// fields, and are read too.
-const FORMAT_VERSION: u32 = 3;
+/// The version of the JSON format in which a schedule and its work are written. Versions 1 to 3 are read too. They
+/// lack optional fields, and their patches have `"restart_stale":false` where nobody has chosen.
+const FORMAT_VERSION: u32 = 4;
 
 /// A stored value with the version of its format.
 #[derive(Serialize, Deserialize)]
@@ -111,12 +111,20 @@ pub(super) fn sees_schedule_event(account: &str) -> String {
 }
 
 /// Checks the format of a stored value, and deserialises it.
-fn decode_versioned<T: DeserializeOwned>(Versioned { format, value }: Versioned<serde_json::Value>) -> Result<T> {
+fn decode_versioned<T: DeserializeOwned>(Versioned { format, mut value }: Versioned<serde_json::Value>) -> Result<T> {
     if !(1..=FORMAT_VERSION).contains(&format) {
         return Err(StoreError::Other(format!(
             "a schedule has the format {format}: install the version that wrote it"
         )));
     }
+    if let Some(patch) = value
+        .get_mut("patch")
+        .filter(|patch| format <= 3 && patch["restart_stale"] == false)
+    {
+        // Whoever has turned needrestart off did not want restarts.
+        patch["restart_stale"] = (patch["no_needrestart"] != true).into();
+    }
+
     // Discard serde's message, because it may quote a secret.
     serde_json::from_value(value).map_err(|_| StoreError::Other("a schedule has an unexpected value".to_owned()))
 }
@@ -201,12 +209,12 @@ mod tests {
             .iter()
             .for_each(|work| assert_eq!(reopen::<SavedWork>(work).unwrap(), *work));
 
-        rows[1]["format"] = 4.into();
+        rows[1]["format"] = 5.into();
         assert!(
             reopen::<SavedWork>(&rows[1])
                 .unwrap_err()
                 .to_string()
-                .contains("has the format 4")
+                .contains("has the format 5")
         );
     }
 
@@ -216,13 +224,26 @@ mod tests {
         let schedule: Schedule = decode_versioned(serde_json::from_value(stored_schedule.clone()).unwrap()).unwrap();
         let work: SavedWork = decode_versioned(serde_json::from_value(stored_work.clone()).unwrap()).unwrap();
 
-        let format = FORMAT_VERSION;
+        let format = 3;
         assert_eq!(json!(Versioned { format, value: &schedule }), stored_schedule);
         assert_eq!(json!(Versioned { format, value: &work }), stored_work);
         assert_eq!(
             json!(work.sample().unwrap())["job"]["stage"][0]["exec"]["command"],
             json!(["systemctl", "restart", "redis"])
         );
+    }
+
+    #[test]
+    fn only_a_patch_of_format_4_has_chosen_not_to_restart_stale_units() {
+        let stored: Value = serde_json::from_str(include_str!("schedule-4.json")).unwrap();
+        assert_eq!(reopen::<SavedWork>(&stored).unwrap(), stored);
+
+        let mut older = stored;
+        older["format"] = 3.into();
+        let restarts = |stored: &Value| reopen::<SavedWork>(stored).unwrap()["value"]["patch"]["restart_stale"] == true;
+        assert!(restarts(&older));
+        older["value"]["patch"]["no_needrestart"] = true.into();
+        assert!(!restarts(&older));
     }
 
     #[test]

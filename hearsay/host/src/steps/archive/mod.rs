@@ -1,6 +1,6 @@
 //! Implements updates of the kind `archive`. Three scripts in the archive, its *hooks*, install it, check its health
-//! and roll it back. The module `plain` handles archives without hooks, with the help of `owners`, `shared` and
-//! `strays`.
+//! and roll it back. The module `plain` handles archives without hooks, with the help of `owners` and
+//! `shared`. `strays` protects the data that programs write into a release.
 //!
 //! Each version of the *component* (the software that is updated) is unpacked in the component's folder `releases`, and
 //! the link `root/current` points to the installed one.
@@ -57,6 +57,9 @@ impl UpdateKind for HookedArchive {
         if stored.exists() && hooks::validate_all(&stored).is_ok() {
             context.shell.log("the archive is stored already");
         } else {
+            if stored.exists() {
+                strays::delete_release(context, &stored)?;
+            }
             let partial = context.component.releases().join("unpacking");
             download_and_unpack(context, new, &partial, &stored, hooks::has_any)?;
             hooks::validate_all(&stored).inspect_err(|_| drop(delete(&stored)))?;
@@ -73,6 +76,8 @@ impl UpdateKind for HookedArchive {
                 lost.display()
             ));
         }
+
+        refuse_left_data(context, new, current.map(|record| &record.release))?;
 
         let link = read_link(context);
         let is_same = |record: &Record| {
@@ -103,7 +108,17 @@ impl UpdateKind for HookedArchive {
 
     fn install(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
         switch_release(context, Some(&record.release))?;
-        run_hook(context, hooks::INSTALL, record)
+        run_hook(context, hooks::INSTALL, record)?;
+
+        // If the old version had this folder too, the data that it has written there must go on counting as data.
+        if record
+            .old_release
+            .as_ref()
+            .is_none_or(|old| old.artifact != record.release.artifact)
+        {
+            strays::note_installation(context, &release_folder(context, &record.release)?);
+        }
+        Ok(())
     }
 
     fn confirm_restorable(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
@@ -131,6 +146,34 @@ impl UpdateKind for HookedArchive {
         // Unlike `run`, `probe` does not log the command's output.
         context.shell.probe(hooks::CHECK, &mut command)
     }
+
+    fn delete_stored(&self, context: &mut StepContext, path: &Path) -> Result<(), String> {
+        // The other entries are what an interrupted step has left.
+        let name = path.file_name().unwrap_or_default().as_encoded_bytes();
+        if name.iter().all(u8::is_ascii_hexdigit) {
+            strays::delete_release(context, path)
+        } else {
+            delete(path)
+        }
+    }
+}
+
+/// Fails if a program has written into the folder of the `old` release, which the new one does not see.
+fn refuse_left_data(context: &StepContext, new: &Release, old: Option<&Release>) -> Result<(), String> {
+    let Some(old) = old.filter(|old| old.artifact != new.artifact && !new.leave_files) else {
+        return Ok(());
+    };
+
+    let folder = release_folder(context, old)?;
+    let data = strays::written_after_installation(context, &folder);
+    if data.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "the new version would lack {}: keep data in $HEARSAY_ROOT, or go on with --leave-files. These files stay in {}",
+        strays::abbreviate(data.iter().map(PathBuf::as_path)),
+        folder.display()
+    ))
 }
 
 /// Downloads an archive and unpacks it in `partial`. The folder is renamed to `stored` only when it is complete and
@@ -160,10 +203,8 @@ fn download_and_unpack(
     // `link_to_top` is the first symbolic link that would lead outside if the archive's top folder were stripped.
     let moved = unpacked.and_then(|Unpacked { link_to_top, owners }| {
         // An archive with hooks can set its owners itself.
-        if release.keep_owners {
-            owners::apply(partial, &owners)?;
-        } else if release.into.is_some() {
-            owners::warn_of_dropped(context, &owners);
+        if release.into.is_some() {
+            owners::keep(partial, &owners, release.keep_owners)?;
         }
 
         let names = list_names(partial).map_err(cannot("read", partial))?;
@@ -182,8 +223,9 @@ fn download_and_unpack(
         if let Some(top) = wrapper.as_deref().and_then(Path::file_name) {
             context.shell.log(&format!("using its folder {top:?}"));
         }
-        delete(stored)?;
-        fs::rename(wrapper.as_deref().unwrap_or(partial), stored).map_err(cannot("create", stored))?;
+        let top = wrapper.as_deref().unwrap_or(partial);
+        strays::save_list(context, top)?;
+        fs::rename(top, stored).map_err(cannot("create", stored))?;
         sync_folder(stored.parent().unwrap_or(stored)).map_err(cannot("create", stored))
     });
 

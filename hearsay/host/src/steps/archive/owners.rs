@@ -1,6 +1,6 @@
-//! Gives the files of an archive the owners that it names (`--keep-owners`), or warns that they get the agent's.
+//! Gives the files of an archive the owners that it names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, lchown};
 use std::path::Path;
@@ -9,11 +9,20 @@ use rustix::process::{getegid, geteuid};
 
 use crate::account::Owner;
 use crate::steps::cannot;
-use crate::steps::kind::StepContext;
 use crate::unpack::OwnedEntry;
 
-/// Sets the owners of the entries that were unpacked in `folder`. Their groups also get back the permission to write.
-pub(super) fn apply(folder: &Path, entries: &[OwnedEntry]) -> Result<(), String> {
+/// Gives the entries that were unpacked in `folder` their owners, as a release's `keep_owners` says.
+pub(super) fn keep(folder: &Path, entries: &[OwnedEntry], keep_owners: Option<bool>) -> Result<(), String> {
+    match keep_owners {
+        Some(true) => apply(folder, entries),
+        None if have_meaning(entries) => apply(folder, entries)
+            .map_err(|error| format!("{error}. With --no-keep-owners, all files belong to the agent's user")),
+        Some(false) | None => Ok(()),
+    }
+}
+
+/// Sets the owners of the entries. Their groups also get back the permission to write.
+fn apply(folder: &Path, entries: &[OwnedEntry]) -> Result<(), String> {
     if entries.is_empty() {
         return Err(
             "the archive names no owners, as no zip file does: pack it with tar, or omit --keep-owners".to_owned(),
@@ -41,34 +50,21 @@ pub(super) fn apply(folder: &Path, entries: &[OwnedEntry]) -> Result<(), String>
     Ok(())
 }
 
-/// Warns if the archive names owners that may matter.
+/// Returns whether the archive names owners that may matter.
 ///
-/// Most archives have the account of whoever packed them throughout. That is no loss if this host lacks the account,
-/// and everybody may read the files.
-pub(super) fn warn_of_dropped(context: &mut StepContext, entries: &[OwnedEntry]) {
+/// Most archives have the account of whoever packed them throughout. That is no loss if the agent cannot give files to
+/// that account, and everybody may read them.
+fn have_meaning(entries: &[OwnedEntry]) -> bool {
     let own = Owner {
         uid: Some(geteuid().as_raw()),
         gid: Some(getegid().as_raw()),
     };
-    let is_mixed = entries.iter().any(|entry| entry.owner != entries[0].owner);
+    let names = BTreeSet::from_iter(entries.iter().map(|entry| &entry.owner));
+    let owners = Vec::from_iter(names.into_iter().map(|name| Owner::resolve(name).ok()));
 
-    let mut resolved = BTreeMap::new();
-    let mut is_loss = |OwnedEntry { owner, mode, .. }: &OwnedEntry| {
-        let ids = *resolved
-            .entry(owner.clone())
-            .or_insert_with(|| Owner::resolve(owner).ok());
-        ids != Some(own) && (ids.is_some() || is_mixed || mode & 0o004 == 0)
-    };
-
-    let dropped = Vec::from_iter(entries.iter().filter(|entry| is_loss(entry)));
-    // A file that not everybody may read is the best example, since a service can no longer read it.
-    if let Some(example) = dropped.iter().min_by_key(|entry| entry.mode & 0o004) {
-        context.warn(&format!(
-            "the files will belong to the agent's user, although the archive gives {} of them other owners, such as \
-             {} to {}: --keep-owners keeps those",
-            dropped.len(),
-            example.name.display(),
-            example.owner
-        ));
+    match owners[..] {
+        _ if owners.iter().all(|owner| *owner == Some(own)) => false,
+        [only] if only.is_none() || !geteuid().is_root() => entries.iter().any(|entry| entry.mode & 0o004 == 0),
+        _ => true,
     }
 }

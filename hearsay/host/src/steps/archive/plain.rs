@@ -20,6 +20,7 @@ use control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
 use super::shared::SharedPaths;
+use super::strays::ReleaseContent;
 use super::{download_and_unpack, require_link, set_link, strays};
 use crate::steps::component::{ComponentFolder, create_folder, delete, list_names};
 use crate::steps::kind::{Footprint, StepContext, UpdateKind, build_findings, changed_error, read_details};
@@ -165,6 +166,8 @@ impl UpdateKind for PlainArchive {
             ));
         }
 
+        refuse_left_data(context, new, &paths)?;
+
         let missing = Vec::from_iter(paths.releases.ancestors().take_while(|folder| !folder.exists()));
         for folder in missing.into_iter().rev() {
             create_folder(folder, 0o755)?;
@@ -176,8 +179,6 @@ impl UpdateKind for PlainArchive {
         download_and_unpack(context, new, &partial, &paths.staged, is_wrapper)?;
         SharedPaths::of(new)
             .check_room(&paths.staged)
-            .and_then(|()| strays::save_list(context, &paths.staged))
-            .and_then(|()| warn_of_left_files(context, new, &paths))
             .inspect_err(|_| drop(delete(&paths.staged)))?;
 
         let staged = FolderIdentity::from_path(&paths.staged);
@@ -221,6 +222,8 @@ impl UpdateKind for PlainArchive {
     fn install(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
         let paths = ReleasePaths::from_record(record);
         paths.check_layout()?;
+        // The program may have written its first data since the update was prepared, or while it stopped.
+        refuse_left_data(context, &record.release, &paths)?;
 
         let old = paths.link.canonicalize().ok();
         SharedPaths::of(&record.release).install(old.as_deref(), &paths.staged)?;
@@ -253,7 +256,7 @@ impl UpdateKind for PlainArchive {
         Err(format!("{} is gone: update to its version again", folder.display()))
     }
 
-    fn restore(&self, _: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
         let paths = ReleasePaths::from_record(record);
         let PlainDetails { link, new, .. } = read_details(record)?;
         paths.check_layout()?;
@@ -261,6 +264,16 @@ impl UpdateKind for PlainArchive {
 
         if new.is_some() && FolderIdentity::from_path(&paths.installed) == new {
             paths.rename(&paths.installed, &paths.staged)?;
+
+            let content = ReleaseContent::read(context, &paths.staged);
+            if content.strays().next().is_some() {
+                context.warn(&format!(
+                    "the files that version {} has written into its release stay in {}: {}",
+                    record.release.version,
+                    paths.staged.display(),
+                    strays::abbreviate(content.strays())
+                ));
+            }
         }
         if FolderIdentity::from_path(&paths.displaced).is_some() {
             paths.rename(&paths.displaced, &paths.installed)?;
@@ -302,25 +315,13 @@ impl UpdateKind for PlainArchive {
                 .flatten(),
         );
 
-        let shared = SharedPaths::of(&kept[0].release);
         let owned = owned_folders(context);
         let mut staying = Vec::new();
         for name in list_names(&paths.releases).map_err(cannot("read", &paths.releases))? {
             let path = paths.releases.join(name);
             match FolderIdentity::from_path(&path).filter(|folder| owned.contains(folder)) {
                 Some(folder) if needed.contains(&folder) => staying.push(folder),
-                Some(_) => {
-                    let lost = strays::find(context, &path, &shared.folder);
-                    strays::warn(context, &path, &lost, "this update deletes");
-                    strays::delete_list(context, &path);
-
-                    // The folder is renamed first, so that a half-deleted release never keeps its version's name.
-                    let trash = paths.releases.join(".deleting");
-                    if path != trash {
-                        delete(&trash).and_then(|()| paths.rename(&path, &trash))?;
-                    }
-                    delete(&trash)?;
-                }
+                Some(_) => strays::delete_release(context, &path)?,
                 None => {}
             }
         }
@@ -329,29 +330,42 @@ impl UpdateKind for PlainArchive {
     }
 }
 
-/// Warns of the files that programs have written into the present release, while there is time to save them.
-///
-/// Fails if the agent cannot read data that it is to move into the shared folder.
-fn warn_of_left_files(context: &mut StepContext, new: &Release, paths: &ReleasePaths) -> Result<(), String> {
+/// Fails if programs have written files into the present release that the new one would lack, or if the agent cannot
+/// read data that it is to move into the shared folder.
+fn refuse_left_data(context: &StepContext, new: &Release, paths: &ReleasePaths) -> Result<(), String> {
     let Ok(folder) = paths.link.canonicalize() else {
         return Ok(());
     };
-    let shared = SharedPaths::of(new);
-    let adopted = BTreeSet::from_iter(shared.to_adopt(&folder)?);
+    let adopted = BTreeSet::from_iter(SharedPaths::of(new).to_adopt(&folder)?);
 
-    if !FolderIdentity::from_path(&folder).is_some_and(|folder| owned_folders(context).contains(&folder)) {
+    // In a release that somebody has made by hand, data cannot be told from the program.
+    let is_own = FolderIdentity::from_path(&folder).is_some_and(|folder| owned_folders(context).contains(&folder));
+    if new.leave_files || !is_own {
         return Ok(());
     }
 
-    let mut left = strays::find(context, &folder, &shared.folder);
-    left.retain(|file| !file.ancestors().any(|path| adopted.contains(path)));
-    strays::warn(
-        context,
-        &folder,
-        &left,
-        "the new version lacks, and a later update deletes,",
-    );
-    Ok(())
+    let content = ReleaseContent::read(context, &folder);
+    let mut left = content
+        .strays()
+        .filter(|file| !file.ancestors().any(|path| adopted.contains(path)))
+        .peekable();
+    if left.peek().is_none() {
+        return Ok(());
+    }
+
+    // The files of one folder are adjacent, and a folder of data is named once.
+    let mut named: Vec<&Path> = Vec::new();
+    for file in left {
+        if named.last().is_none_or(|path| !file.starts_with(path)) {
+            named.push(content.data_path(file));
+        }
+    }
+    Err(format!(
+        "the new version would lack what was written into {}: keep each with --shared PATH, or go on without with \
+         --leave-files: {}",
+        paths.link.display(),
+        strays::abbreviate(named)
+    ))
 }
 
 /// Fails if the new release would no longer see data that the present one shares, unless the update is forced.
@@ -371,7 +385,9 @@ fn refuse_dropped_shares(context: &mut StepContext, new: &Release, current: Opti
         earlier.folder.display()
     );
     if !new.force {
-        return Err(format!("{problem}: give the option again, or use --force"));
+        return Err(format!(
+            "{problem}: give the option again, leave out --no-inherit, or use --force"
+        ));
     }
     context.warn(&problem);
     Ok(())

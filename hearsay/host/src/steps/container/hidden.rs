@@ -1,5 +1,4 @@
-//! Finds the volumes of a new container that would hide data in the mounts that it inherits from the old container
-//! (`hearsay update --inherit`).
+//! Finds the volumes of a new container that would hide data in the mounts that it inherits from the old container.
 
 use std::path::Path;
 

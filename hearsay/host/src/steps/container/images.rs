@@ -5,7 +5,7 @@
 use control::model::release::Release;
 use serde::{Deserialize, Serialize};
 
-use super::docker::{Container, docker, run_docker};
+use super::docker::{docker, run_docker};
 use crate::steps::kind::StepContext;
 use crate::steps::{cannot, reserved};
 
@@ -36,8 +36,7 @@ fn inspect(context: &mut StepContext, image: &str, format: &str) -> Result<Strin
 }
 
 /// Loads the image from the release's file, or else pulls it, and checks its architecture. Returns the image's id.
-/// `old` is the container that will be replaced.
-pub(super) fn obtain(context: &mut StepContext, new: &Release, old: Option<&Container>) -> Result<String, String> {
+pub(super) fn obtain(context: &mut StepContext, new: &Release) -> Result<String, String> {
     let name = name(new);
     if let Some(artifact) = &new.artifact {
         let file = context.download(artifact)?;
@@ -56,19 +55,10 @@ pub(super) fn obtain(context: &mut StepContext, new: &Release, old: Option<&Cont
                 loaded.join(", ")
             ));
         }
+    } else if new.no_pull {
+        local_id(context, name).map_err(|_| format!("this host has no image {name}: leave out --no-pull"))?;
     } else {
-        context.shell.log(&format!("pulling {name}"));
-        if let Err(error) = run_docker(&mut context.shell, &mut docker(&["pull", "--quiet", name])) {
-            let failure = format!("cannot pull {name}: {error}");
-            let fallback_id = local_id(context, name).map_err(|_| &failure)?;
-            // A local image of this name is the fallback. But if it came from a registry and is already running, an
-            // update to a tag such as `latest` would succeed without changing anything.
-            let is_running = old.is_some_and(|old| old.image == fallback_id);
-            if is_running && !new.force && inspect(context, name, "{{len .RepoDigests}}")? != "0" {
-                return Err(format!("{failure}. Use --force to keep the image that runs now"));
-            }
-            context.warn(&format!("using this host's {name}, since {error}"));
-        }
+        pull(context, name)?;
     }
 
     let image_architecture = inspect(context, name, "{{.Architecture}}")?;
@@ -85,6 +75,22 @@ pub(super) fn obtain(context: &mut StepContext, new: &Release, old: Option<&Cont
     }
 
     local_id(context, name)
+}
+
+fn pull(context: &mut StepContext, name: &str) -> Result<(), String> {
+    context.shell.log(&format!("pulling {name}"));
+    let Err(error) = run_docker(&mut context.shell, &mut docker(&["pull", "--quiet", name])) else {
+        return Ok(());
+    };
+
+    // A digest names one content. Under a tag, this host may have an older image, or one that somebody has built here.
+    match local_id(context, name) {
+        Ok(_) if name.contains("sha256:") => Ok(()),
+        Ok(_) => Err(format!(
+            "cannot pull {name}: {error}. With --no-pull, this host uses its own image of that name"
+        )),
+        Err(_) => Err(format!("cannot pull {name}: {error}")),
+    }
 }
 
 /// Returns the remembered images, oldest first.

@@ -1,5 +1,5 @@
 //! Compares the new container of an update with the old one, and completes its configuration with the settings that
-//! only the old one has. The result serves for `hearsay update --inherit`, and for warnings without that flag.
+//! only the old one has. With `--no-inherit`, the result only names what is dropped.
 //!
 //! Docker has already parsed the options of both containers, so the comparison works on the JSON that `docker inspect`
 //! prints. "The options" are the options of `docker run` that the update gives for the new container.
@@ -65,6 +65,14 @@ const CUMULATIVE_SETTINGS: [&str; 12] = [
     "/Ulimits",
 ];
 
+/// The settings that a container has in each of its networks, apart from its aliases, with their descriptions.
+const ENDPOINT_SETTINGS: [(&str, &str); 4] = [
+    ("IPAMConfig", "fixed address"),
+    ("Links", "links"),
+    ("DriverOpts", "driver options"),
+    ("GwPriority", "gateway priority"),
+];
+
 /// The prefixes of labels by which a tool recognises its own containers. These labels are not inherited.
 const TOOL_LABEL_PREFIXES: [&str; 2] = ["hearsay.", "com.docker.compose."];
 
@@ -85,7 +93,7 @@ pub(super) struct ContainerComparison<'a> {
     pub(super) new: &'a Value,
     pub(super) new_bare: &'a Value,
     pub(super) options: &'a RunOptions<'a>,
-    /// True if the update has `--inherit`. Networks that cannot be inherited are then left out of the additions.
+    /// True unless the update has `--no-inherit`. Networks that cannot be inherited are then left out of the additions.
     pub(super) is_inheriting: bool,
 }
 
@@ -189,7 +197,7 @@ impl ContainerBlueprint {
         let network = &container["NetworkSettings"]["Networks"][name];
         let aliases = items(&network["Aliases"]).filter(|alias| !is_short_id(container, text(alias)));
         let mut endpoint = json!({ "Aliases": Vec::from_iter(aliases) });
-        for key in ["IPAMConfig", "Links", "DriverOpts"] {
+        for (key, _) in ENDPOINT_SETTINGS {
             endpoint[key] = network[key].clone();
         }
 
@@ -449,7 +457,7 @@ impl ContainerComparison<'_> {
         descriptions
     }
 
-    /// Adds the old aliases, fixed addresses, links and driver options to the networks that both containers have.
+    /// Adds the old aliases and `ENDPOINT_SETTINGS` to the networks that both containers have.
     fn inherit_endpoints(&self, blueprint: &mut ContainerBlueprint) -> Vec<String> {
         let mut descriptions = Vec::new();
         for (network, old) in fields(&self.old["NetworkSettings"]["Networks"]) {
@@ -463,11 +471,7 @@ impl ContainerComparison<'_> {
                 }
             }
 
-            for (key, what) in [
-                ("IPAMConfig", "fixed address"),
-                ("Links", "links"),
-                ("DriverOpts", "driver options"),
-            ] {
+            for (key, what) in ENDPOINT_SETTINGS {
                 if is_unset(&new[key]) && !is_unset(&old[key]) {
                     new[key] = old[key].clone();
                     descriptions.push(format!("the {what} in the network {network}"));
@@ -587,7 +591,7 @@ mod tests {
         let bridge = json!({ "bridge": {} });
         let ports = json!({ "80/tcp": [{ "HostPort": "8080" }], "81/tcp": [{ "HostPort": "8081" }] });
         let settings = json!({ "NetworkMode": "front", "RestartPolicy": { "Name": "always" }, "PortBindings": ports });
-        let networks = json!({ "front": { "Aliases": ["0123456789ab", "www"] }, "back": {} });
+        let networks = json!({ "front": { "Aliases": ["0123456789ab", "www"] }, "back": { "GwPriority": 9 } });
         let old = container('a', &["VERSION=1", "KEY=secret", "MODE=old"], &settings, &networks);
         let mut new = container('b', &["VERSION=2", "MODE=new"], &usual, &bridge);
         new["HostConfig"]["PortBindings"] = json!({ "90/tcp": [{ "HostPort": "8081" }] });
@@ -628,6 +632,7 @@ mod tests {
             json!(["www"])
         );
         assert_eq!((&create["Hostname"], networks.len()), (&json!(""), 1));
+        assert_eq!(networks[0].1["GwPriority"], 9);
 
         assert_eq!(
             merge(&["--restart", "no"]).0.create["HostConfig"]["RestartPolicy"]["Name"],
@@ -641,7 +646,8 @@ mod tests {
             "NetworkMode": "front", "CapAdd": ["NET_ADMIN", "SYS_PTRACE"], "ExtraHosts": ["a:10.0.0.1", "b:10.0.0.2"],
             "LogConfig": { "Type": "local", "Config": { "max-size": "1m" } },
         });
-        let networks = json!({ "front": { "Aliases": ["www"], "IPAMConfig": { "IPv4Address": "10.0.0.50" } } });
+        let networks =
+            json!({ "front": { "Aliases": ["www"], "GwPriority": 9, "IPAMConfig": { "IPv4Address": "10.0.0.50" } } });
         let mut old = container('a', &[], &settings, &networks);
         old["Config"]["ExposedPorts"] = json!({ "999/tcp": {} });
 
@@ -669,6 +675,7 @@ mod tests {
             "the exposed port 999/tcp",
             "the alias www in the network front",
             "the fixed address in the network front",
+            "the gateway priority in the network front",
             "the setting CapAdd",
             "a in the setting ExtraHosts",
             "max-size in the setting LogConfig",

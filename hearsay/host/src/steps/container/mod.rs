@@ -68,7 +68,15 @@ impl UpdateKind for ContainerKind {
             ));
         }
 
-        let image = images::obtain(context, new, old.as_ref())?;
+        if let Some(project) = old.as_ref().and_then(compose_project).filter(|_| !new.force) {
+            return Err(format!(
+                "{} belongs to the Compose project {project}, whose `up` would start the old container beside the new \
+                 one: change the image there, or remove the service from its file and use --force",
+                new.name
+            ));
+        }
+
+        let image = images::obtain(context, new)?;
         let used = UsedImage {
             name: images::name(new).to_owned(),
             id: image.clone(),
@@ -82,7 +90,7 @@ impl UpdateKind for ContainerKind {
         let last_update = current
             .filter(|record| read_details::<ContainerDetails>(record).is_ok_and(|saved| has_image(&saved.image)));
         let is_same = |Record { phase, release, .. }: &Record| {
-            let has_same_options = release.arguments == new.arguments || (new.inherit && new.arguments.is_empty());
+            let has_same_options = release.arguments == new.arguments || (new.inherits() && new.arguments.is_empty());
             *phase == Phase::Installed && release.version == new.version && has_same_options
         };
         let is_identical = !new.force
@@ -102,17 +110,23 @@ impl UpdateKind for ContainerKind {
             sidecars: Vec::new(),
         };
         if let Some(old) = old.as_ref().filter(|_| !is_identical) {
-            if new.inherit {
+            if new.inherits() {
                 // A volume of the new container could hide data in a mount that it inherits.
                 hidden::check_nested_mounts(context, new, old, &trial)?;
             }
 
             let (blueprint, lacking) = trial::compare(context, ticket, new, [old, &trial])?;
-            details.blueprint = (new.inherit && !lacking.is_empty()).then_some(blueprint);
+            details.blueprint = (new.inherits() && !lacking.is_empty()).then_some(blueprint);
             let tied = sidecars::find(context, old)?;
-            report_side_effects(context, ticket, new, old, &lacking, &tied);
+            report_side_effects(context, new, &lacking, &tied);
             details.sidecars = tied.running;
         }
+
+        // Without this note, the server merely refuses to copy the release to a new host.
+        let has_all_options = !is_identical && details.blueprint.is_none();
+        let _ = context
+            .notes
+            .update(|report| report.notes.has_all_options = has_all_options);
         Ok(build_findings(previous, is_identical, &details))
     }
 
@@ -163,21 +177,6 @@ impl UpdateKind for ContainerKind {
                 .start_copy(context, &record.ticket)
                 .map_err(|error| format!("{}: {error}", sidecar.name))
         })
-    }
-
-    /// Runs instead of `install` if the version is already installed.
-    fn adopt_installed(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
-        self.commit(context, record)
-    }
-
-    /// Completes an installation whose health check has passed.
-    fn commit(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
-        if record.release.prune
-            && let Err(error) = images::prune(context)
-        {
-            context.warn(&format!("cannot remove old images: {error}"));
-        }
-        Ok(())
     }
 
     fn confirm_restorable(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
@@ -293,34 +292,29 @@ impl UpdateKind for ContainerKind {
         // ticket belongs to this component.
         let obsolete_with = |infix| names.lines().filter(move |name| is_obsolete(name, infix));
         for name in obsolete_with(COPIED_INFIX).chain(obsolete_with(REPLACED_INFIX)) {
-            if let Some(old) = Container::find(&mut context.shell, name)? {
+            // A container that no update has created stays, with whatever somebody has put into it.
+            let is_own = |old: &Container| !old.whole["Config"]["Labels"][TICKET_LABEL].is_null();
+            if let Some(old) = Container::find(&mut context.shell, name)?.filter(is_own) {
                 images::remember(context, UsedImage { name: old.image_name().to_owned(), id: old.image })?;
+                run_docker(&mut context.shell, &mut docker(&["rm", name]))?;
             }
-            run_docker(&mut context.shell, &mut docker(&["rm", name]))?;
         }
-        Ok(())
+
+        match kept.first() {
+            Some(Record { phase: Phase::Installed, release, .. }) if release.prune => images::prune(context),
+            _ => Ok(()),
+        }
     }
 }
 
+fn compose_project(container: &Container) -> Option<&str> {
+    container.whole["Config"]["Labels"]["com.docker.compose.project"].as_str()
+}
+
 /// Tells the user about the side effects of replacing a container. `lacking` names the old container's settings that
-/// the new one lacks, or inherits with `--inherit`.
-fn report_side_effects(
-    context: &mut StepContext,
-    ticket: &Ticket,
-    new: &Release,
-    old: &Container,
-    lacking: &[InheritedItem],
-    tied: &TiedContainers,
-) {
+/// the new one inherits, or drops with `--no-inherit`.
+fn report_side_effects(context: &mut StepContext, new: &Release, lacking: &[InheritedItem], tied: &TiedContainers) {
     let name = &new.name;
-
-    if let Some(project) = old.whole["Config"]["Labels"]["com.docker.compose.project"].as_str() {
-        context.warn(&format!(
-            "{name} belongs to the Compose project {project}, whose `up` would start {name}-before-{ticket} beside \
-             the new container: remove the service from its file, or change the image there instead"
-        ));
-    }
-
     for Sidecar { name: other, .. } in &tied.running {
         context.warn(&format!(
             "{other} is tied to {name}, and is replaced by a copy with the same volumes"
@@ -333,12 +327,9 @@ fn report_side_effects(
         ));
     }
 
+    let verb = if new.inherits() { "inheriting" } else { "dropping" };
     for description in describe_additions(lacking) {
-        if new.inherit {
-            context.shell.log(&format!("inheriting {description}"));
-        } else {
-            context.warn(&format!("the new container lacks {description}: see --inherit"));
-        }
+        context.shell.log(&format!("{verb} {description}"));
     }
 }
 
@@ -355,7 +346,7 @@ fn describe_additions(additions: &[InheritedItem]) -> Vec<String> {
         }
     }
 
-    // Variables are listed eight to a line, because a container may have dozens, and the update's report has few lines.
+    // Variables are listed eight to a line, because a container may have dozens.
     for names in variables.chunks(8) {
         let plural = if names.len() == 1 { "" } else { "s" };
         lines.push(format!("the variable{plural} {}", names.join(", ")));

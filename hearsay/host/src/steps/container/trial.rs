@@ -35,8 +35,8 @@ pub(super) fn validate_options(
 ) -> Result<Container, String> {
     let name = trial_name(new, ticket);
     let id = swap::create(context, new, &name, ticket).map_err(|error| match error {
-        CreateError::NeedsNetwork(message) if new.inherit => {
-            format!("{message}. Name the network with --network, also with --inherit")
+        CreateError::NeedsNetwork(message) if new.inherits() => {
+            format!("{message}. Name the network with --network, also if it is inherited")
         }
         error => error.to_string(),
     })?;
@@ -51,7 +51,7 @@ pub(super) fn validate_options(
 }
 
 /// Returns the trial's configuration, completed with the settings that only the old container has, and the list of
-/// those settings. With `--inherit`, Docker also validates the completed configuration.
+/// those settings. If they are inherited, Docker also validates the completed configuration.
 pub(super) fn compare(
     context: &mut StepContext,
     ticket: &Ticket,
@@ -70,11 +70,11 @@ pub(super) fn compare(
         new: &trial.whole,
         new_bare,
         options,
-        is_inheriting: new.inherit,
+        is_inheriting: new.inherits(),
     };
     let (blueprint, additions) = comparison.merge();
 
-    if new.inherit && !additions.is_empty() {
+    if new.inherits() && !additions.is_empty() {
         let id = swap::create_from_blueprint(context, &blueprint, &name, ticket)
             .map_err(|error| format!("with the inherited options, {error}"))?;
         discard(context, &id);

@@ -36,6 +36,7 @@ use super::kind::{
     Footprint, StepContext, UpdateKind, build_findings, changed_error, read_details, require_programs_and_root,
 };
 use super::shell::is_on_path;
+use super::transaction::TransactionGuard;
 use super::{module, own, usage};
 pub(super) use apt::uses_dpkg_root;
 use manager::{InstalledPackage, Package, PackageChange, PackageManager, Transaction, WantedPackages};
@@ -274,7 +275,8 @@ impl UpdateKind for Packages {
             None => self.prepare_single(context, &store, new, current),
         }?;
 
-        if !findings.is_identical && !new.no_needrestart && self.0.runs_needrestart(context) {
+        // A patch that lets needrestart run restarts the stale daemons anyway.
+        if !findings.is_identical && !new.is_patch() && !new.no_needrestart && self.0.runs_needrestart(context) {
             context.warn(
                 "needrestart will restart the daemons that use replaced files, without asking: --no-needrestart \
                  prevents that",
@@ -284,6 +286,10 @@ impl UpdateKind for Packages {
     }
 
     fn acquire_lock(&self, context: &mut StepContext) -> Result<(), String> {
+        // Jobs come first, because one of them may need the package manager to end.
+        if context.transaction.is_none() {
+            context.transaction = Some(TransactionGuard::begin(context));
+        }
         self.0.await_lock(context)
     }
 
@@ -338,10 +344,11 @@ impl UpdateKind for Packages {
 
         let transaction = self.install_transaction(context, record, &changes);
         if record.release.no_rollback {
+            context.transaction = None;
             self.0.run(context, &transaction)?;
         } else {
             let etc_copy = PackageStore::new(self.0, context, &record.ticket).etc_copy();
-            etc_copy.record(|| self.0.run(context, &transaction))?;
+            etc_copy.record(context, |context| self.0.run(context, &transaction))?;
         }
         self.ensure_at_side(context, &changes, Side::New)?;
 

@@ -10,7 +10,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use control::installer::Findings;
 use control::model::patch::{self, Choice, PACKAGES_MAX, Pending, Scan, Upgrade};
 use control::model::release::Release;
-use control::model::report::Plan;
+use control::model::report::{LeftOut, Omission, Plan};
 use control::model::time::Time;
 use control::model::version::is_newer;
 use serde::{Deserialize, Serialize};
@@ -153,6 +153,7 @@ impl Packages {
         let mut changes = Vec::new();
         if choice.like.is_some() {
             changes = self.fill_tested(context, store, choice, &os_release())?;
+            self.leave_out_untested(context, choice, &pending, &changes)?;
         } else {
             let wanted = self.choose_packages(context, choice, &pending)?;
             if !wanted.offered.is_empty() || !wanted.pinned.is_empty() {
@@ -201,7 +202,7 @@ impl Packages {
         ))
     }
 
-    /// Returns the packages that a patch should install on this host, and warns of the chosen upgrades that it has to
+    /// Returns the packages that a patch should install on this host, and reports the chosen upgrades that it has to
     /// leave out.
     fn choose_packages(
         &self,
@@ -219,22 +220,27 @@ impl Packages {
         let installed_names = Vec::from_iter(installed.iter().map(|found| &*found.package.name));
         for name in choice.unmatched(&installed_names) {
             context.warn(&format!("{name} is not installed"));
+            if !choice.exclude.iter().any(|excluded| excluded == name) {
+                context
+                    .notes
+                    .update(|report| report.notes.not_installed.push(name.to_owned()))?;
+            }
         }
 
         let (kept_back, chosen): (Vec<&Upgrade>, Vec<_>) = pending
             .iter()
             .filter(|offer| choice.includes(offer))
             .partition(|offer| offer.kept_back);
-        let cause = "it is held, or its upgrade needs a held package or removes another";
-        for Upgrade { name, new, security, .. } in kept_back {
-            if choice.packages.contains(name) {
-                return Err(format!("{name} cannot be upgraded, since {cause}"));
-            }
-            context.warn(&format!(
-                "{name} does not get the {}update {new}, since {cause}",
-                if *security { "security " } else { "" }
+        if let Some(Upgrade { name, .. }) = kept_back.iter().find(|offer| choice.packages.contains(&offer.name)) {
+            return Err(format!(
+                "{name} cannot be upgraded, since it is held, or its upgrade needs a held package or removes another"
             ));
         }
+        let mut left_out = Vec::from_iter(
+            kept_back
+                .iter()
+                .map(|offer| LeftOut::upgrade(offer, Omission::KeptBack)),
+        );
 
         // A phased upgrade is one that the distribution has not yet released to this host.
         let is_deferred = |upgrade: &&Upgrade| upgrade.phased && !upgrade.security && choice.packages.is_empty();
@@ -250,14 +256,11 @@ impl Packages {
                 .iter()
                 .map(|found| &found.package)
                 .filter(|package| package.name == name && !self.0.has_version(package, version));
-            if let Some(package) = other_versions.find(|package| is_newer(self.0.kind(), &package.version, version)) {
-                let remedy = format!("`hearsay update {name}={version}` goes back");
-                context.warn(&format!(
-                    "{name} keeps {}, since a patch never downgrades: {remedy}",
-                    package.version
-                ));
+            if other_versions.any(|package| is_newer(self.0.kind(), &package.version, version)) {
+                left_out.push(LeftOut::new(name, version, Omission::NewerInstalled));
             }
         }
+        leave_out(context, left_out)?;
 
         let is_left_out =
             |offer: &&Upgrade| choice.security && !offer.security && choice.packages.contains(&offer.name);
@@ -285,6 +288,22 @@ impl Packages {
                 .collect(),
         })
     }
+}
+
+/// Reports upgrades that were chosen, and that the patch does not install. That makes the patch incomplete.
+pub(super) fn leave_out(context: &mut StepContext, upgrades: Vec<LeftOut>) -> Result<(), String> {
+    for LeftOut { name, version, .. } in &upgrades {
+        context.shell.log(&format!("leaving out {name} {version}"));
+    }
+    context.notes.update(|report| {
+        let known = &mut report.notes.left_out;
+        known.retain(|old| {
+            !upgrades
+                .iter()
+                .any(|new| (&new.name, &new.version) == (&old.name, &old.version))
+        });
+        known.extend(upgrades);
+    })
 }
 
 /// Returns the name and release of the operating system. Hosts with the same value must get the same package versions

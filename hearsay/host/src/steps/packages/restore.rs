@@ -121,12 +121,13 @@ impl Packages {
     fn record_kept(&self, context: &mut StepContext, record: &Record, kept: &[KeptPackage]) {
         let names: BTreeSet<String> = kept.iter().map(|need| need.package.clone()).collect();
         let names = Vec::from_iter(names);
-        let file = PackageStore::new(self.0, context, &record.ticket).kept_file();
+        let store = PackageStore::new(self.0, context, &record.ticket);
+        let file = store.kept_file();
 
         // A full disk must not fail a restore that has worked, since the warnings name the packages too. The file is
         // replaced atomically, because a repeated restore would mistake a truncated list for all the packages that are
-        // left.
-        let _ = if names.is_empty() {
+        // left. An empty list lets a repeated restore try only the files again.
+        let _ = if names.is_empty() && !store.etc_copy().has_unrestored_files() {
             reserved::remove(&file)
         } else {
             reserved::write(&file, &names)

@@ -6,11 +6,13 @@
 
 use std::collections::BTreeMap;
 
-use control::model::patch::Choice;
+use control::model::patch::{Choice, Upgrade};
+use control::model::report::{LeftOut, Omission};
 use control::model::version::is_newer;
 
 use super::Packages;
 use super::manager::{Package, PackageChange, WantedPackages};
+use super::patch::leave_out;
 use super::store::PackageStore;
 use crate::steps::kind::StepContext;
 
@@ -65,7 +67,34 @@ impl Packages {
         Ok(changes)
     }
 
-    /// Returns the tested versions of the installed packages that are older. A held package only gets a warning.
+    /// Reports the chosen security updates among the `pending` upgrades that these changes do not install.
+    pub(super) fn leave_out_untested(
+        &self,
+        context: &mut StepContext,
+        choice: &Choice,
+        pending: &[Upgrade],
+        changes: &[PackageChange],
+    ) -> Result<(), String> {
+        let is_installed = |offer: &Upgrade| {
+            let mut versions = changes.iter().filter(|change| change.new.name == offer.name);
+            versions.any(|change| !is_newer(self.0.kind(), &offer.new, &change.new.version))
+        };
+        let entry = |offer: &Upgrade| {
+            let reason = if offer.kept_back {
+                Omission::KeptBack
+            } else {
+                Omission::Untested
+            };
+            LeftOut::upgrade(offer, reason)
+        };
+
+        let untested = pending
+            .iter()
+            .filter(|offer| offer.security && choice.includes(offer) && !is_installed(offer));
+        leave_out(context, untested.map(entry).collect())
+    }
+
+    /// Returns the tested versions of the installed packages that are older. A held package is left out.
     fn tested_upgrades(
         &self,
         context: &mut StepContext,
@@ -83,9 +112,7 @@ impl Packages {
             // A package is listed once for each of its architectures.
             let upgrade = Package::new(name, version, "");
             if found.is_held {
-                context.warn(&format!(
-                    "{name} does not get the tested version {version}, since it is held"
-                ));
+                leave_out(context, vec![LeftOut::new(name, version, Omission::KeptBack)])?;
             } else if !upgrades.contains(&upgrade) {
                 upgrades.push(upgrade);
             }

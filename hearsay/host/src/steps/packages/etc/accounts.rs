@@ -11,13 +11,14 @@ use super::journal::Journal;
 use super::plan::{PathPlan, StayReason};
 use super::snapshot::{Entry, Snapshot};
 
-const PASSWD: &str = "/etc/passwd";
-const GROUP: &str = "/etc/group";
+pub(super) const PASSWD: &str = "/etc/passwd";
+pub(super) const SHADOW: &str = "/etc/shadow";
+pub(super) const GROUP: &str = "/etc/group";
 
 /// Each table, with the table that defines the accounts of which it has lines.
 const TABLES: [(&str, &str); 6] = [
     (PASSWD, PASSWD),
-    ("/etc/shadow", PASSWD),
+    (SHADOW, PASSWD),
     ("/etc/subuid", PASSWD),
     ("/etc/subgid", PASSWD),
     (GROUP, GROUP),
@@ -26,7 +27,7 @@ const TABLES: [(&str, &str); 6] = [
 
 /// The positions of fields in a line. The fourth is a user's group in `passwd`, and a list of members in both tables of
 /// groups.
-const NAME: usize = 0;
+pub(super) const NAME: usize = 0;
 const PASSWORD: usize = 1;
 const NUMBER: usize = 2;
 const PRIMARY_GROUP: usize = 3;
@@ -71,6 +72,11 @@ pub(super) fn plan_tables(
     present: &Snapshot,
     unused: Option<Accounts>,
 ) {
+    // The tables stay as they are then, like all other files.
+    if journal.progress.has_met_job {
+        return;
+    }
+
     let removed = unused.map(|unused| without_needed_groups(unused, present));
     let added = added(journal, present);
 
@@ -202,23 +208,23 @@ fn backup_of(table: &str) -> PathBuf {
     format!("{table}-").into()
 }
 
-fn lines(entry: Option<&Entry>) -> Vec<&str> {
+pub(super) fn lines(entry: Option<&Entry>) -> Vec<&str> {
     let text = entry.and_then(|entry| str::from_utf8(&entry.content).ok());
     text.unwrap_or_default().lines().collect()
 }
 
 /// Returns the line of a table that is about the same account as `line`.
-fn find<'a>(table: &[&'a str], line: &str) -> Option<&'a str> {
+pub(super) fn find<'a>(table: &[&'a str], line: &str) -> Option<&'a str> {
     table
         .iter()
         .copied()
         .find(|other| field(other, NAME) == field(line, NAME))
 }
 
-fn field(line: &str, index: usize) -> &str {
+pub(super) fn field(line: &str, index: usize) -> &str {
     line.split(':').nth(index).unwrap_or_default()
 }
 
-fn members(group: &str) -> impl Iterator<Item = &str> {
+pub(super) fn members(group: &str) -> impl Iterator<Item = &str> {
     field(group, MEMBERS).split(',').filter(|user| !user.is_empty())
 }

@@ -53,6 +53,15 @@ pub(super) struct Progress {
     pub(super) daemons: StartedDaemons,
     /// The result of the last restore.
     pub(super) different: Vec<DifferentFile>,
+    /// True if a job has run during a transaction, so that nobody can tell its changes from those of the packages.
+    #[serde(default)]
+    pub(super) has_met_job: bool,
+    /// What the last restore should have undone, and has not.
+    #[serde(default)]
+    pub(super) unrestored: Vec<String>,
+    /// The accounts and rights that restores have brought back.
+    #[serde(default)]
+    pub(super) brought_back: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -8,6 +8,8 @@
 //!    they know, and dpkg forgets the configuration files that only the new versions had.
 //! 2. The second pass undoes what those scripts have changed, and restores the `accounts` that no `owners` of files
 //!    need. The `daemons` that the scripts have started then read their configuration again.
+//!
+//! `rights` names the accounts and rights that a restore has brought back.
 
 mod accounts;
 mod apply;
@@ -16,17 +18,17 @@ mod journal;
 mod owners;
 mod plan;
 mod restoration;
+mod rights;
 mod snapshot;
 
 use std::path::{Path, PathBuf};
-
-use control::model::report::DifferentFile;
 
 use super::manager::{Package, PackageManager};
 use crate::steps::cannot;
 use crate::steps::component::create_folder;
 use crate::steps::kind::StepContext;
-use journal::Journal;
+use crate::steps::transaction::TransactionGuard;
+use journal::{Journal, Progress};
 use restoration::Restoration;
 
 /// The copy of `/etc` that belongs to one update.
@@ -52,7 +54,12 @@ impl EtcCopy {
     }
 
     /// Runs the transaction that installs the new packages, and saves what it does to `/etc`.
-    pub(super) fn record(&self, install: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+    pub(super) fn record(
+        &self,
+        context: &mut StepContext,
+        install: impl FnOnce(&mut StepContext) -> Result<(), String>,
+    ) -> Result<(), String> {
+        context.transaction.iter().for_each(TransactionGuard::start_afresh);
         let root = self.manager.root();
         let file = self.journal_file();
         let mut journal = Journal {
@@ -63,10 +70,18 @@ impl EtcCopy {
         journal.write(&file).map_err(cannot("copy /etc to", &file))?;
 
         // After a failure, the scripts of packages may still be running. So the restore makes the comparison then.
-        journal::with_heartbeat(&file, install)?;
+        begin_changes(context);
+        journal::with_heartbeat(&file, || install(context))?;
 
         journal.compare(&snapshot::read(&root), i64::MAX);
-        journal.write(&file).map_err(cannot("write", &file))
+        journal.progress.has_met_job = has_met_job(context);
+        journal.write(&file).map_err(cannot("write", &file))?;
+        end_changes(context);
+
+        if journal.progress.has_met_job && !(journal.before.is_empty() && journal.after.is_empty()) {
+            context.warn("a job ran while the packages changed, so a rollback would leave /etc as it is");
+        }
+        Ok(())
     }
 
     /// Runs `undo`, which brings back the old packages, and restores `/etc` with them. It is safe to repeat.
@@ -85,8 +100,9 @@ impl EtcCopy {
         };
 
         if !scope.downgraded.is_empty() || !scope.removed.is_empty() {
-            context.warn(&format!("only the packages are restored, since {problem}"));
+            context.report_unrestored(&format!("/etc, since {problem}"));
         }
+        end_changes(context);
         undo(context)
     }
 
@@ -96,8 +112,14 @@ impl EtcCopy {
         let Ok(Some(journal)) = Journal::read(&self.journal_file()) else {
             return false;
         };
-        report(context, &journal.progress.different);
+        report(context, &journal.progress);
         !journal.progress.different.is_empty()
+    }
+
+    /// Returns whether the last restore has left files different that it should have brought back.
+    pub(super) fn has_unrestored_files(&self) -> bool {
+        let journal = Journal::read(&self.journal_file()).ok().flatten();
+        journal.is_some_and(|journal| !journal.progress.unrestored.is_empty())
     }
 
     fn journal_file(&self) -> PathBuf {
@@ -105,11 +127,31 @@ impl EtcCopy {
     }
 }
 
-fn report(context: &mut StepContext, different: &[DifferentFile]) {
-    // The log names the files too, so a full disk must not fail the restore here.
-    let _ = context
-        .notes
-        .update(|report| report.notes.different_files = different.to_vec());
+fn report(context: &mut StepContext, progress: &Progress) {
+    // The log has all of this too, so a full disk must not fail the restore here.
+    let _ = context.notes.update(|report| {
+        report.notes.different_files.clone_from(&progress.different);
+        report.notes.unrestored.clone_from(&progress.unrestored);
+        report.notes.brought_back.clone_from(&progress.brought_back);
+    });
+}
+
+/// Keeps jobs waiting until [`end_changes`], even if this step fails before.
+fn begin_changes(context: &mut StepContext) {
+    if let Some(guard) = &mut context.transaction {
+        guard.has_unknown_changes = true;
+    }
+}
+
+/// Lets jobs run again, once the journal has all that the transaction has changed.
+fn end_changes(context: &mut StepContext) {
+    if let Some(mut guard) = context.transaction.take() {
+        guard.has_unknown_changes = false;
+    }
+}
+
+fn has_met_job(context: &StepContext) -> bool {
+    context.transaction.as_ref().is_some_and(TransactionGuard::has_met_job)
 }
 
 /// Returns whether a path is below `/etc`, and not one of the few others that a snapshot has.

@@ -50,6 +50,7 @@ pub(super) enum StayReason {
     Unpurged,
     LaterVersion,
     Accounts,
+    MetJob,
 }
 
 /// What should become of one path. `None` stands for a path that does not exist.
@@ -86,6 +87,8 @@ fn plan_path(journal: &Journal, claims: &PackageClaims, path: &Path, present: Op
 
     let (wanted, reason) = if MAINTAINED_PATHS.iter().any(|maintained| path.starts_with(maintained)) {
         (present, Some(StayReason::Maintained))
+    } else if journal.progress.has_met_job {
+        (present, Some(StayReason::MetJob))
     } else if is_edited {
         // The scripts' own result is better than the edited file if it includes the edit: it no longer refers to a
         // removed PAM module, for example. What a later version has changed is no edit.
@@ -153,6 +156,7 @@ impl StayReason {
             Self::Unpurged => "a rollback does not purge the configuration that packages have added".to_owned(),
             Self::LaterVersion => "the rollback has replaced a later version".to_owned(),
             Self::Accounts => "accounts stay if they own files, or may be in use".to_owned(),
+            Self::MetJob => "a job ran while the packages changed, and this may be its work".to_owned(),
         }
     }
 }

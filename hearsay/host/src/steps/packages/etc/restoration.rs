@@ -13,7 +13,9 @@ use super::daemons::BootMoment;
 use super::journal::{self, Journal};
 use super::plan::{self, PackageClaims, PathPlan, StayReason};
 use super::snapshot::{self, Entry, Snapshot};
-use super::{EtcCopy, RestoreScope, accounts, apply, is_in_etc, owners, report};
+use super::{
+    EtcCopy, RestoreScope, accounts, apply, begin_changes, end_changes, has_met_job, is_in_etc, owners, report, rights,
+};
 use crate::steps::kind::StepContext;
 use crate::steps::packages::manager::Package;
 use crate::steps::shell::tool_command;
@@ -47,6 +49,10 @@ impl<'a> Restoration<'a> {
         let root = copy.manager.root();
         let present = snapshot::read(&root);
         let interrupted_at = journal::end_of_work(&copy.journal_file());
+        // A job counts here only if it may have run during an interrupted transaction. The first pass recognises what
+        // has changed after a finished one.
+        let was_interrupted = !journal.progress.is_compared || journal.progress.restoring_since.is_some();
+        journal.progress.has_met_job |= was_interrupted && has_met_job(context);
         if !journal.progress.is_compared {
             journal.compare(&present, interrupted_at);
         }
@@ -132,9 +138,11 @@ impl<'a> Restoration<'a> {
         undo: &dyn Fn(&mut StepContext) -> Result<(), String>,
     ) -> Result<(), String> {
         let file = self.copy.journal_file();
+        begin_changes(context);
         let undone = journal::with_heartbeat(&file, || self.undo_packages(context, undo));
 
         let present = snapshot::read(&self.root);
+        self.journal.progress.has_met_job |= has_met_job(context);
         let since = self.began_at.clone();
         self.note_daemons(context, &since, &BootMoment::now());
 
@@ -148,6 +156,7 @@ impl<'a> Restoration<'a> {
             let plans = self.plan(&present, None);
             self.conclude(context, plans);
         }
+        end_changes(context);
         undone
     }
 
@@ -163,7 +172,8 @@ impl<'a> Restoration<'a> {
         self.reload_units(context, &changed);
 
         let Err(error) = undo(context) else { return Ok(()) };
-        if changed.is_empty() {
+        // A job may have changed these files meanwhile.
+        if changed.is_empty() || has_met_job(context) {
             return Err(error);
         }
 
@@ -285,6 +295,7 @@ impl<'a> Restoration<'a> {
         let mut after = Snapshot::new();
         let mut different = Vec::new();
         let mut deleted = Vec::new();
+        let mut unrestored = Vec::new();
 
         for (path, PathPlan { original, wanted, reason }) in plans {
             let found = present.get(&path);
@@ -294,7 +305,17 @@ impl<'a> Restoration<'a> {
                 continue;
             }
 
-            let (text, old, new) = match reason.filter(|_| found == wanted.as_ref()) {
+            let reason = reason.filter(|_| found == wanted.as_ref());
+            // A folder that stays for the sake of its files is no failure.
+            let has_content = self
+                .errors
+                .get(&path)
+                .is_some_and(|error| error.kind() == io::ErrorKind::DirectoryNotEmpty);
+            if is_in_etc(&path) && !has_content && matches!(reason, None | Some(StayReason::MetJob)) {
+                unrestored.push(path.to_string_lossy().into_owned());
+            }
+
+            let (text, old, new) = match reason {
                 Some(reason @ (StayReason::Edited | StayReason::Accounts)) => (reason.describe(), original, installed),
                 Some(reason) => (reason.describe(), original, found),
                 None => (self.describe_failure(&path), wanted, found),
@@ -312,6 +333,10 @@ impl<'a> Restoration<'a> {
         let mut progress = std::mem::take(&mut self.journal.progress);
         progress.restoring_since = None;
         progress.different = different;
+        progress.unrestored = unrestored;
+        let mut brought_back = rights::brought_back(&self.journal.start, &present);
+        brought_back.extend(progress.brought_back);
+        progress.brought_back = brought_back.into_iter().collect();
         self.journal = Journal { progress, before, after, start: Snapshot::new() };
         self.save(context);
     }
@@ -325,11 +350,14 @@ impl<'a> Restoration<'a> {
 
     /// Names the files that stay different, and saves their former content where people can compare it.
     fn report(&self, context: &mut StepContext) {
-        let different = &self.journal.progress.different;
-        for DifferentFile { path, reason, .. } in different {
+        let progress = &self.journal.progress;
+        for right in &progress.brought_back {
+            context.shell.log(&format!("brought back {right}"));
+        }
+        for DifferentFile { path, reason, .. } in &progress.different {
             context.shell.log(&format!("{path} stays different, since {reason}"));
         }
-        report(context, different);
+        report(context, progress);
 
         let folder = self.copy.folder.join("before");
         for (path, entry) in &self.journal.before {
