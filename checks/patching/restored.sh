@@ -83,12 +83,10 @@ check_needrestart() {
     before=$(on h1 "$pid")
 
     patches 0 SUCCESSFUL apply libssl3 --on h1 --soak 0s --no-refresh --no-needrestart
-    says_not 'needrestart will'
     patches 0 ROLLED_BACK rollback "$id"
     is "$before" on h1 "$pid"
 
     patches 0 SUCCESSFUL apply libssl3 --on h1 --soak 0s --no-refresh
-    says 'needrestart will restart'
     [ "$before" != "$(on h1 "$pid")" ] || fail 'needrestart has restarted nothing'
     patches 0 ROLLED_BACK rollback "$id"
     run h1 'rm /etc/needrestart/conf.d/automatic.conf'

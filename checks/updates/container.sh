@@ -237,7 +237,7 @@ start_equipped() {
     engine h1 network connect back "$app"
     engine h1 exec "$app" sh -c 'echo kept >/data/file'
 }
-update_h1() { succeeds "$app=$1" --container --image "$(image "$1")" --on h1 --soak 0s "${@:2}"; }
+update_h1() { succeeds "$app=$1" --container --image "$(image "$1")" --no-pull --on h1 --soak 0s "${@:2}"; }
 
 # shellcheck disable=SC2016 # Docker and the container expand these.
 check_inherit() {
@@ -245,23 +245,25 @@ check_inherit() {
         {{.Config.Labels.team}} {{range $name, $it := .NetworkSettings.Networks}}{{$name}} {{end}}'
     start_equipped
     before=$(engine h1 inspect --format "$format" "$app")
-    update_h1 2 -- --network none
+    refused --no-pull "$app=2" --container --image "$(image 2)" --on h1
+    update_h1 2 --no-inherit -- --network none
     for thing in 'at /data' 'mount /run/config at /config' 'port 8099:80/tcp' 'variable GREETING' 'network front' \
         'network back' RestartPolicy; do
-        says "$thing"
+        has_text "$thing" hearsay job log "$id" >/dev/null || fail "the log does not name $thing"
     done
     roll_back "$id"
 
-    update_h1 2 --inherit --check "docker exec $app sh /check"
-    says_not 'lacks'
-    update_h1 4 --inherit --prune -- --env MORE=1 --network front --network-alias more
-    update_h1 5 --inherit --prune
+    update_h1 2 --check "docker exec $app sh /check"
+    update_h1 4 --prune -- --env MORE=1 --network front --network-alias more
+    update_h1 5 --prune
     is '5, edited, secret, default kept 1' engine h1 exec "$app" sh -c 'echo $(cat /state /data/file) $MORE'
     is "$before" engine h1 inspect --format "$format" "$app"
     await_text www engine h1 inspect --format '{{.NetworkSettings.Networks.front.Aliases}}' "$app"
     ! grep -rqa secret server/logs <(hearsay update ls --json) <(hearsay host ls --json) ||
         fail 'the server has a value'
-    is '2 3 4 5' eval "engine h1 images '$registry/$app' --format '{{.Tag}}' | sort | xargs"
+    # The container that was started by hand stays, and with it the image 1. No update has used the image 3.
+    update_h1 5 --prune --force
+    is '1 3 4 5' eval "engine h1 images '$registry/$app' --format '{{.Tag}}' | sort | xargs"
     await_text 'only its hosts know' hearsay update sync "$app" --on all
     roll_back "$id"
     is kept engine h1 exec "$app" busybox cat /data/file
@@ -273,20 +275,20 @@ check_nested() {
     build 2 'VOLUME /data/db'
     build 4 'VOLUME /data/cache'
 
-    refused 'would hide the data there' "$app=2" --container --image "$(image 2)" --on h1 --inherit
-    update_h1 2 --inherit --force
+    refused 'would hide the data there' "$app=2" --container --image "$(image 2)" --on h1 --no-pull
+    update_h1 2 --force
     says 'the new volume at /data/db lies within the inherited /data'
     roll_back "$id"
 
     # The old container has no such folder, so nothing is hidden.
-    update_h1 4 --inherit
+    update_h1 4
     is rows engine h1 exec "$app" busybox cat /data/db/file
 }
 
 # shellcheck disable=SC2016 # Docker expands these.
 check_flags() {
     start_equipped
-    update_h1 2 -- -dp 127.0.0.1:8098:80 -de GREETING=joined -v /run/config:/config --network front \
+    update_h1 2 --no-inherit -- -dp 127.0.0.1:8098:80 -de GREETING=joined -v /run/config:/config --network front \
         --network name=back,alias=db
     await '2, edited, joined, default' engine h1 exec "$app" busybox cat /state
     is 'back front ' \
@@ -303,7 +305,7 @@ check_sidecar() {
     quietly engine h1 create --name stopped --network "container:$app" "$(image 3)"
     shares() { [ "$(engine h1 exec "${1:-helper}" busybox readlink /proc/1/ns/net)" = \
         "$(engine h1 exec "$app" busybox readlink /proc/1/ns/net)" ] || fail 'the helper has another network'; }
-    update_h1 2 --inherit
+    update_h1 2
     says 'helper is tied to'
     says 'must be created again: stopped'
     shares second
@@ -313,20 +315,20 @@ check_sidecar() {
     shares
     is "$first" engine h1 inspect --format '{{.Id}}' helper
 
-    succeeds helper=4 --container --image "$(image 4)" --inherit --on h1 --soak 0s
-    says 'belongs to the Compose project shop'
+    refused 'belongs to the Compose project shop' helper=4 --container --image "$(image 4)" --no-pull --on h1
+    succeeds helper=4 --container --image "$(image 4)" --no-pull --on h1 --soak 0s --force
     shares
 
     # Only the later of two updates can be rolled back, and neither removes what the other needs.
     local earlier=$id later
-    update_h1 2 --inherit
+    update_h1 2
     later=$id
     has_text "tied to $app, which was replaced" hearsay update rollback "$earlier" >/dev/null || fail 'no refusal'
     roll_back "$later"
     roll_back "$earlier"
-    update_h1 2 --inherit
+    update_h1 2
     earlier=$id
-    succeeds helper=5 --container --image "$(image 5)" --inherit --on h1 --soak 0s
+    succeeds helper=5 --container --image "$(image 5)" --no-pull --on h1 --soak 0s
     has_text 'roll back its update' hearsay update rollback "$earlier" >/dev/null || fail 'no refusal'
     roll_back "$id"
     roll_back "$earlier"
@@ -361,8 +363,8 @@ checks \
     first 'a failed first container is removed' \
     refused 'a container with --rm is refused before anything stops' \
     copied 'a rollback leaves a container alone that was made from a copy of the new one' \
-    inherit 'what a new container would lack is named, --inherit keeps it on the host, and --prune removes old images' \
-    nested "--inherit does not hide data under a volume of the new image, unless it is forced" \
+    inherit 'a new container keeps the old settings unless told to drop them, and --prune removes old images' \
+    nested "inheriting does not hide data under a volume of the new image, unless it is forced" \
     flags "Docker's joined flags and several networks work" \
-    sidecar 'a container that shares the network follows an update and its rollback; one of Compose is named' \
+    sidecar 'a container that shares the network follows an update and its rollback; one of Compose is refused' \
     missing 'an image that the registry lacks is refused before anything stops'

@@ -55,7 +55,8 @@ def install(demo: Demo, version: str) -> None:
         (hooks / name).write_text(f"#!/bin/sh\n# {version}\n{line}\n")
         (hooks / name).chmod(0o755)
     run("tar", "-cf", archive, "-C", hooks, ".")
-    demo.run("update", f"web={version}", "--archive", archive, "--soak", "0s", "--on", "all")
+    # Agents of the previous release get a further archive only with --force.
+    demo.run("update", f"web={version}", "--archive", archive, "--soak", "0s", "--on", "all", "--force")
 
 
 def installed(demo: Demo) -> list[str]:
