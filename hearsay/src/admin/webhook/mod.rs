@@ -19,10 +19,11 @@ use crate::output;
 use refused::MessageChoice;
 
 /// The kinds of events that a webhook receives by default.
-const ALERTS: [&str; 6] = [
+const ALERTS: [&str; 7] = [
     "job.failed",
     "batch.failed",
     "update.rollback",
+    "update.incomplete",
     "component.unhealthy",
     "host.lost",
     "schedule.skipped",
