@@ -57,12 +57,12 @@ def passwords(scene: Scene) -> None:
         writer.take_pause()
         writer.verify([0, 1, 2])
     service.write_secrets()
-    service.run("restart")
+    service.run("restart", state="FAILED", says="Redis needs a password")
     service.write_secrets(REDIS_PASSWORD=PASSWORD)
     service.kill(service.process("h2"))
     service.run("start")
     service.run("restart")
-    equal([accepts(service, "h1", it) for it in (PASSWORD, "second")], [True, False], "a password after none")
+    equal([accepts(service, "h1", it) for it in (PASSWORD, "second")], [True, False], "the third password")
 
 
 def missed_password(scene: Scene) -> None:
@@ -83,7 +83,7 @@ def kept_down(scene: Scene) -> None:
     service = stacks.redis(scene)
     fill(service, "k")
     service.run("stop", "--on", "h1")
-    service.run("promote", "h2")
+    service.run("promote", "h2", "--accept-loss")
     service.run("stop", "--on", "h3")
     service.write_secrets(REDIS_PASSWORD="second")
     equal(starts(service.run("set", "maxmemory=100mb")), ["h2"], "the members that change")
@@ -185,7 +185,8 @@ def death(scene: Scene) -> None:
     service.run("promote", "h3", state="ROLLED_BACK", says="the replica on h2 has")
     guard = [str(scene.program), "step", "guard-member", str(service.storage("h1").parent)]
     run(*guard)
-    service.run("promote", "h2", says="writes that h1 acknowledged after offset")
+    service.run("promote", "h2", state="ROLLED_BACK", says="writes that h1 acknowledged after offset")
+    service.run("promote", "h2", "--accept-loss")
     refused = subprocess.run(guard, capture_output=True, text=True)
     expect("h2 has become a primary" in refused.stdout + refused.stderr, "systemd would restart the former primary")
     fill(service, "new", 1)
@@ -197,14 +198,14 @@ def death(scene: Scene) -> None:
     service.run("restart")
     # This time only the process dies.
     service.kill(service.process("h2"))
-    service.run("promote", "h1", says="may be lost")
+    service.run("promote", "h1", "--accept-loss", says="may be lost")
     service.run("promote", "h3", says="no write was lost")
     service.run("stop")
     service.run("start")
     have(service, 3000)
     service.run("rm")
     roles = ["--role", "primary=h3", "--role", "replica=h1,h2", "--env-file", service.secrets]
-    service.run("add", "--stack", "redis", "--set", f"port={Redis.port}", *roles)
+    service.run("add", "--stack", "redis", "--set", f"port={Redis.port}", "--old-data", "keep", *roles)
     have(service, 3000)
 
 
@@ -217,7 +218,7 @@ def hung_primary(scene: Scene) -> None:
     try:
         service.run("promote", "h2", state="ROLLED_BACK", says="runs, but does not respond")
         service.disconnect("h1")
-        service.run("promote", "h2", says="may be lost")
+        service.run("promote", "h2", "--accept-loss", says="may be lost")
     finally:
         os.kill(hung, signal.SIGCONT)
     service.redis("h1")("SET", "late", 1)

@@ -10,7 +10,7 @@ remove_hosts() { [ ! -e demo ] || quietly hearsay demo down; }
 after_check() { remove_hosts && rm -rf saved; }
 
 export REDISCLI_AUTH="it's \"#1\" \\ \$x"
-add=(add c --stack redis --set port=16379 --env-file "$work/secrets")
+add=(add c --stack redis --set port=16379 --env-file "$work/secrets" --old-data keep)
 primary=demo/h1/services/c/primary/storage
 replica=demo/h2/services/c/replica/storage
 
@@ -66,7 +66,7 @@ check_ordinary() {
     have '1001 new' 1 2 3
     works rm c
     works "${add[@]}" --on h1,h2
-    works grow c --role replica=h3
+    works grow c --role replica=h3 --old-data keep
     crash 2
     cli 1 flushall >/dev/null
     works stop c
@@ -80,19 +80,20 @@ check_empty() {
     crash 1
     rm -r demo/h1/services
     refuses 'replica on h[23] has data' start c
+    refuses 'hearsay service promote c h2' start c --force
     end_agents h3
     await 2 connected
-    refuses 'replica on h3 may have' start c --force --skip-absent
+    refuses 'could overrule data on h3' start c --accept-loss --skip-absent
     have '1000 old' 2 3
     quietly hearsay demo up 3
-    works start c --force
+    works start c --accept-loss
     have '0 ' 1 2 3
     cli 1 set k1000 new >/dev/null
     # Replication is asynchronous, and a replica that is stopped before it has the key has nothing to set aside.
     have '1 new' 2 3
     works stop c
     restore "$primary"
-    works start c --force
+    works start c --accept-loss
     holds "$replica/set-aside-1" 1000
     holds "$replica/set-aside-2" 1
 }
@@ -111,7 +112,7 @@ check_promoted() {
     works start c
     have '2000 old' 1 2 3
     promote
-    works set c maxmemory=200mb --force
+    works set c maxmemory=200mb --accept-loss
     holds "$replica/set-aside-1" 2000
 }
 
@@ -125,7 +126,7 @@ check_older() {
     have '1000 new' 2 3
     works stop c
     refuses 'replica on h[23] has newer' start c
-    works start c --force
+    works start c --accept-loss
     have '1000 old' 1 2 3
 }
 
@@ -148,7 +149,7 @@ check_snapshot() {
     refuses 'would ignore' start c
     restore "$primary" dump.rdb
     refuses 'replica on h[23] has newer' start c
-    works start c --force
+    works start c --accept-loss
     works restart c
     have '1000 old' 1 2 3
     holds "$replica/set-aside-1" 2000
@@ -175,7 +176,7 @@ cp "$original" "$program"
 mkdir redis && ln -s "$(command -v redis-check-rdb)" redis/redis-server
 printf 'PATH=%s\nREDIS_PASSWORD=%s\n' "$work/redis:$PATH" "$REDISCLI_AUTH" >secrets
 checks ordinary 'crashes, lagging replicas, a rollback and FLUSHALL cause no refusal' \
-    empty 'an empty primary is refused, and each --force sets the data aside' \
+    empty 'an empty primary is refused, and each --accept-loss sets the data aside' \
     promoted 'the writes of a promoted replica stay' \
     older 'a primary with as many keys, but older ones, is refused' \
     roles 'a service that is added again with other roles keeps its data' \

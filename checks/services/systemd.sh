@@ -45,12 +45,16 @@ check_zookeeper() {
 }
 
 check_redis() {
-    operate FAILED add cache --stack redis --on all --set port=16379
-    grep -q 'needs a password' operation.log || fail 'Redis would be open to the network'
+    operate SUCCESSFUL add cache --stack redis --on all --set port=16379 --soak 0s
+    is PONG on h1 "redis-cli -h h1 -p 16379 -a $(hearsay service password cache) --no-auth-warning ping"
+    is 1 on h1 'redis-cli -h h1 -p 16379 ping | grep -c NOAUTH'
+    operate SUCCESSFUL rm cache
+
     export REDIS_PASSWORD="it's \"#1\" \\ \$x %h"
     echo "REDIS_PASSWORD=$REDIS_PASSWORD" >secrets
     quietly hearsay put secrets /etc/hearsay/cache.env --on all --mode 600
-    operate SUCCESSFUL add cache --stack redis --on all --set port=16379 --env-file /etc/hearsay/cache.env
+    operate SUCCESSFUL add cache --stack redis --on all --set port=16379 --env-file /etc/hearsay/cache.env \
+        --old-data set-aside
     is redis user_of h1 cache-primary
     everywhere 1 on 'pgrep -c redis'
     redis_under_load
@@ -145,7 +149,7 @@ check_promotion() {
     run h1 'systemctl disable hearsay-host'
     docker kill "$name-h1" >/dev/null
     await 2 connected
-    operate SUCCESSFUL promote pair h3 --soak 0s
+    operate SUCCESSFUL promote pair h3 --soak 0s --accept-loss
     is OK keys h3 'set b 2'
     docker start "$name-h1" >/dev/null
     await 1 on h1 "$guard"

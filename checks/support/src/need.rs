@@ -53,6 +53,11 @@ pub const POSTGRES: Need = Need {
 };
 /// The Python 3 interpreter.
 pub const PYTHON: Need = Need { what: "python3", probe: "python3 --version" };
+/// Redis's client, and its server under the name that needs no package with a daemon.
+pub const REDIS: Need = Need {
+    what: "Redis (apt-get install redis-tools)",
+    probe: "test -x /usr/bin/redis-cli && test -x /usr/bin/redis-check-rdb",
+};
 /// HashiCorp's program `serf`.
 pub const SERF: Need = Need {
     what: "serf (apt-get install serf)",
@@ -62,6 +67,11 @@ pub const SERF: Need = Need {
 pub const SERFCLIENT: Need = Need {
     what: "python3 with serfclient (pip install serfclient)",
     probe: "python3 -c 'import serfclient'",
+};
+/// ZooKeeper, where Debian installs it.
+pub const ZOOKEEPER: Need = Need {
+    what: "ZooKeeper (apt-get install zookeeper)",
+    probe: "command -v java && test -e /usr/share/java/zookeeper.jar",
 };
 
 /// The user root, who in a container may still lack the rights below.

@@ -231,7 +231,7 @@ impl Step {
     /// passed to the next stage.
     #[must_use]
     pub fn is_survey(&self) -> bool {
-        matches!(self, Self::Service(step) if step.verb.has_result())
+        matches!(self, Self::Service(step) if step.has_result())
     }
 
     /// Returns whether the step runs to its end even if it is cancelled. A package manager, for example, must not be

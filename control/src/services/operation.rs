@@ -172,9 +172,19 @@ impl Operation {
             folders: self.folders.get(role).cloned().unwrap_or_default(),
             subject: None,
             newcomers: Vec::new(),
+            env_file: None,
+            needs_handover: false,
             leaving: Vec::new(),
             layout: None,
         }
+    }
+
+    /// Returns the note that tells users of the generated password, if the service gets it in this operation.
+    pub(crate) fn new_password_note(&self) -> Option<String> {
+        let name = &self.service;
+        let (variable, _) = self.target.version.recipe.generated_password(&self.cluster, name)?;
+        let is_new = self.kind == Kind::Add || self.changes.contains_key(&format!("secret.{variable}"));
+        is_new.then(|| format!("clients need its generated password: `hearsay service password {name}` prints it"))
     }
 
     /// Returns whether the operation has ended, or is only waiting for members that cannot be restored now.

@@ -14,6 +14,7 @@
 mod chaos;
 mod keep_down;
 mod machines;
+mod repair;
 mod world;
 
 use control::engine::Input;
@@ -333,6 +334,9 @@ fn interrupted_or_lost_storage_needs_a_person() {
 
     let mut forced = empty_request();
     forced.manner.force = true;
+    // No other member has data to copy, so this start is a loss.
+    assert_eq!(world.run(Kind::Start, "w", &forced), Failed);
+    forced.manner.accept_loss = true;
     assert_eq!(world.run(Kind::Start, "w", &forced), Successful);
 
     // Only the storage is lost, as with a missing mount.

@@ -94,17 +94,17 @@ fn run_action(task: &mut Task<'_>) -> Result<i32, TaskStop> {
     }
 }
 
-/// Returns the values of the named secrets that this host keeps for the service that an order concerns, if any. The
+/// Returns the values of the secrets that this host keeps for the service that an order concerns, if any. The
 /// server could not name them, because a member may still run with an earlier value.
 fn service_secrets(work: &Work, folder: &OrderFolder<'_>) -> Vec<String> {
-    let service = match &work.action {
-        Action::Step(Step::Service(step)) => Some(step.service.clone()),
-        _ => work.options.env.get(MASKED_SERVICE_VARIABLE).cloned(),
+    let (service, env_file) = match &work.action {
+        Action::Step(Step::Service(step)) => (Some(step.service.clone()), step.env_file.as_deref()),
+        _ => (work.options.env.get(MASKED_SERVICE_VARIABLE).cloned(), None),
     };
     let data = folder.path().ancestors().nth(2);
 
     data.zip(service)
-        .map_or_default(|(data, service)| members::named_secret_values(data, &service))
+        .map_or_default(|(data, service)| members::secret_values(data, &service, env_file))
 }
 
 /// Returns the agent's data folder if the order in `folder` is for a host that is reached by SSH.

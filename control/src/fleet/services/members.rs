@@ -8,6 +8,7 @@
 use super::{Services, service_key};
 use crate::model::job::{self, JobId, Task};
 use crate::model::step::service::{Pass, ServiceStep, Verb};
+use crate::services::repair::POSTPONED;
 use crate::services::{Kind, Member, Operation, Service};
 
 /// The maximum number of former members that a service remembers, in order to stop them when their hosts connect again.
@@ -24,8 +25,9 @@ impl Services {
         let is_done = task.state == job::State::Successful;
         let ServiceStep { verb, pass, ref role, .. } = *step;
         let change: fn(&mut Member) = match verb {
-            // The step may have left this member for the last pass.
-            _ if pass == Pass::First => return,
+            // The first pass may have left this member for the last one.
+            Verb::Init if task.reason.as_deref() == Some(POSTPONED) => return,
+            Verb::Await if pass == Pass::First => return,
             Verb::Init if is_done => |member| member.initialised = true,
             // Once the order to join has been issued, the other members may know this one, so only `shrink` may drop
             // it.

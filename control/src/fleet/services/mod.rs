@@ -339,6 +339,7 @@ impl Fleet {
             row.deferred = false;
             if state == State::Successful {
                 row.debts.clear();
+                row.notes.extend(row.new_password_note());
             }
         });
         let Some(OpenOperation { row, .. }) = self.services.open_operations.remove(&id) else {

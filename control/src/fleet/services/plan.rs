@@ -327,7 +327,12 @@ fn promotion_stages(draft: &Draft, participants: &Participants<'_>) -> [Vec<Stag
     if let Some(demoted) = demoted_member(draft) {
         if !row.skipped.contains(&demoted.host) {
             // `Hold` keeps the old primary from restarting while the other member takes over.
-            before.push(single_member_stage(row, Verb::Hold, demoted, None));
+            let hold = ServiceStep {
+                // Before format 4, `promote.sh` takes over from a dead primary without asking.
+                needs_handover: manifest.format < Some(4) && !row.manner.accept_loss,
+                ..row.step(Verb::Hold, &demoted.role)
+            };
+            before.push(service_stage(row, hold, [&demoted.host].into_iter()));
         }
         before.push(single_member_stage(row, Verb::Promote, promoted, Some(demoted)));
         after = participants.stages_by_role(Verb::Follow, &followers);

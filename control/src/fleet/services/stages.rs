@@ -64,6 +64,7 @@ impl<'a> Participants<'a> {
         let newcomers = self.members.iter().filter(|member| !member.initialised);
         let step = ServiceStep {
             newcomers: newcomers.map(|member| member.key()).collect(),
+            env_file: self.operation.target.version.recipe.env_file.clone(),
             ..self.operation.step(Verb::Prepare, "")
         };
         service_stage(

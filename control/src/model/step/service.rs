@@ -228,6 +228,12 @@ pub struct ServiceStep {
     /// For [`Verb::Prepare`]: the members whose storage was never initialised, each as `HOST/FOLDER`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub newcomers: Vec<String>,
+    /// For [`Verb::Prepare`]: the path of the env file, so that the host can mask its values before it has a copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub env_file: Option<String>,
+    /// For [`Verb::Hold`]: true if the promotion must not go on without a healthy primary.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_handover: bool,
     /// For [`Verb::Allow`]: the members that leave, each as `HOST/ROLE`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leaving: Vec<String>,
@@ -237,12 +243,6 @@ pub struct ServiceStep {
 }
 
 impl Verb {
-    /// Returns whether the step reports a result when it succeeds.
-    #[must_use]
-    pub fn has_result(self) -> bool {
-        matches!(self, Self::Survey | Self::Promote) || self.has_finding()
-    }
-
     /// Returns whether the step's result is one of the [`Findings`](crate::services::repair::Findings), which all later
     /// steps of the job get.
     #[must_use]
@@ -267,6 +267,16 @@ impl ServiceStep {
         } else {
             check_role(&self.role)
         }
+    }
+
+    /// Returns whether the step reports a result when it succeeds.
+    #[must_use]
+    pub fn has_result(&self) -> bool {
+        self.verb.has_finding()
+            || matches!(
+                (self.verb, self.pass),
+                (Verb::Survey | Verb::Promote, _) | (Verb::Init, Pass::First)
+            )
     }
 
     /// Returns the name of the folder of the member on a host.

@@ -137,9 +137,19 @@ impl<S: Site> ActiveMember<'_, S> {
     pub(super) fn hold(&mut self) -> Result<(), String> {
         // This fails if the step arrives after its operation has been rolled back.
         self.check_not_undone()?;
+        let health = self.check_health();
+        if let Err(reason) = &health
+            && self.step.needs_handover
+        {
+            return Err(format!(
+                "the primary cannot hand over ({reason}), and writes that only it has would be lost: accept that with \
+                 --accept-loss"
+            ));
+        }
+
         let hold = Hold {
             ticket: self.step.ticket.clone(),
-            was_healthy: self.check_health().is_ok(),
+            was_healthy: health.is_ok(),
         };
         self.update_record(|record| record.hold = Some(hold))
     }

@@ -3,7 +3,7 @@
 
 use super::{ActiveMember, Release, Site, lost_storage_error};
 use crate::model::step::service::{Pass, Verb};
-use crate::services::repair::{Findings, Plan, Seat, Situation, Storage};
+use crate::services::repair::{Findings, POSTPONED, Plan, Seat, Situation, Storage};
 
 impl<S: Site> ActiveMember<'_, S> {
     /// Asks a question about this member in the service's situation. Returns `None` if the step has no layout, which
@@ -45,7 +45,11 @@ impl<S: Site> ActiveMember<'_, S> {
             Pass::Last => plan != Plan::Anew && !situation.starts_first(seat),
             _ => true,
         });
-        Ok(is_due.unwrap_or(true))
+        let is_due = is_due.unwrap_or(true);
+        if self.step.verb == Verb::Init && self.step.pass == Pass::First {
+            self.site.report(if is_due { "initialised" } else { POSTPONED })?;
+        }
+        Ok(is_due)
     }
 
     /// Reports what the storage holds.

@@ -163,12 +163,22 @@ fn describe_changes(changes: &Changes) -> Vec<String> {
         let host = name.strip_prefix("member.");
         match (host, old.as_str(), new.as_str()) {
             (Some(host), None, Some(role)) => format!("{host} joins as {role}"),
-            (Some(host), Some(_), Some(role)) => format!("{host} becomes {role}"),
+            (Some(host), Some(old), Some(new)) => match (roles_only_in(old, new), roles_only_in(new, old)) {
+                (lost, gained) if gained.is_empty() => format!("{host} leaves as {lost}"),
+                (lost, gained) if lost.is_empty() => format!("{host} joins as {gained}"),
+                (_, gained) => format!("{host} becomes {gained}"),
+            },
             (Some(host), ..) => format!("{host} leaves"),
             _ => escape(&format!("{name} {old} -> {new}")),
         }
     };
     changes.iter().map(line).collect()
+}
+
+/// Returns the roles of one list that another lacks. All lists are separated by commas.
+fn roles_only_in(roles: &str, others: &str) -> String {
+    let is_missing = |role: &&str| !others.split(", ").any(|other| other == *role);
+    Vec::from_iter(roles.split(", ").filter(is_missing)).join(", ")
 }
 
 /// Returns the line that names the hosts whose members are kept down, or `None` if there are none.

@@ -49,7 +49,7 @@ fn a_shared_script_serves_each_role_that_lacks_its_own() {
     assert_eq!(cluster.read("demo/h1/services/q/bare/storage/data"), "bare");
 
     let record = cluster.read("demo/h1/services/q/bare/state/record.json");
-    assert!(record.replace(' ', "").contains(r#""format":3"#), "{record}");
+    assert!(record.replace(' ', "").contains(r#""format":4"#), "{record}");
 }
 
 #[test]

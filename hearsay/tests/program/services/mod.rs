@@ -6,15 +6,20 @@
 
 mod api;
 mod format_3;
+mod format_4;
 mod hadoop;
 mod maintenance;
 mod membership;
 mod page;
 mod postgres;
+mod real_redis;
 mod redis;
 mod secrets;
+mod zookeeper;
 
 use std::fs;
+use std::net::TcpListener;
+use std::sync::atomic::{AtomicU16, Ordering};
 
 use rustix::process::{Pid, kill_process};
 use serde_json::{Value, json};
@@ -150,11 +155,40 @@ impl ServiceCluster {
         ["h1", "h2", "h3"].map(|host| self.read(&format!("{host}.{extension}")))
     }
 
+    /// Deletes everything in the storage of a host's members, as the loss of a disk does.
+    fn empty_storage(&self, host: &str) {
+        let status = self.status();
+        let members = status["members"].as_array().unwrap().iter();
+        for member in members.filter(|member| member["host"] == host) {
+            let storage = self.path(&format!("demo/{host}/{}", member["storage"].as_str().unwrap()));
+            // One rename takes all files at once, also from a server that is writing.
+            let lost = tempfile::tempdir_in(self.path("")).unwrap().keep();
+            fs::rename(&storage, lost).unwrap();
+            fs::create_dir(&storage).unwrap();
+        }
+    }
+
+    /// Asserts that an operation ends without success, and that its output contains `text`.
+    fn assert_fails_with(&self, arguments: &[&str], text: &str) {
+        let ended = self.run_operation(arguments, 1, "");
+        assert!(ended.stdout.contains(text) || ended.stderr.contains(text), "{ended:?}");
+    }
+
     /// Kills the process whose id is in the file `HOST.pid`.
     fn kill_member(&self, host: &str) {
         let pid = self.read(&format!("{host}.pid")).parse().unwrap();
         kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
     }
+}
+
+/// Returns the first of three free ports in a row. They lie below the ports that Linux gives to other tests.
+fn three_free_ports() -> u16 {
+    static TAKEN: AtomicU16 = AtomicU16::new(0);
+    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
+    let first = 20_000 + u16::try_from(std::process::id() % 100).unwrap() * 100;
+
+    let mut candidates = std::iter::repeat_with(|| first + TAKEN.fetch_add(3, Ordering::Relaxed));
+    candidates.find(|&port| (port..port + 3).all(is_free)).unwrap()
 }
 
 /// Returns whether a process exists and is not a zombie.

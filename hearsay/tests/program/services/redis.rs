@@ -119,7 +119,7 @@ fn an_empty_primary_starts_only_if_the_loss_is_accepted_and_the_data_is_set_asid
         cluster.clear_storage(PRIMARY_STORAGE);
 
         cluster.assert_refused(&["start", "q"], "the replica on h2 has data");
-        cluster.assert_refused(&["start", "q", "--force"], "`hearsay service promote q h2`");
+        cluster.assert_refused(&["start", "q", "--force"], "would overrule the data on h2");
         cluster.run_operation(&["start", "q", "--accept-loss"], 0, "start q SUCCESSFUL");
     }
     let values =
@@ -171,7 +171,7 @@ fn after_a_refused_add_an_empty_primary_waits_for_an_absent_replica() {
     assert!(
         cluster
             .add_redis(["primary=h1", "replica=h2"], 1)
-            .contains("give the role to a host that has data, such as h2")
+            .contains("would overrule the data on h2")
     );
 
     stop_process(&cluster.0, "h2");

@@ -113,3 +113,29 @@ fn a_member_gets_a_new_value_at_its_next_operation_and_no_output_shows_one() {
     fs::remove_dir_all(cluster.path("demo/h1/services/q/own/storage")).unwrap();
     assert_in_no_file("tiger-", &demo.0.path("demo/h1"));
 }
+
+#[test]
+fn the_values_of_an_env_file_are_masked_from_the_first_script_on() {
+    let cluster = cluster_with_stack("[[role]]\nname = 'own'\n", &SCRIPTS);
+    let env_file = cluster.0.0.write("env", "PASSWORD=tiger-lily\n");
+    let add = ["add", "q", "--stack", "three", "--on", "h1", "--env-file", &env_file];
+
+    let added = cluster.run_operation(&add, 0, "add q SUCCESSFUL").stdout;
+    for line in [
+        "installing with ***\n",
+        "formatting with ***\n",
+        "healthy: accepts ***\n",
+    ] {
+        assert!(added.contains(line), "{added}");
+    }
+
+    // The member keeps the value with which it has started.
+    cluster.0.0.write("env", "PASSWORD=another-one\n");
+    assert!(
+        cluster
+            .0
+            .run_ok(&["service", "logs", "q"])
+            .contains("serving with ***\n")
+    );
+    assert_in_no_file("tiger-", &cluster.0.0.path("demo/server"));
+}

@@ -19,17 +19,17 @@ pub(super) fn check(
     members: &[MemberFolder],
 ) -> Result<(), String> {
     let host = super::host_name();
-    let record = member.record()?;
-    let has_begun = record.is_initialised || record.is_initialising || record.current.is_some();
+    // The server says which members are new, since a host that was absent during a removal still has its records.
+    let is_new = step.newcomers.contains(&member_key(&host, member.role())) && !member.record()?.is_initialising;
     // A member that has to be admitted sets its storage aside anyway, and copies from the others.
     let is_admitted = matches!(&*step.operation, "grow" | "replace")
         && (release.has_script(Script::Join) || release.has_script(Script::Admit));
-    if has_begun || is_admitted || !step.newcomers.contains(&member_key(&host, member.role())) {
+    if !is_new || is_admitted {
         return Ok(());
     }
 
     let siblings = member.siblings().into_iter();
-    let removed = siblings.filter(|other| !members.contains(other) && !other.has_record());
+    let removed = siblings.filter(|other| !members.contains(other));
     let Some(old) = [member.clone()]
         .into_iter()
         .chain(removed)

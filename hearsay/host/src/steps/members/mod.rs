@@ -93,12 +93,14 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), F
     Ok(())
 }
 
-/// Returns the secret values that the members of a service keep in the agent's data folder.
-pub(crate) fn named_secret_values(data: &Path, service: &str) -> Vec<String> {
+/// Returns the secret values that the members of a service keep in the agent's data folder, and those in an env file
+/// that they are about to get.
+pub(crate) fn secret_values(data: &Path, service: &str, env_file: Option<&str>) -> Vec<String> {
     let members = MemberFolder::all(data).into_iter();
     members
         .filter(|member| member.service() == service)
         .flat_map(|member| secrets::values_to_mask(&member))
+        .chain(env_file.map_or_default(|path| secrets::values_to_mask_in(Path::new(path))))
         .collect()
 }
 

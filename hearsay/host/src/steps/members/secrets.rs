@@ -105,15 +105,18 @@ fn read_named(folder: &MemberFolder, copy: &str) -> Result<NamedValues, String> 
 pub(super) fn values_to_mask(folder: &MemberFolder) -> Vec<String> {
     let values_in = |name: String| match name.strip_suffix(NAMED_SUFFIX) {
         Some(copy) => Vec::from_iter(read_named(folder, copy).unwrap_or_default().into_values()),
-        None => {
-            let read = read_env_file(&copies_folder(folder).join(name), env_file::parse_saved_copy);
-            let values = read.unwrap_or_default().0.variables.into_iter().map(|(_, value)| value);
-            values.filter(|value| worth_masking(value)).collect()
-        }
+        None => values_to_mask_in(&copies_folder(folder).join(name)),
     };
 
     let names = list_names(&copies_folder(folder)).unwrap_or_default();
     names.into_iter().flat_map(values_in).collect()
+}
+
+/// Returns the values of an env file that are long enough to be secrets. A file that cannot be read has none.
+pub(super) fn values_to_mask_in(path: &Path) -> Vec<String> {
+    let (file, _) = read_env_file(path, env_file::parse_saved_copy).unwrap_or_default();
+    let values = file.variables.into_iter().map(|(_, value)| value);
+    values.filter(|value| worth_masking(value)).collect()
 }
 
 /// Returns the values of a release's named secrets, which the server has put into the environment of this step.

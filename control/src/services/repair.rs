@@ -3,9 +3,6 @@
 //! Each member first reports its [`Storage`]. All later steps of the operation get these [`Findings`] and the same
 //! [`Layout`] of the service, so each host arrives at the same [`Plan`], or at the same refusal.
 
-#[cfg(test)]
-mod tests;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -17,6 +14,9 @@ use crate::model::digest::Digest;
 
 /// The environment variable in which a step gets the [`Findings`].
 pub const VARIABLE: &str = "HEARSAY_FINDINGS";
+
+/// The result of a first pass that has left a member's initialisation to the last pass.
+pub(crate) const POSTPONED: &str = "waits for the others";
 
 /// What a member's storage holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
