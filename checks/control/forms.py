@@ -409,6 +409,9 @@ def an_update_starts_on_the_hosts_of_its_preview(desk: Desk) -> None:
     page.click("Start")
     page.see("The new version was installed on 2 hosts.")
 
+    page.click("Next version")
+    until(lambda: page.value("on"), "role=web", "the hosts of the next version")
+
 
 def errors_name_the_controls_of_the_page(desk: Desk) -> None:
     page = desk.page

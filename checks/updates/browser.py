@@ -188,6 +188,7 @@ def patch(page: Page, root: Path, version: str) -> None:
     page.click("Roll back")
     page.order("/alert/accept", {})
     page.see("Not restored on 1 host: libdemo.")
+    page.see("rollback incomplete", "main .state")
     page.look("not-restored")
 
     run(APT_ROOT, root, "run", "apt-mark", "unhold", "libdemo")

@@ -1,6 +1,6 @@
 // Finds what needs attention in the responses of the API.
 // A finding has `tone`, `state`, `title` and `link`, and may have `detail`. One about the past has its time as `at`.
-import { familyOf, isActive, nounOf, titleOf } from './rollout.js'
+import { describeState, familyOf, isActive, nounOf, titleOf } from './rollout.js'
 import { pathOf } from './service-parts.js'
 import { counted, inOrder, presence } from './texts.js'
 
@@ -8,7 +8,7 @@ import { counted, inOrder, presence } from './texts.js'
 const NAMES = 5
 
 const SICK = { inconsistent: 'DOUBTFUL', unhealthy: 'FAILED' }
-const ENDS = { FAILED: 'FAILED', ROLLING_BACK: 'UNDONE', ROLLED_BACK: 'UNDONE', INCONSISTENT: 'DOUBTFUL' }
+const BAD_ENDS = ['FAILED', 'INCOMPLETE', 'ROLLING_BACK', 'ROLLED_BACK', 'ROLLBACK_INCOMPLETE', 'INCONSISTENT']
 
 export function groups(rows, key) {
   const found = new Map()
@@ -47,9 +47,9 @@ const sickComponents = components => groups(components, row => row.name).flatMap
 })
 
 // An update, a patch or an operation of a service. One that is still rolling back is not past.
-const badEnd = (title, link, row) => row?.state in ENDS ? [{
-  tone: ENDS[row.state],
-  state: row.state.toLowerCase().replace('_', ' '),
+const badEnd = (title, link, row) => BAD_ENDS.includes(row?.state) ? [{
+  tone: describeState(row.state).tone,
+  state: describeState(row.state).word,
   title,
   link,
   detail: row.reason,

@@ -7,10 +7,12 @@ const LABELS = new Map(Object.entries({
   cluster: 'Cluster',
   force: 'Force',
   'ignore-services': 'Ignore services',
-  inherit: 'Keep each host\'s services and check',
   into: 'Folder',
   'keep-owners': 'Keep the owners',
   'keep-top': 'Keep a top folder',
+  'leave-files': 'Leave files behind',
+  'no-keep-owners': 'Give all files to the user of the agent',
+  'no-pull': 'Use the image that each host has',
   'no-rollback': 'Never roll back',
   on: 'Hosts',
   'outside-links': 'Accept links that lead out',
@@ -38,4 +40,5 @@ export const explain = text => clean(text)
   .replace(/(?<=with )--old-data (keep|set-aside)/g, (_, choice) => `"Old data: ${choice.replace('-', ' ')}"`)
   .replace(/add --param \S+=VALUE/, 'enter a value for it')
   .replace(/add --replace \(`replace`\)/, 'edit that one')
+  .replace('leave out --no-inherit', 'choose "Keep each host\'s services and check"')
   .replace(FLAG, (whole, flag) => LABELS.has(flag) ? `"${LABELS.get(flag)}"` : whole)

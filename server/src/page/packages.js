@@ -41,8 +41,25 @@ export const Packages = {
 const fileLines = files => [...new Set(files.map(file => file.reason))].map(reason =>
   `stays different, since ${reason}: ${files.filter(file => file.reason === reason).map(file => file.path).join(', ')}`)
 
+const LEFT_OUT_REASONS = {
+  kept_back: 'kept back by the package manager',
+  untested: 'not tested',
+  newer_installed: 'a newer version is installed',
+  not_installed: 'not installed',
+}
+
+const leftOutLine = ({ name, version, security, reason }) =>
+  `left out ${[name, version].filter(Boolean).join(' ')}${security ? ' (security)' : ''}: ${LEFT_OUT_REASONS[reason]}`
+
 // Returns the lines of a host. Numbers of processes would keep equal hosts apart.
-const lines = ({ warnings = [], different_files = [], restarted, stale, reboot }) => [
+const lines = ({
+  brought_back = [], left_out = [], unrestored = [], warnings = [], different_files = [], old_agent, restarted, stale,
+  reboot,
+}) => [
+  ...brought_back.map(right => `the rollback has brought back ${right}`),
+  ...left_out.map(leftOutLine),
+  ...unrestored,
+  old_agent && 'its agent is too old to restart stale units, or to tell what it has left out',
   ...warnings,
   ...fileLines(different_files),
   restarted?.length && `restarted ${restarted.join(', ')}`,

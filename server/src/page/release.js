@@ -38,6 +38,8 @@ export const KINDS = {
     switches: {
       keep_top: 'Keep a top folder of the archive (with a folder)',
       keep_owners: 'Keep the owners that the archive names (with a folder)',
+      no_keep_owners: 'Give all files to the user of the agent (with a folder)',
+      leave_files: 'Leave files behind that the program has written into its old release',
       outside_links: 'Accept links that lead out of the archive',
     },
   },
@@ -52,7 +54,10 @@ export const KINDS = {
       { name: 'arguments', label: 'Options of docker run', parse: splitWords, format: joinWords,
         hint: 'Such as -p 80:8080 -e "A=b c". A command may follow after --.' },
     ],
-    switches: { prune: 'Remove old images that no rollback needs' },
+    switches: {
+      no_pull: 'Use the image that each host has, without pulling',
+      prune: 'Remove old images that no rollback needs',
+    },
   },
   driver: {
     label: 'Driver',
@@ -116,6 +121,8 @@ export const sections = kind => kind === 'patch' ? {
   ],
 }
 
+const INHERITED = { archive: ', and its shared paths', container: ', and the options of its container' }
+
 // Returns the check boxes of the form for a kind.
 export const switches = kind => ({
   ...kind === 'patch' ? {
@@ -126,7 +133,7 @@ export const switches = kind => ({
     no_refresh: 'Use the package lists as they are',
     ...APT_SWITCHES,
   } : {
-    inherit: `Keep each host's services and check${kind === 'container' ? ', and the options of its container' : ''}`,
+    inherit: `Keep each host's services and check${INHERITED[kind] ?? ''}`,
     ...KINDS[kind].switches,
   },
   skip_absent: 'Skip hosts that are not connected',
@@ -137,7 +144,9 @@ export const switches = kind => ({
 
 // Returns the texts and the stored files of the form for an earlier update or patch, or for its next version.
 export function earlier(update, isNext) {
-  const values = { ...update, ...update.patch, force: false, ignore_services: false }
+  const values = { ...update, ...update.patch, force: false, ignore_services: false, leave_files: false }
+  values.inherit ??= true
+  values.no_keep_owners = values.keep_owners === false
   values.reboot_always = values.reboot === 'always'
   values.on ??= update.hosts.map(({ host }) => host).join(',')
   values.canary = update.hosts.filter(({ canary }) => canary).length
@@ -163,9 +172,14 @@ export function request(form) {
   }
   for (const name in switches(form.kind)) body[name] = !!form[name]
 
-  // Two check boxes stand for the one field `reboot`.
-  const { reboot, reboot_always, ...rest } = body
-  return reboot || reboot_always ? { ...rest, reboot: reboot_always ? 'always' : 'needed' } : rest
+  // Two check boxes each stand for the fields `reboot` and `keep_owners`, which the server decides if neither is set.
+  const { reboot, reboot_always, keep_owners, no_keep_owners, ...rest } = body
+  if (keep_owners && no_keep_owners) throw new Error('Choose the owners of the archive or the agent\'s user.')
+  return {
+    ...rest,
+    ...(reboot || reboot_always) && { reboot: reboot_always ? 'always' : 'needed' },
+    ...(keep_owners || no_keep_owners) && { keep_owners },
+  }
 }
 
 // The settings of an update or a preview.
@@ -188,13 +202,14 @@ export const Settings = {
       needrestart: update.no_needrestart && 'suspended',
       Folder: update.into,
       Shared: update.shared?.join(', '),
-      Owners: update.keep_owners && 'as in the archive',
-      Image: update.image,
+      Owners: { true: 'as in the archive', false: 'the user of the agent' }[update.keep_owners],
+      'Written files': update.leave_files && 'stay in the old release',
+      Image: update.image && `${update.image}${update.no_pull ? ', without pulling' : ''}`,
       Options: update.arguments && joinWords(update.arguments),
       Module: update.module,
       Services: update.services.join(', '),
       Check: update.check,
-      Inherits: update.inherit && `services${update.kind === 'container' ? ', check and options' : ' and check'}`,
+      Inherits: update.inherit && `services and check${INHERITED[update.kind] ?? ''}`,
       'At once': update.parallel,
       Health: `within ${update.ready}, for ${update.soak}${update.patch ? '' : `, then every ${update.every}`}`,
       'Time limit': update.timeout,

@@ -7,9 +7,11 @@ const STATES = {
   CANCELED: ['cancelled', 'CANCELED'],
   RUNNING: ['running', 'RUNNING'],
   SUCCESSFUL: ['successful', 'SUCCESSFUL'],
+  INCOMPLETE: ['incomplete', 'DOUBTFUL'],
   FAILED: ['failed', 'FAILED'],
   ROLLING_BACK: ['rolling back', 'UNDONE'],
   ROLLED_BACK: ['rolled back', 'UNDONE'],
+  ROLLBACK_INCOMPLETE: ['rollback incomplete', 'DOUBTFUL'],
   INCONSISTENT: ['inconsistent', 'DOUBTFUL'],
 }
 
@@ -34,6 +36,8 @@ export function titleOf({ kind, name, version, patch }) {
 }
 
 export const isActive = ({ state }) => state === 'RUNNING' || state === 'ROLLING_BACK'
+export const isApplied = ({ state }) => state === 'SUCCESSFUL' || state === 'INCOMPLETE'
+export const isRolledBack = ({ state }) => state === 'ROLLED_BACK' || state === 'ROLLBACK_INCOMPLETE'
 
 // The words for hosts with their classes, in the order of their display.
 const TONES = {
@@ -41,6 +45,7 @@ const TONES = {
   failed: 'FAILED',
   'restore delayed': 'DOUBTFUL',
   'not fully restored': 'DOUBTFUL',
+  incomplete: 'DOUBTFUL',
   'to restore': 'RUNNING',
   installing: 'RUNNING',
   rebooting: 'RUNNING',
@@ -55,12 +60,15 @@ const TONES = {
 }
 const rank = word => Object.keys(TONES).indexOf(word)
 
-// Returns whether the restore of a host has left packages.
-export const hasLeftovers = ({ state, kept }) => state === 'restored' && kept?.length > 0
+// Returns whether the restore of a host has left something behind.
+export const hasLeftovers = ({ state, kept = [], unrestored = [] }) =>
+  state === 'restored' && kept.length + unrestored.length > 0
 
-function hostWord({ state, failed, deferred, unchanged, kept, declined, reboot_job, rebooted }, update) {
+function hostWord(host, update) {
+  const { state, failed, deferred, unchanged, declined, reboot_job, rebooted, left_out } = host
   if (state === 'restored' && declined) return 'untouched'
-  if (hasLeftovers({ state, kept })) return 'not fully restored'
+  if (hasLeftovers(host)) return 'not fully restored'
+  if (state === 'updated' && left_out?.length && !failed && !isActive(update)) return 'incomplete'
   if (state === 'updated' && reboot_job && !failed) return rebooted ? 'rebooted' : 'rebooting'
   if (unchanged && !failed && ['updated', 'restored'].includes(state)) return 'unchanged'
   if (state === 'owed') return deferred ? 'restore delayed' : 'to restore'
@@ -92,7 +100,7 @@ export const changedHosts = ({ hosts }) => hosts
 
 // Returns whether a later update of the same name rules out the rollback of an earlier one. The server decides.
 export function replaces(later, earlier) {
-  const hasStayed = { FAILED: later.no_rollback, ROLLED_BACK: !!later.succeeded_at }[later.state] ?? true
+  const hasStayed = isRolledBack(later) ? !!later.succeeded_at : later.state !== 'FAILED' || later.no_rollback
   const hosts = new Set(changedHosts(earlier))
   return later.id > earlier.id && hasStayed && changedHosts(later).some(host => hosts.has(host))
 }

@@ -7,7 +7,8 @@ import { Notes, Packages } from './packages.js'
 import { Settings } from './release.js'
 import { operator } from './roles.js'
 import {
-  UpdateState, changedHosts, familyOf, hasLeftovers, isActive, isOnlyReboot, nounOf, replaces, titleOf,
+  UpdateState, changedHosts, familyOf, hasLeftovers, isActive, isApplied, isOnlyReboot, isRolledBack, nounOf, replaces,
+  titleOf,
 } from './rollout.js'
 import { clean } from './terminal.js'
 import { ago, counted, isOpen, moment, took } from './texts.js'
@@ -16,9 +17,9 @@ import { UpdateHosts, getJob } from './update-hosts.js'
 // Milliseconds for each host between two readings, which grow with the hosts.
 const PAUSE = 3
 
-const canBeUndone = ({ state, no_rollback, unchanged, hosts }) => state === 'ROLLED_BACK'
-  ? hosts.some(hasLeftovers)
-  : ['SUCCESSFUL', 'INCONSISTENT'].includes(state) && !no_rollback && !unchanged
+const canBeUndone = update => isRolledBack(update)
+  ? update.hosts.some(hasLeftovers)
+  : (isApplied(update) || update.state === 'INCONSISTENT') && !update.no_rollback && !update.unchanged
 
 // Returns the newest update that rules out the rollback of this one.
 async function successor(update) {
@@ -40,17 +41,20 @@ function meaning({ kind, state, reason, hosts, no_rollback, patch }) {
   const rest = [[unchanged, 'unchanged'], [count('skipped'), 'skipped'], [rebooted, 'rebooted']]
     .filter(([n]) => n).map(it => it.join(' '))
   const incomplete = hosts.filter(hasLeftovers)
-  const kept = clean([...new Set(incomplete.flatMap(host => host.kept))].join(', '))
+  const kept = clean([...new Set(incomplete.flatMap(host => host.kept ?? []))].join(', ')) || 'see the notes'
+  const restored = incomplete.length
+    ? `Not restored on ${counted(incomplete.length, 'host')}: ${kept}. Remove the cause, and roll back again.`
+    : `All changed hosts are restored${count('removed') ? `, except ${count('removed')} removed` : ''}.`
+      + (hosts.some(host => host.different_files) ? ' Some files stay different: see the notes.' : '')
   return {
     RUNNING: reason && 'It is stopping. Installations that have begun run to their end.',
     SUCCESSFUL: isOnlyReboot({ patch }) ? `${counted(rebooted, 'host')} rebooted.` : `${[result, ...rest].join('; ')}.`,
+    INCOMPLETE: `${[result, ...rest].join('; ')}. Some of the chosen work is not done: see the notes.`,
     FAILED: no_rollback && count('touched', 'updated')
       ? `It changed ${some('touched', 'updated')}, and was started without rollback.` : 'No host was changed.',
     ROLLING_BACK: `${some('owed')} must still be restored.${isWaiting ? ' The server keeps trying by itself.' : ''}`,
-    ROLLED_BACK: incomplete.length
-      ? `Not restored on ${counted(incomplete.length, 'host')}: ${kept}. Remove the cause, and roll back again.`
-      : `All changed hosts are restored${count('removed') ? `, except ${count('removed')} removed` : ''}.`
-        + (hosts.some(host => host.different_files) ? ' Some files stay different: see the notes.' : ''),
+    ROLLED_BACK: restored,
+    ROLLBACK_INCOMPLETE: incomplete.length ? restored : 'Not everything is restored: see the notes.',
     INCONSISTENT: `The version on ${some('inconsistent')} is uncertain. Remove the cause that the logs show and roll `
       + 'back again, or start a new update that installs over it.',
   }[state]
@@ -110,7 +114,7 @@ export const Update = {
     const ignoreServices = () => order('rollback?ignore_services=true',
       'Restore the hosts without regard to their services? A service may lose its quorum or its program.')
     return { update, job, later, problem, mayAct, mayCancel, mayRollBack, failure, isBusy, cancel, rollBack,
-      mayIgnore, ignoreServices, ago, explain, isActive, meaning, moment, nounOf, phases, titleOf, took }
+      mayIgnore, ignoreServices, ago, explain, isActive, isApplied, meaning, moment, nounOf, phases, titleOf, took }
   },
   template: `
     <div class="title">
@@ -122,7 +126,7 @@ export const Update = {
         </template>
         <button v-if="mayCancel" class="danger" :disabled="isBusy" @click="cancel">Cancel</button>
         <button v-if="mayRollBack" class="danger" :disabled="isBusy" @click="rollBack">
-          {{ update.state === 'SUCCESSFUL' ? 'Roll back' : 'Roll back again' }}</button>
+          {{ isApplied(update) ? 'Roll back' : 'Roll back again' }}</button>
         <button v-if="mayIgnore" class="danger" :disabled="isBusy" @click="ignoreServices">Ignore services</button>
       </template>
     </div>
@@ -130,7 +134,7 @@ export const Update = {
     <template v-if="update">
       <p class="line">
         <b role="status"><update-state :state="update.state"></update-state></b>
-        <span v-if="!update.succeeded_at || update.state === 'SUCCESSFUL'">
+        <span v-if="!update.succeeded_at || isApplied(update)">
           {{ took({ started_at: update.created_at, ended_at: update.ended_at }) }}</span>
         <span v-if="update.no_rollback" class="label">no rollback</span>
         <span class="quiet">{{ nounOf(update) }} {{ update.id }} by {{ update.author }},

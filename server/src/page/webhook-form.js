@@ -10,6 +10,7 @@ const DEFAULT_EVENTS = {
   'job.failed': 'A job has failed',
   'batch.failed': 'A batch has failed',
   'update.rollback': 'A rollback begins',
+  'update.incomplete': 'Work was left undone',
   'component.unhealthy': 'A component is unhealthy',
   'host.lost': 'A host is lost',
   'schedule.skipped': 'A run was skipped',
