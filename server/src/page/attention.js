@@ -10,11 +10,7 @@ const NAMES = 5
 const SICK = { inconsistent: 'DOUBTFUL', unhealthy: 'FAILED' }
 const BAD_ENDS = ['FAILED', 'INCOMPLETE', 'ROLLING_BACK', 'ROLLED_BACK', 'ROLLBACK_INCOMPLETE', 'INCONSISTENT']
 
-export function groups(rows, key) {
-  const found = new Map()
-  for (const row of rows) found.set(key(row), [...found.get(key(row)) ?? [], row])
-  return [...found.values()]
-}
+export const groups = (rows, key) => [...Map.groupBy(rows, key).values()]
 
 export function some(names) {
   const rest = names.length > NAMES ? ` and ${names.length - NAMES} more` : ''

@@ -22,11 +22,7 @@ export function components(host) {
   return { rows, problem }
 }
 
-function tally(rows, key) {
-  const counts = new Map()
-  rows.forEach(row => counts.set(row[key], (counts.get(row[key]) ?? 0) + 1))
-  return [...counts]
-}
+const tally = (rows, key) => [...Map.groupBy(rows, row => row[key])].map(([value, same]) => [value, same.length])
 
 const HealthCounts = {
   props: { rows: Array },
@@ -43,8 +39,7 @@ export const HealthSummary = {
   components: { HealthCounts },
   props: { rows: Array },
   setup(props) {
-    const groups = computed(() => tally(props.rows, 'name').map(([name]) => {
-      const rows = props.rows.filter(row => row.name === name)
+    const groups = computed(() => [...Map.groupBy(props.rows, row => row.name)].map(([name, rows]) => {
       const versions = tally(rows, 'version').sort((one, other) => other[1] - one[1])
       const text = versions.map(([version, count]) => `${version} on ${counted(count, 'host')}`).join(', ')
       return { name, rows, versions: text, isMixed: versions.length > 1 }

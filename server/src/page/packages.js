@@ -72,13 +72,8 @@ export const Notes = {
   components: { Names },
   props: { hosts: Array },
   setup(props) {
-    const groups = computed(() => {
-      const found = new Map()
-      for (const row of props.hosts) {
-        for (const line of lines(row)) found.set(line, [...found.get(line) ?? [], row.host])
-      }
-      return [...found]
-    })
+    const notes = () => props.hosts.flatMap(row => lines(row).map(line => ({ line, host: row.host })))
+    const groups = computed(() => [...Map.groupBy(notes(), note => note.line)])
     return { groups, explain }
   },
   template: `

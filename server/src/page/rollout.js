@@ -86,12 +86,9 @@ export function hostRows(update) {
 }
 
 // Returns `word`, `tone` and `count` for each word that hosts have.
-export function hostCounts(update) {
-  const counts = new Map()
-  for (const word of update.hosts.map(host => hostWord(host, update))) counts.set(word, (counts.get(word) ?? 0) + 1)
-  return [...counts].map(([word, count]) => ({ word, count, tone: TONES[word] }))
-    .sort((one, other) => rank(one.word) - rank(other.word))
-}
+export const hostCounts = update => [...Map.groupBy(update.hosts, host => hostWord(host, update))]
+  .map(([word, hosts]) => ({ word, count: hosts.length, tone: TONES[word] }))
+  .sort((one, other) => rank(one.word) - rank(other.word))
 
 // Returns the names of the hosts that an update has changed, or may have.
 export const changedHosts = ({ hosts }) => hosts
