@@ -107,7 +107,7 @@ class Patroni:
 
 
 def postgres_url(servers: str, path: str) -> str:
-    return f"postgres://home:{ENCODED_PASSWORD}@{servers}/{path}"
+    return f"postgres://home:{ENCODED_PASSWORD}@{servers}/{path}{'&' if '?' in path else '?'}sslmode=prefer"
 
 
 def start_nats(machine: Machine) -> None:

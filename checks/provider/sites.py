@@ -98,7 +98,7 @@ class Sites(Provider):
 
 def on_one_database(scene: Scene) -> tuple[Sites, Database]:
     machines, database = network(scene), Database(scene)
-    return Sites(scene, machines, f"{database.shared}/home", f"{database.shared}/eu"), database
+    return Sites(scene, machines, *(f"{database.shared}/{name}?sslmode=prefer" for name in ("home", "eu"))), database
 
 
 def served(homes: list[Home], endpoints: Sequence[Endpoint]) -> None:

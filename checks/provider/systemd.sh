@@ -118,7 +118,7 @@ check_postgres() {
     echo 'host all home samenet scram-sha-256' >>database/pg_hba.conf
 
     run h1 "systemctl stop $unit && mkdir /root/sqlite && mv $data/* /root/sqlite"
-    configure "HEARSAY_HOME_DATABASE=postgres://home:$password@$address:$port/postgres"
+    configure "HEARSAY_HOME_DATABASE=postgres://home:$password@$address:$port/postgres?sslmode=prefer"
     await_text '(PostgreSQL) is not available' on h1 "journalctl -u $unit"
     at_exit as_nobody pg_ctl stop --silent --mode immediate -D database
     quietly as_nobody pg_ctl start -D database -l database/log -o "-F -k '' -h $address -p $port"

@@ -162,8 +162,9 @@ has_login() {
         [ -e $password ] || { echo "Log in there: docker exec -it $0 hearsay login http://127.0.0.1:7480"; exit 1; }
         export HEARSAY_LOGIN=$login.first
         hearsay login http://127.0.0.1:7480 <$password
-        # Unlike a login, an API token outlasts a change of the password.
-        hearsay token add --valid 365d >"$login.new"
+        # The token of an account of its own outlasts a new password of admin.
+        hearsay account ls | grep -q "^setup " || hearsay account add setup --role admin --cluster "*" --no-password
+        hearsay token add --account setup --valid 365d >"$login.new"
         mv "$login.new" "$login"
         rm "$login.first"' "$project-server"
 }

@@ -80,7 +80,7 @@ impl HealthRegistry {
 }
 
 impl Incident {
-    fn new(at: Time, detail: &str) -> Self {
+    pub(crate) fn new(at: Time, detail: &str) -> Self {
         Self {
             at,
             detail: Some(text::clean(detail, DETAIL_BYTES_MAX)),
@@ -92,6 +92,12 @@ impl SourceHealth {
     pub(crate) fn on_success(&mut self, part: &str) {
         self.has_worked = true;
         self.clear_failure(part);
+    }
+
+    /// Records a success that shows all parts to work.
+    pub(crate) fn on_full_success(&mut self) {
+        self.has_worked = true;
+        self.failures.clear();
     }
 
     pub(crate) fn on_failure(&mut self, now: Time, part: &str, detail: &str) {

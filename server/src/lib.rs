@@ -70,7 +70,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use address::AdvertisedAddress;
 use api::App;
-pub use backup::{Backup, back_up, restore};
+pub use backup::{Backup, RestoredAccess, back_up, restore};
 use driver::{Driver, DriverMessage, SharedState};
 pub use error::Error;
 use integrations::JobSources;
@@ -136,19 +136,30 @@ impl Server {
         backup::check_restore_complete(&data)?;
 
         let host = advertised.as_ref().map(|it| it.host.as_str());
-        let is_new_identity = base::stored::is_missing(&data.join(IDENTITY_FILE));
-        let remedy_after_loss = "enrol all hosts again";
-        let identity = Identity::open(&data.join(IDENTITY_FILE), host, remedy_after_loss)?;
-        let tls = Certificate::choose(http, files.as_ref(), config.plain_http, &identity.certificate)?;
-        let fingerprint = tls.as_ref().map(Certificate::fingerprint);
-        let tls = tls.map(watch::Sender::new);
+        let identity_file = data.join(IDENTITY_FILE);
+        let open_identity = || {
+            Identity::open(
+                &identity_file,
+                host,
+                "start with --new-identity, and enrol all hosts again",
+            )
+        };
+        // A missing identity is made only once the database has shown that no host relies on the old one.
+        let identity = (!base::stored::is_missing(&identity_file))
+            .then(open_identity)
+            .transpose()?;
 
         let database_location = DatabaseLocation::new(database, &data)?;
         let start = opening::StartConditions {
-            is_new_identity,
+            lacks_identity: identity.is_none() && !config.new_identity,
             erase_unreadable: config.erase_unreadable,
         };
         let (store, saved, reader) = opening::open(database_location.clone(), start).await?;
+
+        let identity = identity.map_or_else(open_identity, Ok)?;
+        let tls = Certificate::choose(http, files.as_ref(), config.plain_http, &identity.certificate)?;
+        let fingerprint = tls.as_ref().map(Certificate::fingerprint);
+        let tls = tls.map(watch::Sender::new);
 
         let (http_listener, http) = bind(http).await?;
         // A server that joins no existing gossip network begins its own, with a key that it generates once.

@@ -1,5 +1,5 @@
-//! Opens the database when the control server starts, and creates the first account. It warns if the database does not
-//! match the data folder, for example because an encryption key is missing.
+//! Opens the database when the control server starts, and creates the first account. It checks that the database
+//! matches the data folder, which has its encryption keys.
 
 use std::path::Path;
 
@@ -20,8 +20,8 @@ pub(crate) const FIRST_PASSWORD_FILE: &str = "first-password";
 /// The circumstances of the server's start that are known before the database is opened.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StartConditions {
-    /// True if the data folder had no `identity.pem`, the certificate that hosts trust.
-    pub(crate) is_new_identity: bool,
+    /// True if the data folder has no `identity.pem`, the certificate that hosts trust, and nobody has asked for a new one.
+    pub(crate) lacks_identity: bool,
     /// True if rows whose encryption key is missing are to be erased (`--erase-unreadable`).
     pub(crate) erase_unreadable: bool,
 }
@@ -51,13 +51,13 @@ fn open_blocking(place: &DatabaseLocation, start: StartConditions) -> Result<(St
         .hosts()
         .map_err(|error| Error(format!("{}. Restore it from a backup", read_error(error))))?
         .len();
-    if start.is_new_identity && host_count > 0 {
-        warn!(
-            "the database {place} has hosts ({host_count}), but {} had no identity.pem, so they will not trust this \
-             server. Stop it and copy the files of the former data folder into this one, or use \
-             `hearsay server restore`. Otherwise enrol each host again with `hearsay host add NAME`",
+    if start.lacks_identity && host_count > 0 {
+        return Err(Error(format!(
+            "the database {place} has hosts ({host_count}), but {} has no identity.pem, which they trust. Copy the \
+             files of the former data folder into this one, or use `hearsay server restore`. If it is lost for good, \
+             add --new-identity, and enrol each host again with `hearsay host add NAME`",
             data.display()
-        );
+        )));
     }
 
     // Rows are unreadable if the key with which they were encrypted is missing. They are listed by kind.
@@ -84,7 +84,9 @@ fn open_blocking(place: &DatabaseLocation, start: StartConditions) -> Result<(St
 
     // Record which database is in use, so that a backup cannot copy an outdated one by mistake.
     crate::backup::record_database(place)?;
-    add_first_account(data, &mut store)?;
+    if !store.has_accounts().map_err(read_error)? {
+        reset_first_account(data, &mut store)?;
+    }
     Ok((store, saved, Store::open_reader(place).map_err(read_error)?))
 }
 
@@ -105,15 +107,11 @@ fn warn_of_unencrypted_copies(data: &Path) {
     }
 }
 
-/// Creates the account `admin` if there is no account yet, and writes its random password to a file.
-fn add_first_account(data: &Path, store: &mut Store) -> Result<(), Error> {
-    let failed = |error| Error(format!("cannot make the first account: {error}"));
-    if !store.has_accounts().map_err(failed)? {
-        let password = secret::encode(&secret::generate()?);
-        write_secret(&data.join(FIRST_PASSWORD_FILE), &format!("{password}\n"))?;
-        store
-            .add_admin("admin", &secret::hash_password(&password)?, wall_time())
-            .map_err(failed)?;
-    }
-    Ok(())
+/// Makes the account `admin` an admin of all clusters, with a random password that it writes to a file.
+pub(crate) fn reset_first_account(data: &Path, store: &mut Store) -> Result<(), Error> {
+    let password = secret::encode(&secret::generate()?);
+    write_secret(&data.join(FIRST_PASSWORD_FILE), &format!("{password}\n"))?;
+    store
+        .add_admin("admin", &secret::hash_password(&password)?, wall_time())
+        .map_err(|error| Error(format!("cannot make the first account: {error}")))
 }

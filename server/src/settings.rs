@@ -48,6 +48,8 @@ pub struct Config {
     pub llm: Option<Model>,
     /// Erases the jobs and other rows of the database whose encryption key is missing from the data folder.
     pub erase_unreadable: bool,
+    /// Makes a new identity if the data folder has none, although the database has hosts.
+    pub new_identity: bool,
 }
 
 /// A source of jobs (Kafka, Redis or a drop folder), and the account in whose name its jobs are submitted.

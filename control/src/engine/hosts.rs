@@ -69,8 +69,8 @@ impl Engine {
             return Err(refuse(
                 Problem::Conflict,
                 format!(
-                    "{name} has the machine id or the key of {other}. If it is a clone, delete /etc/machine-id and the \
-                     agent's data there, and run `systemd-machine-id-setup`. If {other} has a new name, run \
+                    "{name} has the machine id or the key of {other}. If it is a clone, delete /etc/machine-id, \
+                     /var/lib/dbus/machine-id and the agent's data there, and run `systemd-machine-id-setup`. If {other} has a new name, run \
                      `hearsay host rm {other}` first"
                 ),
             ));
@@ -93,6 +93,7 @@ impl Engine {
             gossip_address: String::new(),
             enrolled_at: now.wall,
             seen_at: now.wall,
+            clone: None,
         };
 
         self.save(Change::Host(row.clone()));
@@ -189,7 +190,7 @@ impl Engine {
         drop(tasks);
 
         let row = &mut self.find_host(name)?.row;
-        let detail = format!("moved from the cluster {} to {cluster}", row.cluster);
+        let detail = event::Event::describe_move(&row.cluster, &cluster);
         row.cluster = cluster;
         self.save_host(name);
         self.record_event(now, who, event::HOST_LABELLED, None, Some(name), detail);
@@ -330,6 +331,7 @@ impl HostEntry {
             is_dead: false,
             due_tasks: BTreeSet::new(),
             running: BTreeMap::new(),
+            key_uses: Default::default(),
         }
     }
 }

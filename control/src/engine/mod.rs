@@ -14,6 +14,7 @@
 
 mod agents;
 mod api;
+mod clones;
 mod hosts;
 mod inside;
 mod items;
@@ -97,6 +98,7 @@ struct HostEntry {
     due_tasks: BTreeSet<TaskPlace>,
     /// Running tasks by the number of their order.
     running: BTreeMap<u64, TaskPlace>,
+    key_uses: clones::KeyUses,
 }
 
 /// The state that lasts for one connection of a host's agent.
@@ -208,7 +210,7 @@ impl Engine {
             Request::Move { who, host, cluster } => self.move_host(now, &who, &host, cluster),
             // An agent asks to open a session.
             Request::Open { host, key_hash, hello, former } => {
-                let checked = self.check_hello(&host, &key_hash, &hello);
+                let checked = self.check_hello(now, &host, &key_hash, &hello);
                 let is_open = checked.is_ok();
 
                 // The answer is queued first, because the agent must get its `Welcome` before its orders.

@@ -25,7 +25,13 @@ const TEXT_BYTES_MAX: usize = 1024;
 
 impl Engine {
     /// Decides whether an agent may open a session.
-    pub(super) fn check_hello(&mut self, name: &str, key_hash: &str, hello: &Hello) -> Result<Answer, Refusal> {
+    pub(super) fn check_hello(
+        &mut self,
+        now: Now,
+        name: &str,
+        key_hash: &str,
+        hello: &Hello,
+    ) -> Result<Answer, Refusal> {
         let Hello {
             version,
             last_order,
@@ -68,6 +74,8 @@ impl Engine {
             ));
         }
 
+        self.check_clone(now, name, gossip_address)?;
+        let host = self.find_host(name)?;
         if host.session.is_some() {
             return Err(refuse(
                 Problem::Conflict,

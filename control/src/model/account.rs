@@ -46,6 +46,22 @@ impl Roles {
             .any(|&cluster| self.0.get(cluster).is_some_and(|&own| own >= role))
     }
 
+    /// Returns a role, with its cluster, that would keep a right which `changes` take away. `None` in them removes a
+    /// role. A role that they name themselves is meant to stay, so it does not count.
+    #[must_use]
+    pub fn overruling(&self, changes: &BTreeMap<String, Option<Role>>) -> Option<(String, Role)> {
+        let mut unnamed = self.0.iter().filter(|(cluster, _)| !changes.contains_key(*cluster));
+        let overrules = |cluster: &str, role: Role| {
+            changes.iter().any(|(changed, &new)| {
+                // A first or a higher role in all clusters is a gift, which leaves higher roles in single ones alone.
+                let takes_from_all = changed == ALL && (new.is_none() || new <= self.0.get(ALL).copied());
+                new < Some(role) && (cluster == ALL || takes_from_all)
+            })
+        };
+        let (cluster, &role) = unnamed.find(|(cluster, role)| overrules(cluster, **role))?;
+        Some((cluster.clone(), role))
+    }
+
     /// Returns the clusters in which the account has at least `role`. `None` means all clusters.
     #[must_use]
     pub fn clusters(&self, role: Role) -> Option<BTreeSet<String>> {

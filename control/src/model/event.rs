@@ -24,6 +24,26 @@ pub struct Event {
     pub detail: String,
 }
 
+/// The beginning of the detail of an event that moves a host.
+const MOVED_FROM: &str = "moved from the cluster ";
+
+impl Event {
+    /// Returns the detail of the event that moves a host from one cluster to another.
+    pub(crate) fn describe_move(from: &str, to: &str) -> String {
+        format!("{MOVED_FROM}{from} to {to}")
+    }
+
+    /// Returns the cluster that the host has left, if this is the event of a move.
+    #[must_use]
+    pub fn cluster_left(&self) -> Option<&str> {
+        let clusters = self
+            .detail
+            .strip_prefix(MOVED_FROM)
+            .filter(|_| self.what == HOST_LABELLED)?;
+        clusters.split(' ').next()
+    }
+}
+
 /// A job was submitted.
 pub const JOB_SUBMITTED: &str = "job.submitted";
 /// A job started.
@@ -44,7 +64,9 @@ pub const ORDER_UNKNOWN: &str = "order.unknown";
 pub const HOST_ENROLLED: &str = "host.enrolled";
 /// A host was removed.
 pub const HOST_REMOVED: &str = "host.removed";
-/// The labels of a host changed.
+/// Two machines have used the key of a host.
+pub const HOST_CLONED: &str = "host.cloned";
+/// The labels of a host changed, or its cluster.
 pub const HOST_LABELLED: &str = "host.labelled";
 /// The agent of a host opened a session.
 pub const HOST_CONNECTED: &str = "host.connected";

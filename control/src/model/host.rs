@@ -36,4 +36,28 @@ pub struct Host {
     pub enrolled_at: Time,
     /// Time at which the server last heard from the host's agent.
     pub seen_at: Time,
+    /// Set from the time at which two machines have used the host's key, until it is enrolled again.
+    #[serde(default)]
+    pub clone: Option<ClonedKey>,
+}
+
+/// The IP addresses of two machines that have used one host's key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClonedKey {
+    /// The machine that was the host first. Only it gets a session.
+    pub kept: String,
+    /// The other machine.
+    pub refused: String,
+}
+
+impl ClonedKey {
+    /// Describes the state of the host `name`, and the remedy.
+    #[must_use]
+    pub fn describe(&self, name: &str) -> String {
+        let Self { kept, refused } = self;
+        format!(
+            "the machines at {kept} and {refused} both have the key of {name}, and only the first gets its jobs. Enrol \
+             the real one again with `hearsay host add {name}`, and the clone under a name of its own"
+        )
+    }
 }

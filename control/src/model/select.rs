@@ -350,6 +350,7 @@ mod tests {
             gossip_address: String::new(),
             enrolled_at: Time(0),
             seen_at: Time(0),
+            clone: None,
         }
     }
 

@@ -63,3 +63,61 @@ fn a_second_agent_with_the_same_key_is_refused() {
     let refusal = world.open_session("h1", 0, &[]).unwrap_err();
     assert!(refusal.detail.contains("h1 has a session already"), "{refusal}");
 }
+
+const ORIGINAL: &str = "10.0.0.5:7400";
+const COPY: &str = "10.0.0.9:7400";
+
+/// Returns whether the machine at `address` gets a session as h1.
+fn connects(world: &mut World, address: &str) -> bool {
+    world.open_session_from(address, "h1", 0, &[]).is_ok()
+}
+
+#[test]
+fn a_clone_gets_no_session_while_the_original_reboots() {
+    // The original may stop before or after the clone has been recognised.
+    for seconds_before_reboot in [1, 20] {
+        let mut world = World::new(1);
+        assert!(connects(&mut world, ORIGINAL) && !connects(&mut world, COPY));
+        world.sleep(seconds_before_reboot);
+        assert!(!connects(&mut world, COPY));
+
+        world.close_session("h1");
+        world.sleep(120);
+        assert!(!connects(&mut world, COPY) && connects(&mut world, ORIGINAL) && !connects(&mut world, COPY));
+        assert_eq!(world.event_details("host.cloned").len(), 1);
+
+        world.close_session("h1");
+        world.sleep(86_400);
+        assert!(!connects(&mut world, COPY));
+
+        world.enrol("h1", 0, true).unwrap();
+        assert!(connects(&mut world, COPY) && world.server.store.hosts["h1"].clone.is_none());
+    }
+}
+
+#[test]
+fn an_original_that_returns_after_its_clone_gets_its_place_back() {
+    let mut world = World::new(1);
+    assert!(connects(&mut world, ORIGINAL));
+    world.close_session("h1");
+    assert!(connects(&mut world, COPY) && !connects(&mut world, ORIGINAL));
+
+    world.sleep(20);
+    assert!(!connects(&mut world, ORIGINAL));
+    assert!(!connects(&mut world, COPY) && connects(&mut world, ORIGINAL));
+}
+
+#[test]
+fn a_machine_that_gets_a_new_address_is_no_clone() {
+    let mut world = World::new(1);
+    assert!(connects(&mut world, ORIGINAL));
+    world.close_session("h1");
+    assert!(connects(&mut world, "10.0.0.6:7400"));
+
+    // After a reset it may ask before its old session has timed out.
+    assert!(!connects(&mut world, "10.0.0.7:7400"));
+    world.close_session("h1");
+    world.sleep(600);
+    assert!(connects(&mut world, "10.0.0.7:7400"));
+    assert_eq!(world.event_details("host.cloned"), [""; 0]);
+}

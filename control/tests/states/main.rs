@@ -106,6 +106,17 @@ impl World {
     /// Opens a session. The agent reports the highest order that it has ever accepted, and the orders that it still
     /// has.
     fn open_session(&mut self, host: &str, last_order: u64, open_orders: &[u64]) -> Result<Answer, Refusal> {
+        self.open_session_from("", host, last_order, open_orders)
+    }
+
+    /// Works like [`Self::open_session`], for an agent with this gossip address.
+    fn open_session_from(
+        &mut self,
+        address: &str,
+        host: &str,
+        last_order: u64,
+        open_orders: &[u64],
+    ) -> Result<Answer, Refusal> {
         let stored_tasks = open_orders
             .iter()
             .filter_map(|&order| self.server.store.stored_task(host, order))
@@ -114,7 +125,7 @@ impl World {
             version: VERSION,
             last_order,
             open_orders: open_orders.to_vec(),
-            gossip_address: String::new(),
+            gossip_address: address.to_owned(),
         };
         let key_hash = self
             .server

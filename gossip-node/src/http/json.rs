@@ -33,7 +33,9 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
             )
         })?;
 
-        let mut json = serde_json::Deserializer::from_slice(&bytes);
+        // Windows PowerShell begins its files with a byte order mark, which RFC 8259 allows a parser to ignore.
+        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+        let mut json = serde_json::Deserializer::from_slice(bytes);
         let value = serde_path_to_error::deserialize(&mut json).map_err(|error| {
             let path = error.path().to_string();
             invalid_input(Some(path).filter(|path| path != "."), &error.into_inner().to_string())

@@ -8,6 +8,7 @@
 //! server     join token of the enrolment and key, as `server.new` until the server has granted them
 //! address    the server's present address, if it is not that of the enrolment
 //! keyring    key of the gossip network, as the server sent it
+//! hardware   UUID of the machine that was enrolled, if its firmware has one
 //! machine    identity of the machine, if /etc/machine-id does not serve
 //! ssh        the way to the machine, if it is a host by SSH. Its tasks take turns with the locks `login.N`
 //! orders/    a folder for each order, which is a task from the server (see `control/src/host/orders.rs`)
@@ -43,6 +44,9 @@ const TOKEN_LINE_BYTES_MAX: u64 = 64 << 10;
 
 /// The advice for an unreadable file that an enrolment can do without.
 const UNREADABLE_REMEDY: &str = "Restore it, or move it away to enrol without it";
+
+/// The firmware's UUID of the machine. A hypervisor gives a clone another one. Only root can read it.
+const HARDWARE_UUID_FILE: &str = "/sys/class/dmi/id/product_uuid";
 
 /// The join token from standard input. It is kept here because the input can be read only once.
 static STDIN_TOKEN: OnceLock<String> = OnceLock::new();
@@ -176,6 +180,12 @@ impl HostIdentity {
             atomic::rename(&pending_file, &file).map_err(failed)?;
         }
 
+        if config.keyring.is_none() {
+            require_keyring(&data)?;
+        }
+        let hardware = fs::read_to_string(HARDWARE_UUID_FILE).ok();
+        check_hardware(&data, hardware.as_deref(), is_enrolled)?;
+
         if let Err(error) = identity.save_address(&saved) {
             warn!(%error, "cannot write the file `address` in {}: tasks cannot transfer files", data.display());
         }
@@ -297,6 +307,38 @@ pub fn join_network(token: &str, config: &mut Config) {
     }
 }
 
+/// Fails if the keys that the enrolment has saved are gone, because the agent would gossip without encryption.
+fn require_keyring(data: &Path) -> Result<(), Error> {
+    let file = data.join("keyring");
+    if !stored::is_missing(&file) {
+        return Ok(());
+    }
+    Err(Error::Failed(format!(
+        "{} is missing: copy it from the server or another host, or enrol this host again with `hearsay host add NAME`",
+        file.display()
+    )))
+}
+
+/// Fails if the data folder was enrolled on another machine, and otherwise remembers this one. `uuid` is this machine's.
+fn check_hardware(data: &Path, uuid: Option<&str>, was_enrolled: bool) -> Result<(), Error> {
+    let Some(uuid) = uuid else { return Ok(()) };
+    let file = data.join("hardware");
+
+    match fs::read_to_string(&file).ok().filter(|_| was_enrolled) {
+        Some(saved) if saved == uuid => Ok(()),
+        Some(_) => Err(Error::Failed(format!(
+            "this host was enrolled on another machine, so this one may be a clone: enrol it with a token of `hearsay \
+             host add`. If it has replaced that machine, delete {}",
+            file.display()
+        ))),
+        None => {
+            // A full disk must not keep the agent from starting. The next start tries again.
+            let _ = write(&file, uuid.as_bytes());
+            Ok(())
+        }
+    }
+}
+
 /// Fails if the gossip keyring that an enrolment would replace is unreadable.
 fn check_keyring(file: &Path) -> Result<(), Error> {
     let content = stored::read_edited(file).map_err(|error| unreadable_error(file, &error))?;
@@ -376,4 +418,19 @@ async fn read_stdin_token() -> Result<&'static str, Error> {
         .map_err(Error::failed)?
         .map_err(Error::failed)?;
     Ok(STDIN_TOKEN.get_or_init(|| line))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_of_the_data_folder_serves_another_machine_only_after_an_enrolment() {
+        let data = tempfile::tempdir().unwrap();
+        let check = |uuid, was_enrolled| check_hardware(data.path(), uuid, was_enrolled).is_ok();
+
+        assert!(check(Some("original"), true) && check(Some("original"), true) && check(None, true));
+        assert!(!check(Some("clone"), true));
+        assert!(check(Some("clone"), false) && check(Some("clone"), true));
+    }
 }

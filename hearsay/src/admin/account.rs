@@ -1,11 +1,11 @@
 //! `hearsay account`: lists, adds, changes and removes the accounts of the control server.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Subcommand;
 use control::model::account::{ALL, Roles};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::login;
 use crate::client::{Client, encode, parse};
@@ -20,25 +20,39 @@ pub(crate) enum AccountCommand {
         /// Role: viewer, operator, admin, or none for an account that only runs the schedules that it is allowed.
         #[arg(long, default_value = "viewer")]
         role: String,
-        /// Cluster in which it has the role. Default: all.
-        #[arg(long, default_value = ALL, hide_default_value = true)]
-        cluster: String,
+        /// Cluster in which it has the role, or '*' for all. Required if there are several.
+        #[arg(long)]
+        cluster: Option<String>,
         /// For a program: it has tokens only.
         #[arg(long)]
         no_password: bool,
     },
     /// List accounts.
     Ls,
-    /// Change a password, which ends all logins with the old one.
-    Password { name: String },
+    /// Change a password, which ends the account's logins and tokens. Unless you are an admin, it asks for the old one.
+    Password {
+        name: String,
+        /// Leave the account's tokens for programs valid.
+        #[arg(long)]
+        keep_tokens: bool,
+    },
     /// Change the role of an account in a cluster.
     Role {
         name: String,
         /// Role: viewer, operator, admin or none.
         role: String,
-        /// The cluster. Default: the role that it has in all clusters.
-        #[arg(long, default_value = ALL, hide_default_value = true)]
-        cluster: String,
+        /// The cluster, or '*' for all. Required if there are several, except that `none` then removes every role.
+        #[arg(long)]
+        cluster: Option<String>,
+    },
+    /// Let accounts log in again after a restore, with the roles and passwords of the backup.
+    #[command(group = clap::ArgGroup::new("accounts").required(true))]
+    Confirm {
+        #[arg(group = "accounts")]
+        names: Vec<String>,
+        /// All that are held.
+        #[arg(long, group = "accounts")]
+        all: bool,
     },
     /// Remove an account with its tokens. Its jobs go on.
     Rm { name: String },
@@ -50,47 +64,127 @@ struct Account {
     name: String,
     roles: Roles,
     has_password: bool,
+    #[serde(default)]
+    held: bool,
+}
+
+#[derive(Deserialize)]
+struct InCluster {
+    cluster: String,
 }
 
 impl AccountCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let path = |name: &str| format!("/api/accounts/{}", encode(name));
         match self {
             Self::Add { name, role, cluster, no_password } => {
+                let mut roles = BTreeMap::new();
+                if role != "none" {
+                    roles.insert(choose_cluster(client, cluster).await?, role);
+                }
                 let password = if no_password {
                     None
                 } else {
                     Some(login::read_new_password(&name)?)
                 };
 
-                let roles = BTreeMap::from_iter((role != "none").then_some((cluster, role)));
                 let body = json!({ "name": name, "password": password, "roles": roles });
                 client.send("POST", "/api/accounts", &body.to_string()).await.map(drop)
             }
 
             Self::Ls => print_accounts(&client.get("/api/accounts").await?, json),
 
-            Self::Password { name } => {
-                let password = login::read_new_password(&name)?;
-                client
-                    .send("PATCH", &path(&name), &json!({ "password": password }).to_string())
-                    .await?;
-                // The change has ended all logins with the old password, which may include this user's own.
-                login::renew(&name, &password).await
-            }
+            Self::Password { name, keep_tokens } => change_password(client, &name, keep_tokens).await,
+            Self::Role { name, role, cluster } => change_role(client, &name, role, cluster).await,
 
-            Self::Role { name, role, cluster } => {
-                let role = (role != "none").then_some(role);
-                let roles = BTreeMap::from([(cluster, role)]);
-                client
-                    .send("PATCH", &path(&name), &json!({ "roles": roles }).to_string())
-                    .await
-                    .map(drop)
+            Self::Confirm { mut names, all } => {
+                if all {
+                    let accounts: Vec<Account> = client.get_json("/api/accounts").await?;
+                    names.extend(accounts.into_iter().filter(|it| it.held).map(|it| it.name));
+                }
+                for name in names {
+                    client.send("POST", &format!("{}/confirm", path(&name)), "").await?;
+                    output::print(format_args!("confirmed {name}"))?;
+                }
+                Ok(())
             }
 
             Self::Rm { name } => client.send("DELETE", &path(&name), "").await.map(drop),
         }
     }
+}
+
+fn path(name: &str) -> String {
+    format!("/api/accounts/{}", encode(name))
+}
+
+/// Returns the cluster that `--cluster` names. The flag may be left out only where it could not narrow anything.
+async fn choose_cluster(client: &Client, flag: Option<String>) -> Result<String, Error> {
+    if let Some(cluster) = flag {
+        return Ok(cluster);
+    }
+
+    let hosts: Vec<InCluster> = client.get_json("/api/hosts").await?;
+    let clusters = BTreeSet::from_iter(hosts.into_iter().map(|host| host.cluster));
+    if clusters.len() > 1 {
+        return Err(Error::Usage(format!(
+            "there are several clusters ({}): add --cluster NAME, or --cluster '*' for all",
+            Vec::from_iter(clusters).join(", ")
+        )));
+    }
+    Ok(ALL.to_owned())
+}
+
+async fn change_role(client: &Client, name: &str, role: String, cluster: Option<String>) -> Result<(), Error> {
+    let role = (role != "none").then_some(role);
+    let mut roles = BTreeMap::new();
+
+    // Without a cluster, the role is to be the account's only one.
+    if cluster.is_none() {
+        let accounts: Vec<Account> = client.get_json("/api/accounts").await?;
+        let present = accounts.into_iter().filter(|account| account.name == name);
+        roles.extend(
+            present
+                .flat_map(|account| account.roles.0.into_keys())
+                .map(|cluster| (cluster, None)),
+        );
+    }
+    let cluster = match cluster {
+        None if role.is_none() => ALL.to_owned(),
+        flag => choose_cluster(client, flag).await?,
+    };
+    roles.insert(cluster, role);
+
+    let changed = client
+        .send("PATCH", &path(name), &json!({ "roles": roles }).to_string())
+        .await?;
+    let Account { roles, .. } = parse(&changed)?;
+    output::warn(format_args!("the roles of {name}: {}", describe_roles(&roles)));
+    Ok(())
+}
+
+async fn change_password(client: &Client, name: &str, keep_tokens: bool) -> Result<(), Error> {
+    let mut body = json!({});
+    let caller: Value = client.get_json("/api/whoami").await?;
+    if caller["name"] == name && caller["roles"][ALL] != "admin" {
+        body["old_password"] = login::read_hidden(&format!("old password of {name}: "), "password")?.into();
+    }
+    if keep_tokens {
+        body["keep_tokens"] = true.into();
+    }
+    let password = login::read_new_password(name)?;
+    body["password"] = password.as_str().into();
+
+    let tokens: Vec<Value> = client.get_json("/api/tokens?limit=1000").await?;
+    client.send("PATCH", &path(name), &body.to_string()).await?;
+    let is_ended = |token: &&Value| !keep_tokens && token["account"] == name && token["purpose"] == "api";
+    if let count @ 1.. = tokens.iter().filter(is_ended).count() {
+        output::warn(format_args!(
+            "this has ended the tokens of {name} ({count}): `hearsay token add` makes new ones"
+        ));
+    }
+
+    // The change has ended all logins with the old password, which may include this user's own.
+    login::renew(name, &password).await
 }
 
 /// Returns a list such as `viewer, operator in web`, or `none`.
@@ -113,10 +207,11 @@ fn print_accounts(text: &str, json: bool) -> Result<(), Error> {
     }
 
     let accounts: Vec<Account> = parse(text)?;
-    let row = |Account { name, roles, has_password }: Account| {
+    let row = |Account { name, roles, has_password, held }: Account| {
+        let login = if has_password { "password" } else { "tokens" };
         [
             name,
-            if has_password { "password" } else { "tokens" }.to_owned(),
+            if held { "HELD" } else { login }.to_owned(),
             describe_roles(&roles),
         ]
     };

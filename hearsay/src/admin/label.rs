@@ -17,15 +17,18 @@ type Labels = BTreeMap<String, String>;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct HostLabelArguments {
-    /// A host. With --add or --remove also several: a choice as for `hearsay exec`, such as 'web-*' or role=db.
+    /// A host, or a choice as for `hearsay exec`, such as 'web-*' or role=db.
     #[arg(value_name = "HOSTS")]
     name: String,
-    /// All its labels: any others are dropped. Beside --add or --remove, they are added.
-    #[arg(value_name = "KEY=VALUE")]
+    /// Labels to set. The others stay.
+    #[arg(value_name = "KEY=VALUE", required_unless_present_any = ["add", "remove", "replace"])]
     labels: Vec<String>,
-    /// Set a label, and keep the others. May be repeated.
+    /// The same as a label without this flag. May be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',')]
     add: Vec<String>,
+    /// Remove all labels that are not given.
+    #[arg(long, conflicts_with_all = ["add", "remove"])]
+    replace: bool,
     /// Remove a label, and keep the others. May be repeated.
     #[arg(long, value_name = "KEY", value_delimiter = ',')]
     remove: Vec<String>,
@@ -39,7 +42,7 @@ pub(super) struct LabelledHost {
 
 impl HostLabelArguments {
     pub(super) async fn run(self, client: &Client) -> Result<(), Error> {
-        let Self { name, labels, add, remove } = self;
+        let Self { name, labels, add, replace, remove } = self;
         let parse_label = |label: &String| {
             let pair = label
                 .split_once('=')
@@ -53,30 +56,18 @@ impl HostLabelArguments {
         let noun_in_error = "";
         let is_choice = name == "all" || text::check_name(noun_in_error, &name).is_err();
 
-        // Without `--add` and `--remove`, the given labels replace all labels of one host.
-        if add.is_empty() && remove.is_empty() {
-            // `hearsay host label role=web`, with the host's name forgotten, must not drop the labels of all web
-            // servers.
+        if replace {
+            // `hearsay host label role=web --replace`, with the host's name forgotten, must not drop the labels of all
+            // web servers.
             if is_choice {
                 return Err(Error::Usage(format!(
-                    "{name:?} is not the name of a host. To change several hosts, use --add or --remove"
+                    "{name:?} is not the name of a host, and --replace takes only one"
                 )));
             }
-
-            let LabelledHost { labels: old, .. } = client.get_json(&path).await?;
-            client
+            return client
                 .send("PATCH", &path, &json!({ "labels": new }).to_string())
-                .await?;
-
-            let dropped = old.iter().filter(|(key, _)| !new.contains_key(*key));
-            let dropped: Vec<String> = dropped.map(|(key, value)| format!("{key}={value}")).collect();
-            if !dropped.is_empty() {
-                let dropped = dropped.join(",");
-                output::warn(format_args!(
-                    "dropped {dropped} from {name}. To restore: hearsay host label {name} --add {dropped}"
-                ));
-            }
-            return Ok(());
+                .await
+                .map(drop);
         }
 
         let hosts = if is_choice {

@@ -34,7 +34,7 @@ pub(crate) enum SecretCommand {
     Set {
         name: String,
         /// Cluster whose hosts may get it, or '*' for all. May be repeated, and replaces the former list. Default: as
-        /// before, or all if it is new.
+        /// before. A new secret needs it if there are several clusters.
         #[arg(long)]
         cluster: Vec<String>,
         /// Keep the line ends as they are. Otherwise the last ones are removed, and CRLF becomes LF.

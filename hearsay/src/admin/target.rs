@@ -17,7 +17,6 @@ use control::model::spec::Parallel;
 use super::import::inventory::is_yaml;
 use super::input;
 use crate::error::Error;
-use crate::output;
 
 /// The maximum length, in characters, of the name that a job gets from its command.
 const JOB_NAME_CHARS_MAX: usize = 60;
@@ -130,7 +129,6 @@ fn read_host_file(path: &Path) -> Result<Vec<String>, Error> {
     }
 
     let mut terms = Vec::new();
-    let mut semicolon_warning = None;
     for (line, number) in text.lines().zip(1..) {
         let line = line.split('#').next().unwrap_or_default();
         // A separator inside a range such as `h[2,3]` does not end the term.
@@ -141,6 +139,11 @@ fn read_host_file(path: &Path) -> Result<Vec<String>, Error> {
         };
 
         let invalid = |detail| Error::Usage(format!("{}:{number}: {detail}", path.display()));
+        if line.trim_start().starts_with(';') && line.contains(char::is_alphanumeric) {
+            return Err(invalid(
+                "`;` separates hosts here: begin a comment with `#`, or remove the `;`".to_owned(),
+            ));
+        }
         for term in line
             .split(is_separator)
             .map(|term| term.trim_matches('"'))
@@ -148,22 +151,7 @@ fn read_host_file(path: &Path) -> Result<Vec<String>, Error> {
         {
             Select::try_from(term.to_owned()).map_err(invalid)?;
             terms.push(term.to_owned());
-            // A line that begins with `;` looks like a comment, but its terms count. The first such line gets a
-            // warning.
-            if semicolon_warning.is_none() && line.trim_start().starts_with(';') {
-                semicolon_warning = Some(format!(
-                    "{}:{number}: `;` separates hosts, so `{term}` counts",
-                    path.display()
-                ));
-            }
         }
-    }
-
-    if let Some(warning) = semicolon_warning {
-        output::warn(format_args!(
-            "warning: {}. A comment begins with `#`",
-            output::escape(&warning)
-        ));
     }
     Ok(terms)
 }

@@ -26,6 +26,15 @@ pub(crate) enum TokenCommand {
     },
     /// List the logins and tokens that you can remove, with their last use.
     Ls,
+    /// Make tokens valid again after a restore. Their accounts must be confirmed too.
+    #[command(group = clap::ArgGroup::new("tokens").required(true))]
+    Confirm {
+        #[arg(group = "tokens")]
+        ids: Vec<u64>,
+        /// All that are held.
+        #[arg(long, group = "tokens")]
+        all: bool,
+    },
     /// Remove one.
     Rm { id: u64 },
 }
@@ -41,6 +50,8 @@ struct Token {
     expires_at: Time,
     name: Option<String>,
     last_used_at: Option<Time>,
+    #[serde(default)]
+    held: bool,
 }
 
 impl TokenCommand {
@@ -57,6 +68,17 @@ impl TokenCommand {
                 }
             }
             Self::Ls => print_tokens(&client.get("/api/tokens?limit=1000").await?, json),
+            Self::Confirm { mut ids, all } => {
+                if all {
+                    let tokens: Vec<Token> = client.get_json("/api/tokens?limit=1000").await?;
+                    ids.extend(tokens.iter().filter(|token| token.held).map(|token| token.id));
+                }
+                for id in ids {
+                    client.send("POST", &format!("/api/tokens/{id}/confirm"), "").await?;
+                    output::print(format_args!("confirmed token {id}"))?;
+                }
+                Ok(())
+            }
             Self::Rm { id } => client.send("DELETE", &format!("/api/tokens/{id}"), "").await.map(drop),
         }
     }
@@ -77,11 +99,12 @@ fn print_tokens(text: &str, json: bool) -> Result<(), Error> {
                    expires_at,
                    name,
                    last_used_at,
+                   held,
                }: Token| {
         let cluster = cluster.map(|cluster| format!("{} in {cluster}", host.unwrap_or_else(|| "new hosts".to_owned())));
         [
             id.to_string(),
-            purpose,
+            if held { format!("{purpose}, HELD") } else { purpose },
             account.or(cluster).unwrap_or_default(),
             expires_at.to_string(),
             last_used_at.map_or_else(|| "-".to_owned(), |time| time.to_string()),

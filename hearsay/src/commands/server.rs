@@ -67,6 +67,9 @@ pub(crate) struct ServerArguments {
     /// Erase the jobs and other rows whose encryption key is missing from the data folder. Only for a key that is lost.
     #[arg(long, env = "HEARSAY_ERASE_UNREADABLE", value_parser = BoolishValueParser::new())]
     erase_unreadable: bool,
+    /// Make a new identity if the data folder has lost its own. All hosts must then be enrolled again.
+    #[arg(long, env = "HEARSAY_NEW_IDENTITY", value_parser = BoolishValueParser::new())]
+    new_identity: bool,
     #[command(flatten)]
     integrations: IntegrationFlags,
 }
@@ -172,6 +175,7 @@ impl ServerArguments {
                 .zip(flags.llm_model)
                 .map(|(url, name)| Model::new(url, name, llm_key)),
             erase_unreadable: self.erase_unreadable,
+            new_identity: self.new_identity,
         };
         let mut server = Server::start(config).await.map_err(Error::failed)?;
 

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
-use server::Backup;
+use server::{Backup, RestoredAccess};
 use tokio::task::spawn_blocking;
 
 use crate::error::Error;
@@ -20,7 +20,14 @@ pub(super) enum BackupCommand {
     /// Write the database, identity, keys, artifacts and logs into a private file. The server may be running.
     Backup(BackupArguments),
     /// Unpack a backup into an empty data folder, and with --database into an empty PostgreSQL database.
-    Restore(BackupArguments),
+    Restore {
+        #[command(flatten)]
+        arguments: BackupArguments,
+        /// Leave accounts and tokens valid, because nothing has changed since the backup, as when the server moves.
+        /// Otherwise each waits for an admin's confirmation.
+        #[arg(long)]
+        keep_access: bool,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -39,8 +46,11 @@ impl BackupCommand {
     /// Writes or restores a backup. `data` and `database` are the values from before the subcommand or from the
     /// environment. The subcommand's own flags override them.
     pub(super) async fn run(self, data: Option<PathBuf>, database: Option<String>, json: bool) -> Result<(), Error> {
-        let is_restore = matches!(self, Self::Restore(_));
-        let (Self::Backup(arguments) | Self::Restore(arguments)) = self;
+        let (arguments, restored_access) = match self {
+            Self::Backup(arguments) => (arguments, None),
+            Self::Restore { arguments, keep_access: true } => (arguments, Some(RestoredAccess::Keep)),
+            Self::Restore { arguments, .. } => (arguments, Some(RestoredAccess::Hold)),
+        };
 
         let data = arguments.data.or(data).unwrap_or_else(|| PACKAGE_DATA_FOLDER.into());
         let database = arguments.database.or(database).or_else(|| {
@@ -52,9 +62,9 @@ impl BackupCommand {
 
         let file = arguments.file.clone();
         let folder = data.clone();
-        let work = move || match is_restore {
-            true => server::restore(&file, &folder, database),
-            false => server::back_up(&folder, database, &file),
+        let work = move || match restored_access {
+            Some(access) => server::restore(&file, &folder, database, access),
+            None => server::back_up(&folder, database, &file),
         };
         let backup = spawn_blocking(work)
             .await
@@ -73,6 +83,14 @@ impl BackupCommand {
         warnings
             .iter()
             .for_each(|warning| output::warn(format_args!("warning: {warning}")));
+        if restored_access == Some(RestoredAccess::Hold) {
+            output::warn(format_args!(
+                "accounts and tokens may have been removed since the backup, so they are held. Log in as admin with the \
+                 new password in {}, and release those that are still right with `hearsay account confirm` and \
+                 `hearsay token confirm`",
+                data.join("first-password").display()
+            ));
+        }
         if json {
             return output::print(json!({
                 "created_at": created_at, "database": database, "hosts": hosts, "last_job": last_job, "files": files,
@@ -80,7 +98,7 @@ impl BackupCommand {
         }
 
         let contents = format!("hosts: {hosts}, last job: {last_job}, files: {files}");
-        output::print(if is_restore {
+        output::print(if restored_access.is_some() {
             format!(
                 "restored the state of {created_at} into {} and {database} ({contents})\n\
                  When the server starts, it cancels all running commands of jobs after number {last_job}.",

@@ -45,6 +45,8 @@ mod released;
 mod released_fleet;
 mod requests;
 #[cfg(all(feature = "server", feature = "tasks"))]
+mod safe_commands;
+#[cfg(all(feature = "server", feature = "tasks"))]
 mod safe_defaults;
 mod schedules;
 #[cfg(all(feature = "server", feature = "tasks"))]

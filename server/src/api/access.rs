@@ -86,6 +86,12 @@ pub(super) fn no_token() -> Problem {
     Problem::new(401, "no valid token", detail).at("Authorization")
 }
 
+fn held_token() -> Problem {
+    let detail = "the server was restored from a backup: ask an admin to confirm this token and its account, with \
+                  `hearsay token confirm` and `hearsay account confirm`";
+    Problem::new(403, "not allowed", detail)
+}
+
 impl Account {
     /// Reads the account with this name, for work that comes without a token, such as a job from Kafka or a schedule's
     /// run. An account that does not exist has no roles.
@@ -181,13 +187,14 @@ impl App {
             let (name, is_login) = match store.token(&hash)?.filter(|token| token.expires_at > wall_time()) {
                 Some(Token { purpose: TokenPurpose::Login { account }, .. }) => (account, true),
                 Some(Token { purpose: TokenPurpose::Api { account }, .. }) => (account, false),
-                _ => return Ok(None),
+                _ if store.is_token_held(&hash)? => return Ok(Err(held_token())),
+                _ => return Ok(Err(no_token())),
             };
             let account = Account::read(store, name)?;
-            Ok(Some(Account { token_hash: hash, is_login, ..account }))
+            Ok(Ok(Account { token_hash: hash, is_login, ..account }))
         };
 
-        self.read(find).await?.ok_or_else(no_token)
+        self.read(find).await?
     }
 
     /// Returns the account with this name, as [`Account::read`] does.

@@ -184,6 +184,11 @@ pub(super) async fn add(
 #[serde(deny_unknown_fields)]
 pub(super) struct AccountChanges {
     password: Option<String>,
+    /// The caller's present password, when the caller changes it.
+    old_password: Option<String>,
+    /// True if a new password leaves the account's tokens for programs valid.
+    #[serde(default)]
+    keep_tokens: bool,
     /// The new role in each cluster. `null` removes the role, and clusters that are not named stay as they are.
     #[serde(default)]
     roles: BTreeMap<String, Option<Role>>,
@@ -194,12 +199,23 @@ pub(super) async fn change(
     State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
-    Body(AccountChanges { password, roles }): Body<AccountChanges>,
+    Body(AccountChanges { password, old_password, keep_tokens, roles }): Body<AccountChanges>,
 ) -> Result<(HeaderMap, Json<accounts::AccountRow>), Problem> {
     account.require_login()?;
     // People may change their own password.
     if account.name != name || !roles.is_empty() {
         account.require_role(Role::Admin, ALL)?;
+    }
+
+    match &old_password {
+        Some(old) if app.is_password_of(&account.name, old.clone()).await? => {}
+        Some(_) => return Err(Problem::new(403, "wrong password", "the old password is wrong").at("old_password")),
+        // An admin could as well add another admin, so asking one for the old password would protect nothing.
+        None if password.is_some() && !account.roles.have(Role::Admin, ALL) => {
+            let detail = "a new password needs the old one, as `old_password`";
+            return Err(Problem::new(403, "not allowed", detail).at("old_password"));
+        }
+        None => {}
     }
 
     check_clusters(roles.keys())?;
@@ -211,7 +227,12 @@ pub(super) async fn change(
     let has_password = password.is_some();
     app.save_access_change(
         account,
-        AccessChange::EditAccount { name: name.clone(), password, roles },
+        AccessChange::EditAccount {
+            name: name.clone(),
+            password,
+            keeps_tokens: keep_tokens,
+            roles,
+        },
     )
     .await?;
 
@@ -233,6 +254,19 @@ pub(super) async fn remove(
     account.require_login()?;
     account.require_role(Role::Admin, ALL)?;
     app.save_access_change(account, AccessChange::RemoveAccount(name))
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `POST /api/accounts/{name}/confirm`
+pub(super) async fn confirm(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+    Segment(name): Segment,
+) -> Result<StatusCode, Problem> {
+    account.require_login()?;
+    account.require_role(Role::Admin, ALL)?;
+    app.save_access_change(account, AccessChange::ConfirmAccount(name))
         .await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -358,12 +392,30 @@ pub(super) async fn remove_token(
 ) -> Result<StatusCode, Problem> {
     account.require_login()?;
 
+    let id = find_token(&app, &account, &text).await?;
+    app.save_access_change(account, AccessChange::RemoveToken(id)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `POST /api/tokens/{id}/confirm`
+pub(super) async fn confirm_token(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+    Segment(text): Segment,
+) -> Result<StatusCode, Problem> {
+    account.require_login()?;
+    account.require_role(Role::Admin, ALL)?;
+
+    let id = find_token(&app, &account, &text).await?;
+    app.save_access_change(account, AccessChange::ConfirmToken(id)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Returns the number of the token that `text` names, if the account may remove that token.
+async fn find_token(app: &Arc<App>, account: &Account, text: &str) -> Result<u64, Problem> {
     let missing = || {
-        Problem::new(
-            404,
-            "not found",
-            format!("there is no token {text}: `hearsay token ls` lists the tokens"),
-        )
+        let detail = format!("there is no token {text}: `hearsay token ls` lists the tokens");
+        Problem::new(404, "not found", detail)
     };
     let id: u64 = text.parse().map_err(|_| missing())?;
 
@@ -373,10 +425,9 @@ pub(super) async fn remove_token(
     let found = app
         .read(move |store| store.tokens(&name, id.checked_add(1), 1, wall_time()))
         .await?;
-    if !found.iter().any(|token| token.id == id) {
-        return Err(missing());
-    }
-
-    app.save_access_change(account, AccessChange::RemoveToken(id)).await?;
-    Ok(StatusCode::NO_CONTENT)
+    found
+        .iter()
+        .any(|token| token.id == id)
+        .then_some(id)
+        .ok_or_else(missing)
 }

@@ -1,7 +1,7 @@
 //! The API route that logs a person in to the control server: it exchanges a password for a token, and limits the rate
 //! of wrong passwords.
 
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use axum::extract::State;
@@ -81,15 +81,20 @@ pub(super) async fn login(
         .map_err(internal_error)?;
     if !is_right {
         record_failure().await;
-        let detail =
-            "name or password is wrong. The first password is in the file first-password of the server's data folder";
+        let detail = "name or password is wrong. At first and after a restore, that of admin is in the file first-password of the \
+             server's data folder";
         return Err(Problem::new(401, "wrong password", detail));
     }
 
-    app.login_failures
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .remove(&name_hash);
+    app.forget_login_attempts(&name_hash);
+    let account = name.clone();
+    let found = app.read(move |store| store.accounts(Some(&account))).await?;
+    if found.iter().any(|account| account.held) {
+        let detail =
+            format!("the server was restored from a backup: ask an admin for `hearsay account confirm {name}`");
+        return Err(Problem::new(403, "not allowed", detail));
+    }
+
     let (token, response) = NewToken::generate(TokenPurpose::Login { account: name.clone() }, LOGIN_LIFETIME)?;
     // The driver, the thread that writes to the database, refuses the login if the password has changed since its hash
     // was read.
@@ -100,6 +105,26 @@ pub(super) async fn login(
 }
 
 impl App {
+    /// Returns whether this is the account's password. A wrong one counts like a failed login.
+    pub(super) async fn is_password_of(self: &Arc<Self>, name: &str, password: String) -> Result<bool, Problem> {
+        let name_hash = secret::hash(name);
+        self.count_login_attempt(&name_hash)?;
+
+        let name = name.to_owned();
+        let expected = self.read(move |store| store.password_hash(&name)).await?;
+        let verify = move || secret::verify_password(&password, expected.as_deref());
+        let is_right = spawn_blocking(verify).await.map_err(internal_error)?;
+        if is_right {
+            self.forget_login_attempts(&name_hash);
+        }
+        Ok(is_right)
+    }
+
+    fn forget_login_attempts(&self, name_hash: &str) {
+        let mut failures = self.login_failures.lock().unwrap_or_else(PoisonError::into_inner);
+        failures.remove(name_hash);
+    }
+
     /// Counts an attempt to log in as a failure, until the caller finds the password right and clears the count. Fails
     /// with status 429 if there have been too many failures. Names without an account are treated in the same way.
     fn count_login_attempt(&self, name_hash: &str) -> Result<(), Problem> {

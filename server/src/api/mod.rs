@@ -113,6 +113,7 @@ fn authenticated_routes() -> Routes {
     let routes = [
         ("/api/accounts", get(accounts::list).post(accounts::add)),
         ("/api/accounts/{name}", patch(accounts::change).delete(accounts::remove)),
+        ("/api/accounts/{name}/confirm", post(accounts::confirm)),
         ("/api/artifacts", get(artifacts::list)),
         (
             "/api/artifacts/{sha256}",
@@ -141,6 +142,7 @@ fn authenticated_routes() -> Routes {
         ("/api/statistics", get(statistics::statistics)),
         ("/api/tokens", get(accounts::list_tokens).post(accounts::add_token)),
         ("/api/tokens/{id}", delete(accounts::remove_token)),
+        ("/api/tokens/{id}/confirm", post(accounts::confirm_token)),
         ("/api/updates", get(updates::list).post(updates::start)),
         ("/api/updates/{id}", get(updates::show)),
         ("/api/updates/{id}/cancel", post(updates::cancel)),

@@ -77,9 +77,15 @@ async fn set(
         })?;
     }
 
-    let clusters = clusters
-        .or_else(|| former_clusters.clone())
-        .unwrap_or_else(|| [ALL.to_owned()].into());
+    let clusters = match clusters.or_else(|| former_clusters.clone()) {
+        Some(clusters) => clusters,
+        None if app.read(Store::clusters_with_hosts).await?.len() > 1 => {
+            let detail = "there are several clusters: name those whose operators may read the secret with --cluster \
+                          (`clusters`), or '*' for all";
+            return Err(invalid("clusters", detail));
+        }
+        None => [ALL.to_owned()].into(),
+    };
     require_admin(&account, &clusters).map_err(|mut problem| {
         problem.detail += ". Or name only your own clusters for the secret, with --cluster";
         problem

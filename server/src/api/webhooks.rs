@@ -12,6 +12,7 @@ use axum::http::StatusCode;
 use axum::routing::{delete, get, post};
 use axum::{Extension, Json};
 use control::model::account::{ALL, Role};
+use control::model::time::Time;
 use gossip_node::http::{Body, Parameters, Problem, Segment, gauge};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -21,8 +22,9 @@ use super::{App, AppState, Routes, list_limit, refusal_to_problem};
 use crate::clock::wall_time;
 use crate::driver::DriverMessage;
 use crate::health;
+use crate::integrations::webhooks::{LAST_MESSAGE_PART, count_waiting};
 use crate::store::Store;
-use crate::store::webhooks::{SetAsideOutcome, WebhookChangeRequest, unknown_message, unknown_webhook};
+use crate::store::webhooks::{SetAsideOutcome, WEBHOOK_SOURCE, WebhookChangeRequest, unknown_message, unknown_webhook};
 use crate::webhooks::{SetAsideMessage, Webhook, WebhookEdit, WebhookNotice, WebhookReceiver};
 
 pub(super) fn routes() -> Routes {
@@ -43,16 +45,49 @@ impl App {
         self.read(move |store| store.webhook(&name)).await?.ok_or(missing)
     }
 
-    async fn change_webhook(&self, account: Account, request: WebhookChangeRequest) -> Result<(), Problem> {
-        let message = |reply| DriverMessage::Webhook(account.name, request, reply);
+    async fn change_webhook(&self, account: &Account, request: WebhookChangeRequest) -> Result<(), Problem> {
+        let message = |reply| DriverMessage::Webhook(account.name.clone(), request, reply);
         self.ask_driver(message).await.map(drop)
     }
 
-    /// Returns a webhook without its secrets, and with only the origin of its URL.
-    async fn webhook_view(self: &Arc<Self>, webhook: &Webhook) -> Result<Value, Problem> {
-        let name = webhook.name.clone();
-        let set_aside_count = self.read(move |store| store.set_aside_count(Some(&name))).await?;
-        let health = self.webhook_health.report(&webhook.name);
+    fn record_single_attempt(&self, name: &str, sent: &Result<(), String>) {
+        self.webhook_health.update(name, |health| match sent {
+            Ok(()) => health.on_success(LAST_MESSAGE_PART),
+            Err(detail) => health.on_failure(wall_time(), LAST_MESSAGE_PART, detail),
+        });
+    }
+
+    /// Returns the health of a webhook. One with messages that its receiver has never got is failing.
+    async fn health_of_webhook(self: &Arc<Self>, name: &str) -> Result<health::HealthReport, Problem> {
+        let mut report = self.webhook_health.report(name);
+        let name = name.to_owned();
+        let oldest = self.read(move |store| store.set_aside_messages(&name, 0, 1)).await?;
+
+        if let (None, Some(message)) = (&report.problem, oldest.first()) {
+            let detail = format!("a message has been set aside: {}", message.refusal);
+            report.problem = Some(health::Incident::new(message.refused_at, &detail));
+            report.state = health::HealthState::Failing;
+        }
+        Ok(report)
+    }
+
+    /// Returns a webhook without its secrets, and with only the origin of its URL. `viewer` is an admin of all clusters.
+    async fn webhook_view(self: &Arc<Self>, webhook: &Webhook, viewer: &Account) -> Result<Value, Problem> {
+        let health = self.health_of_webhook(&webhook.name).await?;
+        let is_failing = health.problem.is_some();
+        let (stored, viewer) = (webhook.clone(), viewer.name.clone());
+        let read = move |store: &Store| {
+            let delivered_at = store
+                .source_positions(WEBHOOK_SOURCE)?
+                .remove(&stored.delivery_position());
+            let waiting = is_failing.then(|| count_waiting(store, &stored, &viewer)).transpose()?;
+            Ok((
+                store.set_aside_count(Some(&stored.name))?,
+                waiting.unwrap_or(0),
+                delivered_at,
+            ))
+        };
+        let (set_aside_count, waiting_count, delivered_at) = self.read(read).await?;
 
         Ok(json!({
             "name": webhook.name,
@@ -63,6 +98,8 @@ impl App {
             "backoff": webhook.backoff,
             "set_aside": webhook.set_aside,
             "set_aside_count": set_aside_count,
+            "waiting_count": waiting_count,
+            "last_delivered_at": delivered_at.and_then(|millis| millis.parse().ok()).map(Time),
             "old_secret_until": webhook.old_secret_until(wall_time()),
             "author": webhook.author,
             "created_at": webhook.created_at,
@@ -72,8 +109,8 @@ impl App {
         }))
     }
 
-    async fn read_webhook_view(self: &Arc<Self>, name: String) -> Result<Value, Problem> {
-        self.webhook_view(&self.read_webhook(name).await?).await
+    async fn read_webhook_view(self: &Arc<Self>, name: String, viewer: &Account) -> Result<Value, Problem> {
+        self.webhook_view(&self.read_webhook(name).await?, viewer).await
     }
 }
 
@@ -88,7 +125,7 @@ async fn list(State(app): AppState, Extension(account): Extension<Account>) -> R
     let mut views = Vec::new();
     for (name, webhook) in app.read(Store::webhooks).await? {
         views.push(if let Some(webhook) = webhook {
-            app.webhook_view(&webhook).await?
+            app.webhook_view(&webhook, &account).await?
         } else {
             // The key that encrypts this webhook's row is missing, so only its name and health are known.
             let health::HealthReport { state, problem, .. } = app.webhook_health.report(&name);
@@ -109,10 +146,10 @@ async fn add(
     let webhook = Webhook::new(account.name.clone(), wall_time(), settings);
     let webhook = Box::new(webhook.map_err(invalid)?);
 
-    let mut view = app.webhook_view(&webhook).await?;
+    let mut view = app.webhook_view(&webhook, &account).await?;
     view["secret"] = webhook.secret.as_str().into();
 
-    app.change_webhook(account, WebhookChangeRequest::Add(webhook)).await?;
+    app.change_webhook(&account, WebhookChangeRequest::Add(webhook)).await?;
     Ok((StatusCode::CREATED, Json(view)))
 }
 
@@ -123,7 +160,7 @@ async fn show(
     Segment(name): Segment,
 ) -> Result<Json<Value>, Problem> {
     account.require_role(Role::Admin, ALL)?;
-    app.read_webhook_view(name).await.map(Json)
+    app.read_webhook_view(name, &account).await.map(Json)
 }
 
 /// `PATCH /api/webhooks/{name}`
@@ -139,9 +176,9 @@ async fn edit(
 
     let drawn_secret = settings.draw_secret().map_err(invalid)?;
     let request = WebhookChangeRequest::Edit(name.clone(), Box::new(settings));
-    app.change_webhook(account, request).await?;
+    app.change_webhook(&account, request).await?;
 
-    let mut view = app.read_webhook_view(name).await?;
+    let mut view = app.read_webhook_view(name, &account).await?;
     if let Some(secret) = drawn_secret {
         view["secret"] = secret.into();
     }
@@ -158,9 +195,9 @@ async fn resume(
     // Reading the webhook first gives a specific error if the key that encrypts its row is missing.
     app.read_webhook(name.clone()).await?;
 
-    app.change_webhook(account, WebhookChangeRequest::Resume(name.clone()))
+    app.change_webhook(&account, WebhookChangeRequest::Resume(name.clone()))
         .await?;
-    app.read_webhook_view(name).await.map(Json)
+    app.read_webhook_view(name, &account).await.map(Json)
 }
 
 /// `DELETE /api/webhooks/{name}`
@@ -170,7 +207,7 @@ async fn remove(
     Segment(name): Segment,
 ) -> Result<StatusCode, Problem> {
     account.require_role(Role::Admin, ALL)?;
-    app.change_webhook(account, WebhookChangeRequest::Remove(name)).await?;
+    app.change_webhook(&account, WebhookChangeRequest::Remove(name)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -186,10 +223,7 @@ async fn test(
     let now = wall_time();
     let id = format!("msg_{}_test_{}", webhook.id, now.0);
     let sent = send_once(&webhook, &id, &WebhookNotice::test(now, &webhook.name, &account.name)).await;
-    if sent.is_ok() {
-        app.webhook_health
-            .update(&webhook.name, |health| health.on_success("test"));
-    }
+    app.record_single_attempt(&webhook.name, &sent);
     Ok(outcome_view(&sent))
 }
 
@@ -254,9 +288,10 @@ async fn resend(
 
     let id = webhook.message_id(event, message.notice.at);
     let sent = send_once(&webhook, &id, &message.notice).await;
+    app.record_single_attempt(&webhook.name, &sent);
     if sent.is_ok() {
         let request = WebhookChangeRequest::Settle(webhook.name, event, SetAsideOutcome::Resent);
-        app.change_webhook(account, request).await?;
+        app.change_webhook(&account, request).await?;
     }
     Ok(outcome_view(&sent))
 }
@@ -272,23 +307,21 @@ async fn discard(
 
     let name = app.read_webhook(name).await?.name;
     let request = WebhookChangeRequest::Settle(name, event, SetAsideOutcome::Discarded);
-    app.change_webhook(account, request).await?;
+    app.change_webhook(&account, request).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// Appends Prometheus gauges with the numbers of failing webhooks and of messages that were set aside. They name no
 /// webhook, because viewers may read them.
 pub(super) async fn add_metrics(app: &Arc<App>, text: &mut String) -> Result<(), Problem> {
-    let failing = app
-        .webhook_health
-        .reports()
-        .iter()
-        .filter(|report| report.state == health::HealthState::Failing)
-        .count();
+    let mut failing = 0;
+    for (name, _) in app.read(Store::webhooks).await? {
+        failing += usize::from(app.health_of_webhook(&name).await?.problem.is_some());
+    }
     gauge(
         text,
         "webhooks_failing",
-        "Webhooks whose last attempt failed.",
+        "Webhooks whose last attempt failed, or that have set messages aside.",
         // The gauge has one value, without labels.
         [(String::new(), failing)],
     );

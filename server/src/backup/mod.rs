@@ -17,7 +17,7 @@ use tracing::warn;
 use crate::error::Error;
 use crate::files::last_backup::BackupManifest;
 use crate::store::DatabaseLocation;
-pub use restore::restore;
+pub use restore::{RestoredAccess, restore};
 pub use write::back_up;
 
 const MANIFEST_FILE: &str = "hearsay-backup.json";
@@ -66,8 +66,7 @@ fn last_database(place: &DatabaseLocation) -> Option<String> {
     let text = fs::read_to_string(place.data.join(LAST_DATABASE_FILE)).ok()?;
     let stored_label = text.trim();
 
-    // Release 0.1.3 stored another label for some URLs.
-    if place.label_in_0_1_3() == Some(stored_label) {
+    if place.had_label(stored_label) {
         return Some(database_label(place));
     }
     Some(stored_label.to_owned())
@@ -118,9 +117,11 @@ mod tests {
         assert_eq!(last_database(&place).unwrap(), "other/jobs");
 
         fs::write(&file, "tail\n").unwrap();
-        assert_eq!(last_database(&place).unwrap(), "postgres://db/jobs");
+        assert_eq!(last_database(&place).unwrap(), "db:5432/jobs");
+        fs::write(&file, "postgres://db/jobs\n").unwrap();
+        assert_eq!(last_database(&place).unwrap(), "db:5432/jobs");
 
         record_database(&place).unwrap();
-        assert_eq!(fs::read_to_string(&file).unwrap(), "postgres://db/jobs\n");
+        assert_eq!(fs::read_to_string(&file).unwrap(), "db:5432/jobs\n");
     }
 }

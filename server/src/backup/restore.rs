@@ -15,9 +15,9 @@ use tar::{Archive, Entries};
 use super::{Backup, BackupManifest, FORMAT_VERSION, MANIFEST_FILE, SQLITE_FILE, UNFINISHED_MARKER, record_database};
 use crate::clock::wall_time;
 use crate::error::Error;
-use crate::files;
 use crate::secret::IDENTITY_FILE;
 use crate::store::{DatabaseLocation, Store, preflight};
+use crate::{files, opening};
 
 /// The maximum size of a manifest, in bytes.
 const MANIFEST_BYTES_MAX: u64 = 4096;
@@ -27,12 +27,21 @@ const NAMED_JOBS_MAX: usize = 20;
 
 type BackupDecoder = GzDecoder<BufReader<File>>;
 
+/// What becomes of the accounts and tokens in a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestoredAccess {
+    /// They may have been removed since, so each waits for an admin. The account `admin` gets a new password.
+    Hold,
+    /// The backup is up to date, so they stay as they are.
+    Keep,
+}
+
 /// Restores a backup into a data folder that is missing or empty. If `database` is a URL, the tables go into that
 /// database, which must be empty too. A failure leaves the folder empty.
 ///
 /// # Errors
 /// The backup is damaged or of a newer version, or a target is in use or cannot be written.
-pub fn restore(file: &Path, data: &Path, database: Option<String>) -> Result<Backup, Error> {
+pub fn restore(file: &Path, data: &Path, database: Option<String>, access: RestoredAccess) -> Result<Backup, Error> {
     let place = DatabaseLocation::new(database, data)?;
     let unreadable = |error| Error(format!("cannot restore {}: {error}", file.display()));
     let mut archive = open_archive(file).map_err(unreadable)?;
@@ -77,7 +86,7 @@ pub fn restore(file: &Path, data: &Path, database: Option<String>) -> Result<Bac
                 describe_unpack_error(&error)
             ))
         });
-    let restored = restored.and_then(|files| restore_database(&place, target.as_ref(), &manifest, files));
+    let restored = restored.and_then(|files| restore_database(&place, target.as_ref(), &manifest, files, access));
 
     // If the folder cannot be emptied after a failure, the marker stays, so that no server starts with it.
     if restored.is_err() && clear_folder(data).is_err() {
@@ -185,6 +194,7 @@ fn restore_database(
     target: Option<&Store>,
     manifest: &BackupManifest,
     files: u64,
+    access: RestoredAccess,
 ) -> Result<Backup, Error> {
     let data = &place.data;
     let sqlite_place = DatabaseLocation::sqlite(&place.data);
@@ -198,6 +208,10 @@ fn restore_database(
     store
         .record_restore(manifest, wall_time())
         .map_err(|error| failed(&error))?;
+    if access == RestoredAccess::Hold {
+        store.hold_all_access().map_err(|error| failed(&error))?;
+        opening::reset_first_account(data, &mut store)?;
+    }
     let open_jobs = store.all_open_jobs().map_err(|error| failed(&error))?;
     let contents = store.summary().map_err(|error| failed(&error))?;
 

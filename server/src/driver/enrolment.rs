@@ -38,7 +38,7 @@ impl Driver {
             ..
         }) = token
         else {
-            let detail = "the join token is unknown, used up or too old: make a new one with `hearsay host add`";
+            let detail = "the join token is unknown, used up, too old, or from before a restore: make a new one with `hearsay host add`";
             let _ = reply.send(Err(Refusal {
                 problem: Problem::Missing,
                 detail: detail.to_owned(),

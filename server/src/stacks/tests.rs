@@ -39,6 +39,7 @@ fn hosts() -> Vec<Host> {
         gossip_address: format!("{address}:7400"),
         enrolled_at: Time(0),
         seen_at: Time(0),
+        clone: None,
     };
 
     [("h1", "192.0.2.1"), ("h2", "192.0.2.1"), ("h3", "[2001:db8::3]")]

@@ -32,6 +32,8 @@ pub(crate) enum AccessChange {
         name: String,
         /// The hash of a new password. Setting one revokes the account's logins.
         password: Option<String>,
+        /// True if a new password leaves the account's tokens for programs valid.
+        keeps_tokens: bool,
         /// The new roles by cluster. `None` removes the role in that cluster, and other clusters are unaffected.
         roles: BTreeMap<String, Option<Role>>,
     },
@@ -47,6 +49,10 @@ pub(crate) enum AccessChange {
         from: IpAddr,
     },
     RemoveToken(u64),
+    /// Releases an account that a restore has held.
+    ConfirmAccount(String),
+    /// Releases a token that a restore has held.
+    ConfirmToken(u64),
 }
 
 /// An account as the API shows it.
@@ -56,6 +62,8 @@ pub(crate) struct AccountRow {
     pub(crate) roles: Roles,
     pub(crate) has_password: bool,
     pub(crate) created_at: Time,
+    /// True from a restore until an admin confirms the account.
+    pub(crate) held: bool,
 }
 
 /// A token as the API shows it.
@@ -70,12 +78,15 @@ pub(crate) struct TokenRow {
     expires_at: Time,
     name: Option<String>,
     pub(crate) last_used_at: Option<Time>,
+    /// True from a restore until an admin confirms the token.
+    held: bool,
     #[serde(skip)]
     pub(crate) hash: String,
 }
 
 /// The columns that `read_token_row` reads.
-const TOKEN_COLUMNS: &str = "id, purpose, account, cluster, host, uses_left, expires_at, name, last_used_at, hash";
+const TOKEN_COLUMNS: &str =
+    "id, purpose, account, cluster, host, uses_left, expires_at, name, last_used_at, hash, is_held";
 
 /// Returns an SQL condition that holds if the account sees all clusters.
 pub(super) fn sees_all(account: &str) -> String {
@@ -91,16 +102,27 @@ pub(super) fn cluster_of_host(host: &str) -> String {
     )
 }
 
+/// Returns an SQL expression for the cluster in which the current row of `task` or `event` happened.
+fn cluster_of_row(table: &str) -> String {
+    format!(
+        "coalesce({table}.former_cluster, {})",
+        cluster_of_host(&format!("{table}.host"))
+    )
+}
+
 /// Returns an SQL condition that holds if the account has a role in the host's own cluster.
 pub(super) fn sees_host(account: &str, host: &str) -> String {
-    let cluster = cluster_of_host(host);
+    sees_cluster(account, &cluster_of_host(host))
+}
+
+fn sees_cluster(account: &str, cluster: &str) -> String {
     format!("EXISTS (SELECT 1 FROM permission WHERE account = {account} AND permission.cluster = {cluster})")
 }
 
 /// Returns an SQL condition that holds if the account sees all hosts of a job.
 pub(super) fn sees_job(account: &str, job: &str) -> String {
     let sees_all = sees_all(account);
-    let sees_host = sees_host(account, "task.host");
+    let sees_host = sees_cluster(account, &cluster_of_row("task"));
     format!(
         "({sees_all} OR EXISTS (SELECT 1 FROM task WHERE job_id = {job})
            AND NOT EXISTS (SELECT 1 FROM task WHERE job_id = {job} AND NOT {sees_host}))"
@@ -111,7 +133,7 @@ pub(super) fn sees_job(account: &str, job: &str) -> String {
 /// for an event without a host, its job, batch or schedule.
 pub(super) fn sees_event(account: &str) -> String {
     let sees_all = sees_all(account);
-    let sees_host = sees_host(account, "event.host");
+    let sees_host = sees_cluster(account, &cluster_of_row("event"));
     let job_is_visible = sees_job(account, "event.job_id");
     let batch_is_visible = super::batches::sees_batch_event(account);
     let subject = format!(
@@ -122,19 +144,25 @@ pub(super) fn sees_event(account: &str) -> String {
 }
 
 impl Store {
-    /// Returns the clusters of a job's hosts, with [`ALL`] for a host that is no longer known. The list is empty if the
-    /// job does not exist.
+    /// Returns the clusters in which a job has run, with [`ALL`] for a host that is no longer known. The list is empty if
+    /// the job does not exist.
     pub(crate) fn clusters_of_job(&self, id: JobId) -> Result<Vec<String>> {
-        let sql = format!(
-            "SELECT DISTINCT {} FROM task WHERE job_id = ?1",
-            cluster_of_host("task.host")
-        );
+        self.clusters_of_tasks(id, &cluster_of_row("task"))
+    }
+
+    /// Returns the clusters that a job's hosts are in now.
+    pub(crate) fn present_clusters_of_job(&self, id: JobId) -> Result<Vec<String>> {
+        self.clusters_of_tasks(id, &cluster_of_host("task.host"))
+    }
+
+    fn clusters_of_tasks(&self, id: JobId, cluster: &str) -> Result<Vec<String>> {
+        let sql = format!("SELECT DISTINCT {cluster} FROM task WHERE job_id = ?1");
         self.query_all(&sql, params![sql_int(id)], |row| row.get(0))
     }
 
     /// Returns the account with this name, or with `None` all accounts, sorted by name.
     pub(crate) fn accounts(&self, name: Option<&str>) -> Result<Vec<AccountRow>> {
-        let sql = "SELECT name, password, created_at FROM account WHERE ?1 IS NULL OR name = ?1 ORDER BY name";
+        let sql = "SELECT name, password, created_at, is_held FROM account WHERE ?1 IS NULL OR name = ?1 ORDER BY name";
         let read = |row: &SqlRow| {
             let has_password = row.get::<Option<String>>(1)?.is_some();
             Ok(AccountRow {
@@ -142,6 +170,7 @@ impl Store {
                 roles: Roles::default(),
                 has_password,
                 created_at: Time(read_u64(row, 2)?),
+                held: read_u64(row, 3)? != 0,
             })
         };
         let mut accounts = self.query_all(sql, params![name], read)?;
@@ -199,7 +228,11 @@ impl Store {
                 Problem::Conflict,
                 format!("there is an account {name} already: choose another name"),
             ),
-            AccessChange::EditAccount { name, .. } | AccessChange::RemoveAccount(name) if !exists(name)? => {
+            AccessChange::EditAccount { name, .. }
+            | AccessChange::RemoveAccount(name)
+            | AccessChange::ConfirmAccount(name)
+                if !exists(name)? =>
+            {
                 missing(name)
             }
             AccessChange::AddToken(Token { purpose: TokenPurpose::Api { account }, .. })
@@ -222,6 +255,10 @@ impl Store {
             {
                 refuse_last_admin(name)
             }
+            AccessChange::EditAccount { name, roles, .. } => match self.roles(name)?.overruling(roles) {
+                Some((cluster, role)) => refuse(Problem::Conflict, describe_remaining_role(name, role, &cluster)),
+                None => Ok(None),
+            },
             _ => Ok(None),
         }
     }
@@ -229,7 +266,7 @@ impl Store {
     /// Returns whether `name` is the only account that can log in with a password and manage accounts.
     fn is_last_admin(&self, name: &str) -> Result<bool> {
         let sql = "SELECT name FROM account JOIN permission ON permission.account = name
-             WHERE cluster = '*' AND role = 'admin' AND password IS NOT NULL";
+             WHERE cluster = '*' AND role = 'admin' AND password IS NOT NULL AND is_held = 0";
         let admins: Vec<String> = self.query_all(sql, &[], |row| row.get(0))?;
         Ok(admins == [name])
     }
@@ -247,7 +284,18 @@ fn read_token_row(row: &SqlRow) -> Result<TokenRow> {
         name: row.get(7)?,
         last_used_at: read_optional_u64(row, 8)?.map(Time),
         hash: row.get(9)?,
+        held: read_u64(row, 10)? != 0,
     })
+}
+
+fn describe_remaining_role(name: &str, role: Role, cluster: &str) -> String {
+    let role = role.name();
+    let place = if cluster == ALL { "all clusters" } else { cluster };
+    format!(
+        "{name} would remain {role} through the role in {place}, so nothing was changed. Lower that role too with \
+         `hearsay account role {name} ROLE --cluster '{cluster}'`, or take all roles away with `hearsay account role \
+         {name} none`"
+    )
 }
 
 fn refuse_last_admin(name: &str) -> Result<Option<Refusal>> {
@@ -269,7 +317,7 @@ impl AccessChange {
                 let roles = describe_roles(&mut roles.0.iter().map(|(cluster, role)| (cluster, Some(*role))));
                 (event::ACCOUNT_ADDED, format!("{name}: {roles}"))
             }
-            Self::EditAccount { name, password, roles } => {
+            Self::EditAccount { name, password, roles, .. } => {
                 let roles = describe_roles(&mut roles.iter().map(|(cluster, role)| (cluster, *role)));
                 let password = password.as_ref().map(|_| "new password".to_owned());
                 let parts: Vec<String> = password
@@ -295,6 +343,8 @@ impl AccessChange {
             },
             Self::LogIn { .. } => return None,
             Self::RemoveToken(id) => (event::TOKEN_REMOVED, format!("token {id}")),
+            Self::ConfirmAccount(name) => (event::ACCOUNT_CHANGED, format!("{name}: confirmed after a restore")),
+            Self::ConfirmToken(id) => (event::TOKEN_ADDED, format!("token {id}, confirmed after a restore")),
         };
 
         Some((what, detail))
@@ -304,25 +354,22 @@ impl AccessChange {
 pub(super) fn write(database: &Database, change: &AccessChange) -> Result<()> {
     match change {
         AccessChange::AddAccount { name, password, roles, at } => {
-            // The columns are `name`, `password` and `created_at`.
             database.execute(
-                "INSERT INTO account VALUES (?1, ?2, ?3)",
+                "INSERT INTO account (name, password, created_at) VALUES (?1, ?2, ?3)",
                 params![name, password, sql_int(at.0)],
             )?;
             for (cluster, role) in &roles.0 {
                 write_role(database, name, cluster, Some(*role))?;
             }
         }
-        AccessChange::EditAccount { name, password, roles } => {
+        AccessChange::EditAccount { name, password, keeps_tokens, roles } => {
             if let Some(password) = password {
                 database.execute(
                     "UPDATE account SET password = ?2 WHERE name = ?1",
                     params![name, password],
                 )?;
-                database.execute(
-                    "DELETE FROM token WHERE account = ?1 AND purpose = 'login'",
-                    params![name],
-                )?;
+                let sql = "DELETE FROM token WHERE account = ?1 AND (purpose = 'login' OR ?2 = 0)";
+                database.execute(sql, params![name, i64::from(*keeps_tokens)])?;
             }
             for (cluster, role) in roles {
                 write_role(database, name, cluster, *role)?;
@@ -340,11 +387,17 @@ pub(super) fn write(database: &Database, change: &AccessChange) -> Result<()> {
             rows::advance_token_id(database, increment)?;
             database.execute("DELETE FROM token WHERE id = ?1", params![sql_int(*id)])?;
         }
+        AccessChange::ConfirmAccount(name) => {
+            database.execute("UPDATE account SET is_held = 0 WHERE name = ?1", params![name])?;
+        }
+        AccessChange::ConfirmToken(id) => {
+            database.execute("UPDATE token SET is_held = 0 WHERE id = ?1", params![sql_int(*id)])?;
+        }
     }
     Ok(())
 }
 
-fn write_role(database: &Database, account: &str, cluster: &str, role: Option<Role>) -> Result<()> {
+pub(super) fn write_role(database: &Database, account: &str, cluster: &str, role: Option<Role>) -> Result<()> {
     database.execute(
         "DELETE FROM permission WHERE account = ?1 AND cluster = ?2",
         params![account, cluster],

@@ -100,7 +100,11 @@ pub(super) enum TableLocation {
     File(PathBuf),
     /// The URL of a PostgreSQL database.
     #[cfg(feature = "postgres")]
-    Url(String),
+    Url {
+        url: String,
+        /// The servers and the name of the database, without the login.
+        label: String,
+    },
 }
 
 impl DatabaseLocation {
@@ -127,10 +131,15 @@ impl DatabaseLocation {
         }
 
         #[cfg(feature = "postgres")]
-        return Ok(Self {
-            data: data.to_owned(),
-            tables: TableLocation::Url(url),
-        });
+        {
+            // Only a URL that has been parsed can be named without its password.
+            let target = server_base::postgres::PostgresTarget::parse(&url);
+            let target = target.map_err(|error| Error(format!("the URL of the database is wrong: {error}")))?;
+            Ok(Self {
+                data: data.to_owned(),
+                tables: TableLocation::Url { url, label: target.location() },
+            })
+        }
         #[cfg(not(feature = "postgres"))]
         Err(Error(
             "this program cannot use PostgreSQL: build it with the feature `postgres`".to_owned(),
@@ -139,13 +148,17 @@ impl DatabaseLocation {
 }
 
 impl DatabaseLocation {
-    /// Returns the text by which release 0.1.3 named a database with a URL: all after its last `@`, without the query.
-    /// If a password in the query has an `@`, this is the end of that password, so it must never be shown.
-    pub(crate) fn label_in_0_1_3(&self) -> Option<&str> {
+    /// Returns whether a release up to 0.1.4 may have named this database by `label`: the end of its URL, without the
+    /// query. That text may have a part of a password, so it must never be shown.
+    pub(crate) fn had_label(&self, label: &str) -> bool {
         match &self.tables {
-            TableLocation::File(_) => None,
+            TableLocation::File(_) => false,
             #[cfg(feature = "postgres")]
-            TableLocation::Url(url) => url.rsplit('@').next()?.split('?').next(),
+            TableLocation::Url { url, .. } => {
+                let after_login = url.rsplit('@').next().and_then(|rest| rest.split('?').next());
+                let before_query = url.split('?').next().and_then(|rest| rest.rsplit('@').next());
+                [after_login, before_query].contains(&Some(label))
+            }
         }
     }
 }
@@ -155,42 +168,9 @@ impl fmt::Display for DatabaseLocation {
         match &self.tables {
             TableLocation::File(path) => path.display().fmt(f),
             #[cfg(feature = "postgres")]
-            TableLocation::Url(url) => f.write_str(without_secrets(url)),
+            TableLocation::Url { label, .. } => f.write_str(label),
         }
     }
-}
-
-/// Returns the URL of a database without its login and its query, either of which may have a password.
-#[cfg(feature = "postgres")]
-fn without_secrets(url: &str) -> &str {
-    // A query with a password is removed first, because an `@` in that password would pass for the end of the login.
-    let mut parameters = url.match_indices(['?', '&']).map(|(at, _)| at);
-    let is_password = |at: &usize| {
-        let name = url[at + 1..].split_once('=').map_or("", |(name, _)| name);
-        name.eq_ignore_ascii_case("password") || name.eq_ignore_ascii_case("sslpassword")
-    };
-    let query_start = parameters
-        .find(is_password)
-        .and_then(|at| url[..=at].rfind('?'))
-        .filter(|&at| !is_inside_login(url, at));
-    let url = &url[..query_start.unwrap_or(url.len())];
-
-    // The login is removed before any other query, because its password may have a `?`.
-    let rest = url.rsplit_once('@').map_or(url, |(_, rest)| rest);
-    rest.split_once('?').map_or(rest, |(rest, _)| rest)
-}
-
-/// Returns whether a position in a URL is inside the password of `USER:PASSWORD@`, rather than after `HOST:PORT`.
-#[cfg(feature = "postgres")]
-fn is_inside_login(url: &str, position: usize) -> bool {
-    let (before, after) = url.split_at(position);
-    let before = before.split_once("://").map_or(before, |(_, rest)| rest);
-    let Some((_, after_colon)) = before.rsplit_once(':') else {
-        return false;
-    };
-
-    let is_port = after_colon.parse::<u16>().is_ok();
-    !is_port && !before.contains(['/', '@', '[']) && after.contains('@')
 }
 
 /// The value of a parameter or a column. NULL is `None`, so that it has a type too.
@@ -210,7 +190,7 @@ impl Database {
         let connection: Box<dyn Connection> = match &place.tables {
             TableLocation::File(path) => Box::new(sqlite::open(path)?),
             #[cfg(feature = "postgres")]
-            TableLocation::Url(url) => Box::new(PostgresConnection::open(url)?),
+            TableLocation::Url { url, .. } => Box::new(PostgresConnection::open(url)?),
         };
         Ok(Self { connection, keys })
     }
@@ -220,7 +200,7 @@ impl Database {
         let connection: Box<dyn Connection> = match &place.tables {
             TableLocation::File(path) => Box::new(sqlite::open_reader(path)?),
             #[cfg(feature = "postgres")]
-            TableLocation::Url(url) => Box::new(PostgresConnection::open_reader(url)?),
+            TableLocation::Url { url, .. } => Box::new(PostgresConnection::open_reader(url)?),
         };
         Ok(Self { connection, keys: DatabaseKeys::read(&place.data)? })
     }
@@ -397,17 +377,31 @@ mod tests {
 
     #[test]
     fn a_place_shows_no_part_of_a_password() {
-        for (url, shown) in [
-            ("postgres://db/jobs?password=a@b", "postgres://db/jobs"),
-            ("postgres://db/jobs?user=olga@corp&password=a?b@c", "postgres://db/jobs"),
-            ("postgres://olga@db/jobs?sslmode=require&password=a@b", "db/jobs"),
-            ("postgres://olga:a?b=c@db:5432/jobs?sslmode=require", "db:5432/jobs"),
-            ("postgres://olga:a@b@db/jobs", "db/jobs"),
-            ("postgres://olga:a?password=b@db/jobs", "db/jobs"),
-            ("postgres://db:5432?password=a@b", "postgres://db:5432"),
+        let show = |url: &str| match DatabaseLocation::new(Some(url.to_owned()), Path::new("data")) {
+            Ok(place) => place.to_string(),
+            Err(error) => error.to_string(),
+        };
+
+        for url in [
+            "postgres://db/jobs?password=a@b",
+            "postgres://db/jobs?user=olga@corp&password=a?b@c",
+            "postgres://olga:a?b=c@db:5432/jobs?sslmode=require",
+            "postgres://olga:a?password=b@db/jobs",
         ] {
-            let place = DatabaseLocation::new(Some(url.to_owned()), Path::new("data")).unwrap();
-            assert_eq!(place.to_string(), shown, "{url}");
+            assert_eq!(show(url), "db:5432/jobs", "{url}");
+        }
+        for mistyped in [
+            "postgres://hearsay:SECRET127.0.0.1:5432/db",
+            "postgres://db/jobs?password=SEC&RET=1",
+            "postgres://db/jobs?password=SEC&RET",
+            "postgres://olga:SEC@RET@db/jobs",
+            "postgres://olga:SEC@RET/x@db/jobs",
+        ] {
+            let error = show(mistyped);
+            assert!(
+                error.contains("is wrong") && !error.contains("SEC") && !error.contains("RET"),
+                "{error}"
+            );
         }
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! Among the submodules, `copying` serves backups and restores, `preflight` checks an SQLite database before the first
 //! write, `readers` is the pool of read-only connections, `removal` erases single jobs, and `keys` has the keys that
-//! encrypt secrets. `inbox` stores how far the integrations, such as Kafka, have read and written.
+//! encrypt secrets. `holds` has the accounts and tokens that wait after a restore. `inbox` stores how far the integrations, such as Kafka, have read and written.
 
 pub(crate) mod accounts;
 pub(crate) mod artifacts;
@@ -16,6 +16,7 @@ mod copying;
 mod database;
 pub(crate) mod encryption;
 mod events;
+mod holds;
 pub(crate) mod inbox;
 mod job_options;
 mod jobs;
@@ -36,6 +37,7 @@ pub(crate) mod webhooks;
 
 use control::engine::{Change, Effect, Engine, Saved};
 use control::fleet::{self, Decisions, Fleet};
+use control::model::account::{ALL, Role};
 use control::model::host::Host;
 use control::model::job::JobId;
 use control::model::time::{Now, Time};
@@ -48,7 +50,7 @@ pub(crate) use jobs::{JobFilter, unknown_job};
 use rows::{HOST_COLUMNS, read_optional_u64, read_u64, sql_int};
 
 /// The SQL of each migration of the schema, in order. The schema version is the number of migrations applied.
-const MIGRATIONS: [&str; 6] = [
+const MIGRATIONS: [&str; 7] = [
     include_str!("0001.sql"),
     include_str!("0002.sql"),
     concat!(include_str!("0003-artifacts.sql"), include_str!("0003-updates.sql")),
@@ -68,6 +70,7 @@ const MIGRATIONS: [&str; 6] = [
         include_str!("0006-tokens.sql"),
         include_str!("0006-webhooks.sql")
     ),
+    include_str!("0007.sql"),
 ];
 
 /// The first schema version that encrypts secrets.
@@ -368,9 +371,13 @@ impl Store {
         })
     }
 
+    /// Returns the token with this hash, unless it is held.
     pub(crate) fn token(&self, hash: &str) -> Result<Option<Token>> {
-        let sql = "SELECT purpose, account, cluster, host, uses_left, expires_at FROM token WHERE hash = ?1";
-        self.query_one(sql, params![hash], |row| {
+        let sql = format!(
+            "SELECT purpose, account, cluster, host, uses_left, expires_at FROM token WHERE hash = ?1 AND NOT {}",
+            holds::TOKEN_IS_HELD
+        );
+        self.query_one(&sql, params![hash], |row| {
             let purpose = match row.get::<String>(0)?.as_str() {
                 "login" => TokenPurpose::Login { account: row.get(1)? },
                 "api" => TokenPurpose::Api { account: row.get(1)? },
@@ -405,17 +412,14 @@ impl Store {
             .is_some())
     }
 
-    /// Adds an account that is admin of all clusters. `password` is the hash of its password.
+    /// Makes an account an admin of all clusters that can log in at once, and adds it if it is missing. `password` is
+    /// the hash of its new password.
     pub(crate) fn add_admin(&mut self, name: &str, password: &str, now: Time) -> Result<()> {
         self.0.transaction(|| {
-            // The columns are the name, the password's hash and the time of creation.
-            self.0.execute(
-                "INSERT INTO account VALUES (?1, ?2, ?3)",
-                params![name, password, sql_int(now.0)],
-            )?;
-            // The columns are the account, the cluster (`*` for all) and the role.
-            self.0
-                .execute("INSERT INTO permission VALUES (?1, '*', 'admin')", params![name])
+            let sql = "INSERT INTO account (name, password, created_at) VALUES (?1, ?2, ?3)
+                       ON CONFLICT (name) DO UPDATE SET password = excluded.password, is_held = 0";
+            self.0.execute(sql, params![name, password, sql_int(now.0)])?;
+            accounts::write_role(&self.0, name, ALL, Some(Role::Admin))
         })
     }
 }
@@ -471,6 +475,7 @@ mod tests {
             gossip_address: String::new(),
             enrolled_at: Time(1),
             seen_at: Time(1),
+            clone: None,
         };
         let other = Host {
             name: "H2".to_owned(),

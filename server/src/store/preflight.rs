@@ -31,7 +31,7 @@ pub(crate) fn check_database(place: &DatabaseLocation, was_used: bool) -> std::r
     let version = match &place.tables {
         TableLocation::File(path) => inspect_files(path, was_used),
         #[cfg(feature = "postgres")]
-        TableLocation::Url(_) => return Ok(()),
+        TableLocation::Url { .. } => return Ok(()),
     };
     let version = version.map_err(|error| {
         Error(format!(

@@ -21,8 +21,7 @@ use super::{Token, TokenPurpose, artifacts, job_options};
 
 /// The columns of `host`. This list and the following ones start with the primary key, and have the order in which the
 /// functions below read and write the columns.
-pub(super) const HOST_COLUMNS: &str =
-    "name, cluster, machine, key_hash, labels, facts, next_order, seen_order, gossip_address, enrolled_at, seen_at";
+pub(super) const HOST_COLUMNS: &str = "name, cluster, machine, key_hash, labels, facts, next_order, seen_order, gossip_address, enrolled_at, seen_at, clone";
 pub(super) const JOB_COLUMNS: &str = "id, name, state, reason, author, request_key, request_hash, exclusive, \
      retry_of, created_at, started_at, cancelled_at, ended_at";
 pub(super) const STAGE_COLUMNS: &str = "job_id, number, state, action, parallel, tolerate, wait, timeout";
@@ -54,7 +53,8 @@ fn write_host(database: &Database, row: &Host) -> Result<()> {
         sql_int(row.seen_order),
         row.gossip_address,
         sql_int(row.enrolled_at.0),
-        sql_int(row.seen_at.0)
+        sql_int(row.seen_at.0),
+        row.clone.as_ref().map(to_json)
     ];
     upsert(database, "host", 1, HOST_COLUMNS, values)
 }
@@ -68,11 +68,28 @@ fn remove_host(database: &Database, name: &str) -> Result<()> {
                SELECT key_hash, ?3, 'removed', cluster, name, ?2 FROM host WHERE name = ?1
                ON CONFLICT (hash) DO NOTHING";
     database.execute(sql, params![name, i64::MAX, advance_token_id(database, 1)?])?;
+
+    let cluster = database.query_one("SELECT cluster FROM host WHERE name = ?1", params![name], |row| {
+        row.get::<String>(0)
+    })?;
+    cluster.map_or(Ok(()), |cluster| leave_cluster(database, name, &cluster))?;
     database.execute("DELETE FROM host WHERE name = ?1", params![name])
+}
+
+/// Ties a host's tasks and events to the cluster that it leaves, so that the viewers of its next one cannot read them.
+fn leave_cluster(database: &Database, host: &str, cluster: &str) -> Result<()> {
+    ["task", "event"].into_iter().try_for_each(|table| {
+        let sql = format!("UPDATE {table} SET former_cluster = ?2 WHERE host = ?1 AND former_cluster IS NULL");
+        database.execute(&sql, params![host, cluster])
+    })
 }
 
 pub(super) fn write_event(database: &Database, row: &Event) -> Result<()> {
     let Event { id, at, who, what, job, host, detail } = row;
+    if let Some((host, cluster)) = host.as_deref().zip(row.cluster_left()) {
+        leave_cluster(database, host, cluster)?;
+    }
+
     let values = params![sql_int(*id), sql_int(at.0), who, what, job.map(sql_int), host, detail];
     upsert(database, "event", 1, EVENT_COLUMNS, values)
 }
@@ -230,6 +247,10 @@ pub(super) fn read_host(row: &SqlRow) -> Result<Host> {
         gossip_address: row.get(8)?,
         enrolled_at: Time(read_u64(row, 9)?),
         seen_at: Time(read_u64(row, 10)?),
+        clone: row
+            .get::<Option<String>>(11)?
+            .map(|json| parse_json(&json, 11))
+            .transpose()?,
     })
 }
 

@@ -23,13 +23,14 @@ pub(crate) const SET_ASIDE_MAX: u64 = 1000;
 const WEBHOOKS_MAX: u64 = 32;
 
 /// The version of the JSON format of a webhook. Version 1 has no field `format`.
-const FORMAT_VERSION: u32 = 2;
+const FORMAT_VERSION: u32 = 3;
 
 const SET_ASIDE_COLUMNS: &str = "webhook, event_id, kind, event_at, summary, data, refused_at, refusal";
 
 /// The statements that delete the webhook named `?1`, together with its position in the history of events.
 pub(super) const ERASE_STATEMENTS: &[&str] = &[
     "DELETE FROM inbox_position WHERE source = 'webhook' AND name IN (SELECT id FROM webhook WHERE name = ?1)",
+    "DELETE FROM inbox_position WHERE source = 'webhook' AND name IN (SELECT id || '-delivered' FROM webhook WHERE name = ?1)",
     "DELETE FROM webhook WHERE name = ?1",
 ];
 
@@ -82,7 +83,8 @@ impl StoredWebhook<Webhook> {
             Some(format) if format > FORMAT_VERSION => Err(StoreError::Other(format!(
                 "a webhook has the format {format}: install the version that wrote it"
             ))),
-            _ => Ok(self.webhook),
+            Some(FORMAT_VERSION) => Ok(self.webhook),
+            _ => Ok(self.webhook.with_defaults_of_format_3()),
         }
     }
 }

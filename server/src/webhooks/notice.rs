@@ -40,8 +40,7 @@ impl WebhookNotice {
     /// Returns the JSON body of the request. With `text_only`, the body has only the field `text`.
     pub(crate) fn body(&self, text_only: bool) -> String {
         // Escape the text, because chat programs would interpret links and mentions in names that users have chosen.
-        let text = self
-            .text
+        let text = control::model::text::one_line(&self.text)
             .replace('&', "&amp;")
             .replace('<', "&lt;")
             .replace('>', "&gt;");

@@ -124,7 +124,7 @@ impl Webhook {
             schedules: BTreeSet::new(),
             text_only: false,
             backoff: Backoff::default(),
-            set_aside: false,
+            set_aside: true,
             disabled: None,
             resumed_at: None,
             author,
@@ -194,6 +194,17 @@ impl Webhook {
             Some(old) => Ok(Some(OldSecret { until, ..old })),
             None => Err("there is no old secret to keep: also give a new secret".to_owned()),
         }
+    }
+
+    /// Converts a webhook of an earlier format, in which one refused message blocked all later ones unless its admin had
+    /// known the option. It also gets the alerts that have been split off from those that it has.
+    pub(crate) fn with_defaults_of_format_3(self) -> Self {
+        Self { set_aside: true, ..self }
+    }
+
+    /// Returns the name of the position that has the time of the last delivery.
+    pub(crate) fn delivery_position(&self) -> String {
+        format!("{}-delivered", self.id)
     }
 
     pub(crate) fn disable(self, now: Time, reason: String) -> Self {

@@ -435,8 +435,8 @@ async fn what_is_too_much_is_refused() {
 
     let oversized_job = json!({ "name": "x".repeat(1 << 20) });
     let wrong_login = json!({ "name": "admin", "password": "wrong" });
-    let wrong_password =
-        "name or password is wrong. The first password is in the file first-password of the server's data folder";
+    let wrong_password = "name or password is wrong. At first and after a restore, that of admin is in the file first-password of the \
+         server's data folder";
     assert_refused(&[(
         &world.admin,
         "POST",

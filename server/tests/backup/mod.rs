@@ -29,7 +29,7 @@ async fn back_up(data: &Path, url: Option<String>, file: &Path) -> Result<Backup
 async fn restore(file: &Path, data: &Path, url: Option<String>) -> Result<Backup, Error> {
     let data = data.to_owned();
     let file = file.to_owned();
-    spawn_blocking(move || server::restore(&file, &data, url))
+    spawn_blocking(move || server::restore(&file, &data, url, server::RestoredAccess::Keep))
         .await
         .unwrap()
 }

@@ -284,7 +284,7 @@ async fn the_service_and_the_batch_in_schema_4_open_whole() {
 async fn a_backup_of_format_1_opens_whole() {
     let data = tempfile::tempdir().unwrap();
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/backup-1.tar.gz");
-    let restored = server::restore(sample.as_ref(), data.path(), None).unwrap();
+    let restored = server::restore(sample.as_ref(), data.path(), None, server::RestoredAccess::Keep).unwrap();
     assert_eq!((restored.hosts, restored.last_job, restored.files), (3, 7, 34));
 
     let end_now_sql = "UPDATE job SET ended_at = unixepoch() * 1000; UPDATE batch SET ended_at = unixepoch() * 1000";

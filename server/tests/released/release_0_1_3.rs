@@ -50,7 +50,13 @@ async fn the_data_folder_and_the_backup_open_whole_and_deliver_their_pending_web
 
     let restored = folder.path().join("restored");
     // `None` stands for no database URL, so the backup is restored into SQLite.
-    let backup = server::restore(&RELEASE_0_1_3.path("server/backup.tar.gz"), &restored, None).unwrap();
+    let backup = server::restore(
+        &RELEASE_0_1_3.path("server/backup.tar.gz"),
+        &restored,
+        None,
+        server::RestoredAccess::Keep,
+    )
+    .unwrap();
     assert_eq!((backup.hosts, backup.last_job, backup.files), (2, 14, 38));
 
     // The backup has placeholders for these files, which the first server has created.

@@ -64,7 +64,13 @@ async fn the_data_folder_and_the_backup_open_whole() {
 
     let restored = sample.folder.path().join("restored");
     // `None` stands for no database URL, so the backup is restored into SQLite.
-    let backup = server::restore(&RELEASE_0_1_4.path("server/backup.tar.gz"), &restored, None).unwrap();
+    let backup = server::restore(
+        &RELEASE_0_1_4.path("server/backup.tar.gz"),
+        &restored,
+        None,
+        server::RestoredAccess::Keep,
+    )
+    .unwrap();
     assert_eq!((backup.hosts, backup.last_job, backup.files), (2, 20, 52));
 
     // The backup has placeholders for these files, which the first server has created.

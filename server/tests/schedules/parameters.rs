@@ -364,3 +364,67 @@ fn a_value_in_env_is_shown_only_if_its_author_says_so() {
         );
     }
 }
+
+#[tokio::test]
+async fn usual_patterns_are_accepted_and_those_of_a_job_have_one_limit() {
+    let data = tempfile::tempdir().unwrap();
+    let server = crate::support::start_server(data.path()).await;
+    let client = crate::support::ApiClient::log_in_as_admin(&server, data.path()).await;
+    crate::batches::enrol_host(&client, "h1", "web").await;
+    let schedule = |name: &str, count: usize, pattern: &str| {
+        let mut job = job("h1");
+        for number in 0..count {
+            job["parameters"][format!("p{number}")] = json!({ "pattern": pattern, "default": "Größe" });
+        }
+        json!({ "name": name, "job": job })
+    };
+
+    send(
+        &client,
+        "POST /api/schedules",
+        &schedule("names", 100, r"[\w.-]{1,253}"),
+        201,
+    )
+    .await;
+    let too_many = schedule("many", 1000, r"\w{1,255}");
+    assert_refused(
+        &client,
+        "POST /api/schedules",
+        &too_many,
+        400,
+        "more than 50000 characters",
+    )
+    .await;
+
+    send(
+        &client,
+        "POST /api/schedules",
+        &schedule("odd", 1, "\\w+|\u{1b}\n"),
+        201,
+    )
+    .await;
+    let values = json!({ "values": { "p0": "a b" } });
+    assert_refused(&client, "POST /api/schedules/odd/run", &values, 400, r"\w+|\u{1b}\n").await;
+
+    // Windows PowerShell begins a file with a byte order mark.
+    let marked = format!("\u{feff}{}", schedule("marked", 1, r"\w+"));
+    assert_eq!(
+        client
+            .send_bytes("POST", "/api/schedules", marked.as_bytes())
+            .await
+            .status,
+        201
+    );
+
+    let mut undeclared = json!({ "name": "typo", "job": job("h1") });
+    undeclared["job"]["stage"][0]["exec"] = json!({ "command": ["echo", "{{svc}}"] });
+    assert_refused(
+        &client,
+        "POST /api/schedules",
+        &undeclared,
+        400,
+        "`{{svc}}` is not declared",
+    )
+    .await;
+    server.end().await;
+}

@@ -53,6 +53,7 @@ pub(crate) fn sqlite_config(data: &Path) -> Config {
         inbox_max_age: None,
         llm: None,
         erase_unreadable: false,
+        new_identity: false,
     }
 }
 

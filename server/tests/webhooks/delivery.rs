@@ -2,7 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::{Value, json};
+use server_base::certificate::Certificate;
 use test_support::until_seen_async;
 
 use super::{MockReceiver, run_failing_job, verify_signature};
@@ -32,7 +36,7 @@ async fn post(client: &ApiClient, path: &str) -> (u16, Value) {
 }
 
 #[tokio::test]
-async fn a_refused_message_blocks_later_ones_until_it_may_be_set_aside() {
+async fn a_refused_message_is_set_aside_and_makes_its_webhook_fail() {
     let data = tempfile::tempdir().unwrap();
     let server = start_server(data.path()).await;
     let client = ApiClient::log_in_as_admin(&server, data.path()).await;
@@ -42,10 +46,11 @@ async fn a_refused_message_blocks_later_ones_until_it_may_be_set_aside() {
     run_failing_job(&client, "first").await;
     run_failing_job(&client, "second").await;
     let first = receiver.next_request("").await;
-    assert_eq!(receiver.next_request("").await.2, first.2, "the default repeats it");
-
-    client.send("PATCH", WEBHOOK, &[], &json!({ "set_aside": true })).await;
-    until_webhook(&client, |webhook| webhook["set_aside_count"] == 2).await;
+    let failing = until_webhook(&client, |webhook| webhook["set_aside_count"] == 2).await;
+    assert_eq!(
+        (&failing["state"], &failing["last_delivered_at"]),
+        (&json!("failing"), &Value::Null)
+    );
     server.end().await;
 
     // Neither a restart nor a receiver that works again sends them by itself.
@@ -56,6 +61,8 @@ async fn a_refused_message_blocks_later_ones_until_it_may_be_set_aside() {
     run_failing_job(&client, "third").await;
     let third = verify_signature(&secret, &receiver.next_request("").await);
     assert_eq!(third["data"]["name"], "third");
+    let delivered = until_webhook(&client, |webhook| webhook["last_delivered_at"].is_u64()).await;
+    assert_eq!(delivered["state"], "failing", "two messages have never arrived");
 
     let messages = client.get(&format!("{WEBHOOK}/set-aside")).await;
     assert_eq!(messages[1]["text"], "Job 2 (second) of admin failed on h1");
@@ -179,5 +186,72 @@ async fn a_replaced_secret_also_signs_for_the_chosen_time() {
 
     edit(json!({ "secret": new })).await;
     assert_signed_by(&[&new]).await;
+    server.end().await;
+}
+
+#[tokio::test]
+async fn a_failed_test_is_remembered_and_waiting_messages_are_counted() {
+    let data = tempfile::tempdir().unwrap();
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let receiver = MockReceiver::start(404).await;
+    add_webhook(&client, &receiver, json!({})).await;
+
+    assert_eq!(post(&client, &format!("{WEBHOOK}/test")).await.1["delivered"], false);
+    assert_eq!(client.get(WEBHOOK).await["state"], "failing");
+
+    run_failing_job(&client, "first").await;
+    run_failing_job(&client, "second").await;
+    assert_eq!(client.get(WEBHOOK).await["waiting_count"], 2);
+
+    receiver.status.store(204, Ordering::SeqCst);
+    until_webhook(&client, |webhook| webhook["state"] == "healthy").await;
+    server.end().await;
+}
+
+#[tokio::test]
+async fn a_receiver_with_a_private_authority_gets_messages_only_once_that_is_trusted() {
+    let mut parameters = CertificateParams::default();
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    parameters.distinguished_name.push(DnType::CommonName, "authority");
+    let authority = CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap();
+    let key = KeyPair::generate().unwrap();
+    let leaf = CertificateParams::new(["127.0.0.1".to_owned()])
+        .unwrap()
+        .signed_by(&key, &authority)
+        .unwrap();
+    let pem = |label: &str, der: &[u8]| {
+        format!(
+            "-----BEGIN {label}-----\n{}\n-----END {label}-----\n",
+            STANDARD.encode(der)
+        )
+    };
+    let files = pem("CERTIFICATE", leaf.der()) + &pem("PRIVATE KEY", key.serialized_der());
+    let certificate = Certificate::new(files.as_bytes(), files.as_bytes(), "the receiver").unwrap();
+
+    let data = tempfile::tempdir().unwrap();
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let mut receiver = MockReceiver::start_with(204, Some(certificate)).await;
+    let secret = add_webhook(&client, &receiver, json!({})).await;
+
+    run_failing_job(&client, "two\nlines").await;
+    let failing = until_webhook(&client, |webhook| webhook["state"] == "failing").await;
+    assert!(
+        failing["problem"]["detail"].to_string().contains("certificate"),
+        "{failing}"
+    );
+    assert!(receiver.requests.is_empty());
+
+    client
+        .send(
+            "PATCH",
+            WEBHOOK,
+            &[],
+            &json!({ "ca": pem("CERTIFICATE", authority.der()) }),
+        )
+        .await;
+    let message = verify_signature(&secret, &receiver.next_request("").await);
+    assert!(message["text"].as_str().unwrap().contains(r"(two\nlines)"), "{message}");
     server.end().await;
 }

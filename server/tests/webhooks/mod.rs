@@ -17,6 +17,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::hmac;
 use serde_json::{Value, json};
+use server_base::certificate::Certificate;
 use test_support::{TIMEOUT, until_seen_async};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -38,9 +39,15 @@ struct MockReceiver {
 
 impl MockReceiver {
     async fn start(status: u16) -> Self {
+        Self::start_with(status, None).await
+    }
+
+    /// Starts a receiver that serves HTTPS if it has a certificate.
+    async fn start_with(status: u16, certificate: Option<Certificate>) -> Self {
+        let scheme = if certificate.is_some() { "https" } else { "http" };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!(
-            "http://user:url-secret@{}/hook/url-secret/?a=b",
+            "{scheme}://user:url-secret@{}/hook/url-secret/?a=b",
             listener.local_addr().unwrap()
         );
         let status = Arc::new(AtomicU16::new(status));
@@ -64,7 +71,8 @@ impl MockReceiver {
             (status, [("location", "/elsewhere"), ("retry-after", retry_after)])
         });
 
-        tokio::spawn(server_base::listener::serve(listener, None, router));
+        let tls = certificate.map(|certificate| tokio::sync::watch::channel(certificate).1);
+        tokio::spawn(server_base::listener::serve(listener, tls, router));
         Self { url, status, requests }
     }
 

@@ -150,6 +150,7 @@ impl<'a> MembershipEdit<'a> {
                 gossip_address: String::new(),
                 enrolled_at: Time(0),
                 seen_at: Time(0),
+                clone: None,
             })
     }
 

@@ -7,7 +7,7 @@ mod ports;
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, IsTerminal as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command as Process, Stdio};
@@ -144,9 +144,12 @@ impl Demo {
             let disconnected = enrolled.iter().find(|host| !host.connected);
             if disconnected.is_none() && count >= hosts as usize {
                 let password = self.folder.join("server/first-password");
+                let password = password
+                    .exists()
+                    .then(|| format!(", password in {}", password.display()));
                 return output::print(format_args!(
-                    "{count} hosts: hearsay exec --on all -- uname -r\npage http://127.0.0.1:{http}/ · account admin, password in {}",
-                    password.display()
+                    "{count} hosts: hearsay exec --on all -- uname -r\npage http://127.0.0.1:{http}/ · account admin{}",
+                    password.unwrap_or_default()
                 ));
             }
 
@@ -425,9 +428,19 @@ impl Demo {
             }
         }
 
-        if !login::exists(&self.login_path)? {
-            let password = fs::read_to_string(&password).map_err(|error| self.folder_error(&error))?;
-            login::log_in_locally(&self.login_path, url, "admin", password.trim()).await?;
+        // A new password, which may have been set in the web UI, ends the saved login.
+        let is_logged_in = login::exists(&self.login_path)? && login::client()?.get("/api/whoami").await.is_ok();
+        if !is_logged_in {
+            let password = match fs::read_to_string(&password) {
+                Ok(first) => first.trim().to_owned(),
+                Err(_) if io::stdin().is_terminal() => login::read_hidden("password of admin: ", "password")?,
+                Err(_) => {
+                    return Err(Error::Failed(format!(
+                        "the password of admin has changed: run `hearsay login {url}`, and then this command again"
+                    )));
+                }
+            };
+            login::log_in_locally(&self.login_path, url, "admin", &password).await?;
         }
         login::client()
     }

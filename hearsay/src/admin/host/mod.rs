@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Subcommand;
+use control::model::host::ClonedKey;
 use control::model::time::Time;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -73,6 +74,7 @@ struct Host {
     /// Whether gossip considers the host alive, or `None` if that is unknown.
     alive: Option<bool>,
     gossip_address: String,
+    clone: Option<ClonedKey>,
     enrolled_at: Time,
     seen_at: Time,
 }
@@ -89,6 +91,7 @@ impl Host {
 
     fn session_state(&self) -> String {
         match (self.connected, self.seen_at) {
+            (true, _) if self.clone.is_some() => "connected, CLONED".to_owned(),
             (true, _) => "connected".to_owned(),
             (false, Time(0)) => "never".to_owned(),
             (false, Time(seen)) => {
@@ -229,5 +232,10 @@ async fn print_hosts(client: &Client, on: &str, json: bool) -> Result<(), Error>
 
     let head = ["HOST", "CLUSTER", "GOSSIP", "SESSION", "SYSTEM", "VERSION", "LABELS"].map(str::to_owned);
     let rows: Vec<_> = std::iter::once(head).chain(hosts.iter().map(row)).collect();
-    output::print(output::table(&rows))
+    output::print(output::table(&rows))?;
+
+    let mut clones = hosts
+        .iter()
+        .filter_map(|host| Some(host.clone.as_ref()?.describe(&host.name)));
+    clones.try_for_each(output::print)
 }

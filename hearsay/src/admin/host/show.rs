@@ -38,7 +38,7 @@ pub(super) async fn run(client: &Client, name: &str, json: bool) -> Result<(), E
 /// A title with its value, if that is known.
 type OptionalLine = (&'static str, Option<String>);
 
-fn identity_lines(host: &Host) -> [OptionalLine; 9] {
+fn identity_lines(host: &Host) -> [OptionalLine; 10] {
     [
         ("host", Some(host.name.clone())),
         ("cluster", Some(host.cluster.clone())),
@@ -47,6 +47,7 @@ fn identity_lines(host: &Host) -> [OptionalLine; 9] {
         ("session", Some(host.session_state())),
         ("gossip", Some(host.gossip_state().to_owned())),
         ("address", Some(host.gossip_address.clone())),
+        ("clone", host.clone.as_ref().map(|clone| clone.describe(&host.name))),
         ("ssh", host.facts["ssh"].as_str().map(str::to_owned)),
         ("version", Some(host.agent_version().to_owned())),
     ]

@@ -66,32 +66,31 @@ impl TrustFlags {
                 .map(|_| verify(Trust::System).unwrap_or(pinned))
                 .map_err(refused),
             (None, None, Some(old_trust)) => verify(old_trust).map_err(refused),
-            // At a first login, a certificate that no authority confirms is pinned after a warning.
-            (None, None, None) => Ok(verify(Trust::System).unwrap_or_else(|reason| {
-                warn_of_unconfirmed(url, &chain, &reason);
-                pinned
-            })),
+            (None, None, None) => {
+                verify(Trust::System).or_else(|reason| ask_to_compare(url, &chain, &reason).map(|()| pinned))
+            }
         }
     }
 }
 
-/// Warns that nothing confirms the certificate. This is not an error, because scripts written for earlier releases rely
-/// on the login continuing.
-fn warn_of_unconfirmed(url: &Url, chain: &CertificateChain, reason: &CertificateError) {
+/// Asks the person at the terminal to compare the fingerprint of a certificate that nothing confirms. Fails without a
+/// terminal, where the password would be sent before anybody has looked.
+fn ask_to_compare(url: &Url, chain: &CertificateChain, reason: &CertificateError) -> Result<(), Error> {
     let address = url.address();
     let fingerprint = chain.fingerprint();
     output::warn(format_args!(
         "the fingerprint of {address} is {fingerprint}: compare it with the one in its log"
     ));
     if let CertificateError::WrongName { .. } = reason {
-        output::warn(format_args!("warning: {reason}"));
+        output::warn(reason);
     }
 
-    output::warn(if io::stdin().is_terminal() {
-        "warning: no authority confirms this certificate. Enter the password only if the fingerprints are equal"
-    } else {
-        "warning: the password is sent although nothing confirms this certificate. Add --fingerprint or --ca"
-    });
+    if !io::stdin().is_terminal() {
+        let message = "nothing confirms this certificate, so the password was not sent: add --fingerprint or --ca";
+        return Err(Error::Failed(message.to_owned()));
+    }
+    output::warn("no authority confirms this certificate. Enter the password only if the fingerprints are equal");
+    Ok(())
 }
 
 fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {

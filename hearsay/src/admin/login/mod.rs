@@ -13,11 +13,10 @@ use serde_json::json;
 
 use crate::client::{Client, Url, parse};
 use crate::error::Error;
-use crate::output;
 use crate::tls::Trust;
 use certificate::TrustFlags;
 use file::Login;
-pub(crate) use password::{read_new_password, read_twice};
+pub(crate) use password::{read_hidden, read_new_password, read_twice};
 pub(crate) use session::{LogoutArguments, whoami};
 
 /// The environment variable that names the login file.
@@ -31,6 +30,9 @@ pub(crate) struct LoginArguments {
     /// Name of the account.
     #[arg(long, default_value = "admin")]
     name: String,
+    /// Allow http:// beyond this machine, although the network can read the password.
+    #[arg(long)]
+    plain_http: bool,
     #[command(flatten)]
     proof: TrustFlags,
 }
@@ -43,7 +45,7 @@ struct TokenResponse {
 impl LoginArguments {
     /// Logs in with a password from standard input.
     pub(crate) async fn run(self) -> Result<(), Error> {
-        let Self { server, name, proof } = self;
+        let Self { server, name, plain_http, proof } = self;
         let url: Url = server.parse().map_err(|reason| {
             Error::Usage(format!(
                 "{server} is no address of a server: {reason}. Write http://HOST:PORT or https://HOST[:PORT][/PATH]"
@@ -56,10 +58,10 @@ impl LoginArguments {
         // `trust` is the rule by which later commands accept it.
         let trust = proof.establish_trust(&url, old.map(|old| old.trust)).await?;
 
-        if !url.is_https && !url.is_loopback() {
-            output::warn(format_args!(
-                "warning: {url} is not encrypted, so the network can read the password"
-            ));
+        if !url.is_https && !url.is_loopback() && !plain_http {
+            return Err(Error::Usage(format!(
+                "{url} is not encrypted, so the network could read the password: write https://, or add --plain-http"
+            )));
         }
         let password = password::read_hidden(&format!("password of {name}: "), "password")?;
         let login = Login { url, trust, account: name, token: String::new() };

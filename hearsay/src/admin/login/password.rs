@@ -22,7 +22,8 @@ pub(crate) fn read_twice(prompt: &str, noun: &str) -> Result<String, Error> {
     Ok(line)
 }
 
-pub(super) fn read_hidden(prompt: &str, noun: &str) -> Result<String, Error> {
+/// Reads one line, which errors call `noun`, and which a terminal does not show.
+pub(crate) fn read_hidden(prompt: &str, noun: &str) -> Result<String, Error> {
     read_secret(prompt).map_err(|error| Error::Failed(format!("cannot read a {noun}: {error}")))
 }
 

@@ -13,9 +13,8 @@ use super::{SCHEDULES_PATH, show};
 use crate::admin::job_file::parse_values;
 use crate::admin::job_file::saved::SavedJobFile;
 use crate::admin::patch::apply;
-use crate::client::{Client, encode, parse};
+use crate::client::Client;
 use crate::error::Error;
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[group(skip)]
@@ -23,9 +22,13 @@ use crate::output;
 pub(crate) struct ScheduleAddArguments {
     /// Name of the schedule.
     name: String,
-    /// Its times: minute, hour, day, month and weekday, or a word such as @daily. Default: only on request.
+    /// Its times: minute, hour, day, month and weekday, or a word such as @daily. Default: those of the schedule
+    /// that it replaces, or else only on request.
     #[arg(long, value_name = "EXPR", requires = "zone")]
     cron: Option<String>,
+    /// With --replace: remove the times, so that it runs only on request.
+    #[arg(long, conflicts_with = "cron", requires = "replace")]
+    no_cron: bool,
     /// Time zone of --cron, such as Europe/Berlin or UTC.
     #[arg(long, requires = "cron")]
     zone: Option<String>,
@@ -58,7 +61,8 @@ pub(crate) struct ScheduleAddArguments {
 /// to. The command's own flags are returned unchanged.
 fn adapt_patch_flag(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
-        "name" | "cron" | "zone" | "catch_up" | "replace" | "job" | "param" | "sync" | "skip_newer" | "patch" => flag,
+        "name" | "cron" | "no_cron" | "zone" | "catch_up" | "replace" | "job" | "param" | "sync" | "skip_newer"
+        | "patch" => flag,
         "dry_run" => flag
             .help("Check the schedule and print its next runs, but do not save it")
             .help_heading(None),
@@ -74,6 +78,7 @@ impl ScheduleAddArguments {
         let Self {
             name,
             cron,
+            no_cron,
             zone,
             catch_up,
             replace,
@@ -84,25 +89,15 @@ impl ScheduleAddArguments {
             patch: _,
             apply,
         } = self;
-        let mut body = json!({ "name": name, "cron": cron, "zone": zone });
+        let mut body = json!({ "name": name, "zone": zone });
+        if cron.is_some() || no_cron {
+            body["cron"] = cron.into();
+        }
         if let Some(delay) = catch_up {
             body["catch_up"] = duration::format(delay).into();
         }
         let dry_run = apply.rollout.dry_run;
         let path = |dry_run| format!("{SCHEDULES_PATH}?replace={replace}&dry_run={dry_run}");
-
-        // The old schedule is read only for the warning below, so a failure to read it is ignored.
-        let old = if replace && cron.is_none() {
-            client.get(&format!("{SCHEDULES_PATH}/{}", encode(&name))).await.ok()
-        } else {
-            None
-        };
-        let old_cron = old.and_then(|old| parse::<Value>(&old).ok()?["cron"].as_str().map(output::escape));
-        if let Some(old) = old_cron {
-            output::warn(format_args!(
-                "warning: {name} is due at `{old}`. Without --cron and --zone its replacement runs only on request"
-            ));
-        }
 
         if let Some(file) = job {
             let mut file = SavedJobFile::read(&file, parse_values(&param)?)?;

@@ -101,7 +101,8 @@ pub(crate) struct WebhookSettings {
     /// 410 or the tenth failure disables the webhook.
     #[arg(long, value_name = "KIND", value_parser = ["quick", "standard"], ignore_case = true)]
     backoff: Option<String>,
-    /// Set a message aside if the receiver refuses it, so that later ones flow.
+    /// Set a message aside if the receiver refuses it, so that later ones flow. That is the default, and =false
+    /// repeats it instead.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     set_aside: Option<bool>,
 }
@@ -119,6 +120,10 @@ struct Webhook {
     schedules: Vec<String>,
     #[serde(default)]
     set_aside_count: u64,
+    /// A lower bound of the messages that a failing webhook has yet to send.
+    #[serde(default)]
+    waiting_count: u64,
+    last_delivered_at: Option<Time>,
     /// The time until which a replaced secret also signs.
     old_secret_until: Option<Time>,
     #[serde(default)]
@@ -300,7 +305,7 @@ fn print_webhooks(text: &str, json: bool) -> Result<(), Error> {
     }
 
     let webhooks: Vec<Webhook> = parse(text)?;
-    let head = ["WEBHOOK", "TO", "STATE", "EVENTS"].map(str::to_owned);
+    let head = ["WEBHOOK", "TO", "STATE", "LAST DELIVERY", "EVENTS"].map(str::to_owned);
     let rows: Vec<_> = std::iter::once(head).chain(webhooks.iter().map(Webhook::row)).collect();
     output::print(output::table(&rows))?;
 
@@ -308,7 +313,7 @@ fn print_webhooks(text: &str, json: bool) -> Result<(), Error> {
 }
 
 impl Webhook {
-    fn row(&self) -> [String; 4] {
+    fn row(&self) -> [String; 5] {
         let state = if self.disabled { "disabled" } else { &self.state };
         let mut events = if self.events == ALERTS {
             "default".to_owned()
@@ -319,7 +324,16 @@ impl Webhook {
             events = format!("{events} of {}", self.schedules.join(","));
         }
 
-        [self.name.clone(), self.origin.clone(), state.to_owned(), events]
+        let delivered = self
+            .last_delivered_at
+            .map_or_else(|| "-".to_owned(), |at| at.to_string());
+        [
+            self.name.clone(),
+            self.origin.clone(),
+            state.to_owned(),
+            delivered,
+            events,
+        ]
     }
 
     /// Returns the lines that `webhook ls` prints below its table.
@@ -331,6 +345,12 @@ impl Webhook {
             notes.push(format!(
                 "{name} has been failing since {at}: {}",
                 output::escape(detail)
+            ));
+        }
+        if self.waiting_count > 0 {
+            notes.push(format!(
+                "{name} has messages that wait (at least {})",
+                self.waiting_count
             ));
         }
         if self.set_aside_count > 0 {

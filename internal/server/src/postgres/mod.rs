@@ -117,10 +117,22 @@ impl PostgresTarget {
                 self.connect_host(host, last_good.as_ref()),
             )
         };
-        let (session, fit) = race_attempts(hosts.into_iter().map(attempt).collect()).await?;
+        let connected = race_attempts(hosts.into_iter().map(attempt).collect()).await;
+        let (session, fit) = connected.map_err(|error| self.explain_default_tls(error))?;
 
         *self.last_good_host.lock().unwrap_or_else(PoisonError::into_inner) = Some(session.server().0.clone());
         Ok((session, fit))
+    }
+
+    /// Adds the remedy to a failure of TLS that the URL has not asked for.
+    fn explain_default_tls(&self, PostgresError(reason): PostgresError) -> PostgresError {
+        if !self.url.tls.is_verified_by_default || !reason.contains("TLS") {
+            return PostgresError(reason);
+        }
+        PostgresError(format!(
+            "{reason}. A server on another machine must prove its name: add sslrootcert=FILE to the URL, or \
+             sslmode=prefer if you trust the network"
+        ))
     }
 
     /// Connects to a server that an earlier search has found. The outer error means that the connection failed. The

@@ -47,6 +47,8 @@ const BOOLEAN_VALUES: [(&str, bool); 2] = [("0", false), ("1", true)];
 #[derive(Clone)]
 pub(super) struct TlsSettings {
     pub(super) mode: TlsMode,
+    /// True if the mode is `verify-full` only because the server is on another machine.
+    pub(super) is_verified_by_default: bool,
     /// The value of `sslrootcert`.
     roots: Option<String>,
     /// The files of the client's certificate and key.
@@ -59,10 +61,13 @@ pub(super) struct TlsSettings {
 
 impl TlsSettings {
     /// Takes the TLS parameters out of `parameters`, and checks that they fit together.
-    pub(super) fn from_parameters(parameters: &mut UrlParameters) -> Result<Self> {
+    ///
+    /// Unlike in libpq, a server on another machine must prove its name by default, since it gets the password.
+    pub(super) fn from_parameters(parameters: &mut UrlParameters, is_remote: bool) -> Result<Self> {
         let roots = parameters.take("sslrootcert");
         let is_system = roots.as_deref() == Some(SYSTEM_ROOTS);
-        let mode = parameters.take_choice("sslmode", &TLS_MODES)?.unwrap_or(if is_system {
+        let chosen_mode = parameters.take_choice("sslmode", &TLS_MODES)?;
+        let mode = chosen_mode.unwrap_or(if is_system || is_remote {
             TlsMode::VerifyFull
         } else {
             TlsMode::Prefer
@@ -92,6 +97,7 @@ impl TlsSettings {
 
         Ok(Self {
             mode,
+            is_verified_by_default: chosen_mode.is_none() && is_remote && !is_system,
             roots,
             client_files: certificate.zip(key),
             versions: oldest..=newest,
@@ -137,6 +143,9 @@ impl TlsSettings {
             named => named.map(PathBuf::from).or_else(default_file),
         };
 
+        if file.is_none() && self.is_verified_by_default {
+            return Ok(Some(base::pem::system_authorities()));
+        }
         if file.is_none() && self.mode >= TlsMode::VerifyCa {
             return Err(PostgresError(
                 "this sslmode needs an authority: add sslrootcert=FILE or sslrootcert=system".into(),

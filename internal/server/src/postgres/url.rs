@@ -39,6 +39,15 @@ pub(super) struct PostgresHost {
 }
 
 impl PostgresHost {
+    /// Returns whether a connection to this server stays on this machine.
+    fn is_local(&self) -> bool {
+        let address = self.address.or_else(|| self.name.parse().ok());
+        self.is_socket()
+            || address.map_or(self.name.eq_ignore_ascii_case("localhost"), |address| {
+                address.is_loopback()
+            })
+    }
+
     pub(super) fn is_socket(&self) -> bool {
         self.address.is_none() && self.name.starts_with('/')
     }
@@ -84,9 +93,12 @@ impl PostgresUrl {
             Some(seconds) => Duration::from_secs(seconds),
         };
 
+        let hosts = parameters.take_hosts()?;
+        let is_remote = !hosts.iter().all(PostgresHost::is_local);
+
         Ok(Self {
-            hosts: parameters.take_hosts()?,
-            tls: TlsSettings::from_parameters(&mut parameters)?,
+            hosts,
+            tls: TlsSettings::from_parameters(&mut parameters, is_remote)?,
             target_attrs: parameters
                 .take_choice("target_session_attrs", &TargetSessionAttrs::NAMES)?
                 .unwrap_or(TargetSessionAttrs::Any),
@@ -95,7 +107,7 @@ impl PostgresUrl {
                 == Some(true),
             passfile: parameters.take("passfile"),
             // This field must come last, because it takes all parameters that are left.
-            config: parameters.into_config()?,
+            config: parameters.into_config(url.contains("password="))?,
         })
     }
 
@@ -122,7 +134,7 @@ impl UrlParameters {
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (servers, database) = rest.split_once('/').unwrap_or((rest, ""));
 
-        if servers.contains('@') {
+        if rest.contains('@') && !rest.contains("://") {
             return Err(PostgresError(
                 "write the login once, before the first host, and an `@` in it as %40".to_owned(),
             ));
@@ -246,7 +258,7 @@ impl UrlParameters {
     }
 
     /// Converts the remaining parameters into the driver's settings. The driver refuses unknown parameters.
-    fn into_config(mut self) -> Result<Config> {
+    fn into_config(mut self, has_password_parameter: bool) -> Result<Config> {
         let default_name = || {
             format!(
                 "process {} on {}",
@@ -273,7 +285,14 @@ impl UrlParameters {
             text += &format!(" {name}='{escaped}'");
         }
 
-        let mut config: Config = text.parse()?;
+        let mut config: Config = match text.parse() {
+            // The driver's error quotes the parameter, which may be the rest of a password that has a `&`.
+            Err(_) if has_password_parameter => {
+                let reason = "a parameter after `?` is unknown or invalid. Write an `&` in a password as %26";
+                return Err(PostgresError(reason.to_owned()));
+            }
+            parsed => parsed?,
+        };
         config.application_name(name).tcp_user_timeout(user_timeout);
         if let Some(password) = password {
             config.password(password);
@@ -355,6 +374,24 @@ mod tests {
             PostgresUrl::parse("postgres://h/d?user=a@b").unwrap().config.get_user(),
             Some("a@b")
         );
+    }
+
+    #[test]
+    fn only_a_server_on_another_machine_must_prove_its_name_by_default() {
+        let is_verified = |rest: &str| {
+            let url = PostgresUrl::parse(&format!("postgres://u:secret@{rest}")).unwrap();
+            url.tls.mode == super::super::security::TlsMode::VerifyFull
+        };
+
+        assert_eq!(["db/d", "10.0.0.1/d", "localhost,db/d"].map(is_verified), [true; 3]);
+        let exempt = [
+            "localhost/d",
+            "127.0.0.2/d",
+            "[::1]/d",
+            "/d?host=/run",
+            "db/d?sslmode=prefer",
+        ];
+        assert_eq!(exempt.map(is_verified), [false; 5]);
     }
 
     #[test]

@@ -31,7 +31,7 @@ use crate::store::schedules::ScheduleChange;
 
 /// The new value of a field that can be removed.
 #[derive(Default)]
-enum FieldChange<T> {
+pub(super) enum FieldChange<T> {
     #[default]
     Keep,
     Remove,

@@ -162,6 +162,7 @@ struct RunOptions {
 
 /// Parses the body of a request for a run, which may be empty or `null`.
 fn parse_run_options(body: &[u8]) -> Result<RunOptions, Problem> {
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     if body.trim_ascii().is_empty() {
         return Ok(RunOptions::default());
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use control::engine::Answer;
+use control::model::account::Role;
 use control::model::job::JobId;
 use gossip_node::http::Problem;
 
@@ -14,6 +15,11 @@ use crate::schedules::Schedule;
 impl App {
     /// Retries a job. The retry of a schedule's job counts as a run, so it is refused while another run has not ended.
     pub(crate) async fn retry_job(self: &Arc<Self>, account: Account, job: JobId) -> Result<Answer, Problem> {
+        // A host may have moved to a cluster in which the account has no rights.
+        for cluster in self.read(move |store| store.present_clusters_of_job(job)).await? {
+            account.require_role(Role::Operator, &cluster)?;
+        }
+
         let app = Arc::clone(self);
         let retry = async move {
             let schedule = app.read(move |store| store.schedule_of_job(job)).await?;

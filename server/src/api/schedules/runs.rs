@@ -357,7 +357,10 @@ impl App {
         let mut owner = owner.ok_or_else(|| owner_removed(schedule))?;
         owner.schedule_artifacts = saved.artifacts();
 
-        let work = saved.render(requested)?;
+        // Checking the values of many parameters against their patterns would delay all other requests.
+        let (template, values) = (saved.clone(), requested.clone());
+        let work = tokio::task::spawn_blocking(move || template.render(&values)).await;
+        let work = work.map_err(crate::api::internal_error)??;
         let selected = inventory.select(&owner, &work)?;
         values::refuse_wider_hosts(&inventory, &owner, saved, requested, &selected)?;
 

@@ -16,7 +16,9 @@ use control::template::{JobTemplate, Values};
 use gossip_node::http::{Body, Parameters, Problem};
 use serde::Deserialize;
 use serde_json::Value;
+use tokio::task::spawn_blocking;
 
+use super::edit::FieldChange;
 use super::require_schedule_role;
 use super::targets::Inventory;
 use super::view::ScheduleDetails;
@@ -40,7 +42,9 @@ const SCHEDULES_MAX: u64 = 1000;
 #[serde(deny_unknown_fields)]
 pub(super) struct NewSchedule {
     name: String,
-    cron: Option<String>,
+    /// Without this key, the replacement of a schedule keeps its times. `null` removes them.
+    #[serde(default)]
+    cron: FieldChange<String>,
     zone: Option<String>,
     #[serde(default, with = "duration::option")]
     catch_up: Option<Duration>,
@@ -55,6 +59,8 @@ pub(super) struct NewSchedule {
 struct ValidSchedule {
     name: String,
     timing: Option<Timing>,
+    /// True if the schedule gets the times of the one that it replaces.
+    keeps_times: bool,
     catch_up: Option<Duration>,
     work: SavedWork,
 }
@@ -82,7 +88,8 @@ pub(super) async fn add(
     Body(new): Body<NewSchedule>,
 ) -> Result<(StatusCode, Json<ScheduleDetails>), Problem> {
     account.require_role_somewhere(Role::Operator)?;
-    let new = new.validate()?;
+    // Checking the values of many parameters against their patterns would delay all other requests.
+    let new = spawn_blocking(|| new.validate()).await.map_err(internal_error)??;
     Arc::clone(&app)
         .change_schedules(async move { app.add_schedule(account, new, options).await })
         .await
@@ -106,11 +113,16 @@ impl NewSchedule {
         } = self;
         text::check_name("the schedule", &name).map_err(|detail| invalid("name", detail))?;
 
-        let timing = parse_timing(cron.as_deref(), zone.as_deref())?;
+        let keeps_times = matches!(cron, FieldChange::Keep);
+        let cron = if let FieldChange::Set(cron) = &cron {
+            Some(cron.as_str())
+        } else {
+            None
+        };
+        let timing = parse_timing(cron, zone.as_deref())?;
         let work = WorkFields { job, patch, sync, values }.parse(&name)?;
         check_catch_up(timing.as_ref(), catch_up)?;
-        check_runs_unattended(timing.as_ref(), &work)?;
-        Ok(ValidSchedule { name, timing, catch_up, work })
+        Ok(ValidSchedule { name, timing, keeps_times, catch_up, work })
     }
 }
 
@@ -175,10 +187,15 @@ impl App {
     async fn add_schedule(
         self: &Arc<Self>,
         account: Account,
-        ValidSchedule { name, timing, catch_up, work }: ValidSchedule,
+        ValidSchedule { name, timing, keeps_times, catch_up, work }: ValidSchedule,
         SaveScheduleQuery { replace, dry_run }: SaveScheduleQuery,
     ) -> Result<(StatusCode, Json<ScheduleDetails>), Problem> {
         let mut old = self.check_schedule_name(&account, &name, replace).await?;
+        let (timing, catch_up) = match &old {
+            Some(old) if keeps_times => (old.timing.clone(), old.catch_up),
+            _ => (timing, catch_up),
+        };
+        check_runs_unattended(timing.as_ref(), &work)?;
 
         let requested_at = wall_time();
         if let Some(old) = old.as_mut().filter(|old| old.timing != timing && !dry_run) {

@@ -19,14 +19,26 @@ use super::outbox::Outbox;
 use crate::api::App;
 use crate::clock::wall_time;
 use crate::driver::{self, DriverMessage};
+use crate::health::SourceHealth;
 use crate::secret;
-use crate::store::Store;
+use crate::store::inbox::SourcePosition;
 use crate::store::webhooks::{SET_ASIDE_MAX, WEBHOOK_SOURCE, WebhookChangeRequest};
-use crate::webhooks::{AfterFailure, DeliveryAttempts, SetAsideMessage, Webhook, WebhookNotice, WebhookReceiver};
+use crate::store::{self, EventFilter, Store};
+use crate::webhooks::{
+    AfterFailure, DeliveryAttempts, SetAsideMessage, Webhook, WebhookEventKind, WebhookNotice, WebhookReceiver,
+};
 
-/// The name under which a webhook's health records deliveries. Health is tracked per part of the work, and a webhook
-/// has only this part.
+/// The part of a webhook's health that records the attempts to deliver its present message.
 const HEALTH_PART: &str = "deliver";
+
+/// The part that records a message which is not repeated: a refused one, or a test. It fails until a message arrives.
+pub(crate) const LAST_MESSAGE_PART: &str = "last message";
+
+/// The number of waiting messages at which counting stops.
+const WAITING_COUNT_MAX: usize = 100;
+
+/// The most events that are read to count the waiting messages.
+const WAITING_EVENTS_MAX: u64 = 5000;
 
 /// The pause after a problem within the server, such as a failure of its database.
 const INTERNAL_RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -99,6 +111,46 @@ async fn serve(app: Arc<App>, name: String, webhook: Option<Webhook>) {
     }
 }
 
+fn wanted_kind(webhook: &Webhook, event: &Event) -> Option<WebhookEventKind> {
+    notice::kind_of(event).filter(|kind| webhook.events.contains(kind))
+}
+
+/// Returns the notice about an event, or `None` if the event is not one for this webhook.
+fn notice_for(store: &Store, webhook: &Webhook, event: &Event) -> store::Result<Option<WebhookNotice>> {
+    let Some(kind) = wanted_kind(webhook, event) else {
+        return Ok(None);
+    };
+    let notice = notice::build(store, kind, event)?;
+
+    let wanted = &webhook.schedules;
+    if wanted.is_empty() || !kind.can_have_schedule() {
+        return Ok(notice);
+    }
+    Ok(notice.filter(|notice| {
+        notice.data["schedule"]
+            .as_str()
+            .is_some_and(|name| wanted.contains(name))
+    }))
+}
+
+/// Returns a lower bound of the number of messages that a webhook has yet to send, as the account `admin` sees them.
+pub(crate) fn count_waiting(store: &Store, webhook: &Webhook, admin: &str) -> store::Result<usize> {
+    let positions = store.source_positions(WEBHOOK_SOURCE)?;
+    let position = positions.get(&webhook.id).and_then(|number| number.parse().ok());
+    let filter = EventFilter {
+        after: position.or(Some(0)),
+        ..EventFilter::default()
+    };
+
+    let events = store.events(&filter, WAITING_EVENTS_MAX, admin)?;
+    let notices = events
+        .iter()
+        .filter_map(|event| notice_for(store, webhook, event).transpose());
+    notices
+        .take(WAITING_COUNT_MAX)
+        .try_fold(0, |count, notice| notice.map(|_| count + 1))
+}
+
 /// The state of the task that delivers one webhook's events.
 struct WebhookSender {
     app: Arc<App>,
@@ -124,13 +176,13 @@ impl WebhookSender {
         loop {
             for event in outbox.read_events().await?.into_iter().map(|row| row.event) {
                 if let Some(notice) = self.notice_of(&event).await? {
-                    self.deliver(&receiver, notice).await?;
-                    saved = self.save_position(&outbox, event.id).await?;
+                    let is_delivered = self.deliver(&receiver, notice).await?;
+                    saved = self.save_position(&outbox, event.id, is_delivered).await?;
                 }
             }
 
             if outbox.last_event() - saved >= UNSAVED_EVENTS_MAX {
-                saved = self.save_position(&outbox, outbox.last_event()).await?;
+                saved = self.save_position(&outbox, outbox.last_event(), false).await?;
             }
 
             if outbox.is_idle() {
@@ -143,25 +195,15 @@ impl WebhookSender {
 
     /// Returns the notice about an event, or `None` if the event is not one for this webhook.
     async fn notice_of(&self, event: &Event) -> Result<Option<WebhookNotice>, Problem> {
-        let Some(kind) = notice::kind_of(event).filter(|kind| self.webhook.events.contains(kind)) else {
+        if wanted_kind(&self.webhook, event).is_none() {
             return Ok(None);
-        };
-        let event = event.clone();
-        let notice = self.app.read(move |store| notice::build(store, kind, &event)).await?;
-
-        let wanted = &self.webhook.schedules;
-        if wanted.is_empty() || !kind.can_have_schedule() {
-            return Ok(notice);
         }
-        Ok(notice.filter(|notice| {
-            notice.data["schedule"]
-                .as_str()
-                .is_some_and(|name| wanted.contains(name))
-        }))
+        let (webhook, event) = (self.webhook.clone(), event.clone());
+        self.app.read(move |store| notice_for(store, &webhook, &event)).await
     }
 
-    /// Sends a notice repeatedly, until the receiver accepts it or it is set aside.
-    async fn deliver(&mut self, receiver: &WebhookReceiver, notice: WebhookNotice) -> Result<(), Problem> {
+    /// Sends a notice repeatedly, until the receiver accepts it or it is set aside. Returns true if it was accepted.
+    async fn deliver(&mut self, receiver: &WebhookReceiver, notice: WebhookNotice) -> Result<bool, Problem> {
         let id = self.webhook.message_id(notice.event, notice.at);
         let body = notice.body(self.webhook.text_only);
         let mut attempts = DeliveryAttempts::new(self.webhook.backoff);
@@ -180,7 +222,7 @@ impl WebhookSender {
                     self.report_failure(&detail);
                     sleep(pause).await;
                 }
-                AfterFailure::SetAside => return self.set_aside(notice, failure.detail).await,
+                AfterFailure::SetAside => return self.set_aside(notice, failure.detail).await.map(|()| false),
                 AfterFailure::Disable(reason) => {
                     let webhook = Box::new(self.webhook.clone());
                     self.request(WebhookChangeRequest::Disable(webhook, reason)).await?;
@@ -193,8 +235,8 @@ impl WebhookSender {
         self.clear_failure();
         self.app
             .webhook_health
-            .update(&self.webhook.name, |health| health.on_success(HEALTH_PART));
-        Ok(())
+            .update(&self.webhook.name, SourceHealth::on_full_success);
+        Ok(true)
     }
 
     async fn set_aside_count(&self) -> Result<u64, Problem> {
@@ -209,11 +251,15 @@ impl WebhookSender {
             notice.event
         );
 
+        self.app.webhook_health.update(name, |health| {
+            health.on_failure(wall_time(), LAST_MESSAGE_PART, &refusal);
+            health.clear_failure(HEALTH_PART);
+        });
+        self.is_failing = false;
+
         let message = Box::new(SetAsideMessage { notice, refused_at: wall_time(), refusal });
         let webhook = Box::new(self.webhook.clone());
-        self.request(WebhookChangeRequest::SetAside(webhook, message)).await?;
-        self.clear_failure();
-        Ok(())
+        self.request(WebhookChangeRequest::SetAside(webhook, message)).await
     }
 
     /// Asks the driver, the thread that writes the database, for a change in the name of the server.
@@ -223,8 +269,13 @@ impl WebhookSender {
     }
 
     /// Saves the position after `event`, and returns `event`.
-    async fn save_position(&self, outbox: &Outbox, event: u64) -> Result<u64, Problem> {
-        let positions = vec![outbox.position_at(event)];
+    async fn save_position(&self, outbox: &Outbox, event: u64, is_delivered: bool) -> Result<u64, Problem> {
+        let mut positions = vec![outbox.position_at(event)];
+        positions.extend(is_delivered.then(|| SourcePosition {
+            source: WEBHOOK_SOURCE,
+            name: self.webhook.delivery_position(),
+            value: Some(wall_time().0.to_string()),
+        }));
         self.app
             .ask_driver(|reply| {
                 DriverMessage::Inbox(driver::inbox::InboxDriverMessage::SavePositions(positions, reply))

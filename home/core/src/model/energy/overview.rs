@@ -7,12 +7,12 @@ use serde::Serialize;
 
 use super::counting::{Counting, MeterCount, PeriodSum};
 use super::roles::{AssignedMeter, EnergySetup, HOUSE_UNIT, METERS_MAX, MeterRole};
+use crate::model::Error;
 use crate::model::point::{CounterKind, round_number};
 use crate::model::settings::Settings;
 use crate::model::summary::Summaries;
 use crate::model::summary::periods::{Period, PeriodQuery, Periods};
 use crate::model::view::DeviceView;
-use crate::model::{Error, invalid};
 
 /// The most periods of one overview, which has an amount for each of them and each meter.
 const PERIODS_MAX: usize = 1000;
@@ -83,13 +83,7 @@ struct MeterTotal {
 impl OverviewCount {
     /// Validates a query. `devices` are all devices of the home.
     pub fn new(query: &PeriodQuery, settings: &Settings, devices: &[DeviceView], now: i64) -> Result<Self, Error> {
-        let periods = query.lay_out(settings.extended.place.zone(), now)?;
-        if periods.list.len() > PERIODS_MAX {
-            return Err(invalid(
-                "from",
-                format!("at most {PERIODS_MAX} periods fit: use a later time"),
-            ));
-        }
+        let periods = query.lay_out(settings.extended.place.zone(), now, PERIODS_MAX)?;
 
         let energy = &settings.level3.energy;
         let mut meters = energy.setup.assign_roles(devices);

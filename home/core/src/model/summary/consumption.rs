@@ -68,7 +68,11 @@ impl ConsumptionQuery {
         }
 
         let Self { device, point, by, from, to, zone, counting } = self;
-        let periods = PeriodQuery { by, from, to, zone }.lay_out(settings.extended.place.zone(), now)?;
+        let periods = PeriodQuery { by, from, to, zone }.lay_out(
+            settings.extended.place.zone(),
+            now,
+            crate::model::history::PAGE_ITEMS_MAX,
+        )?;
         let counter = description.and_then(|point| point.traits.counter);
         let meter = MeterCount::new(device, point, counter, &settings.level3.energy, &periods);
         Ok(PreparedConsumption { meter, periods, counting })

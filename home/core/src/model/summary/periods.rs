@@ -59,8 +59,9 @@ impl Periods {
 }
 
 impl PeriodQuery {
-    /// Validates the query, and returns the whole periods that overlap its range.
-    pub(crate) fn lay_out(&self, home_zone: Option<TimeZone>, now: i64) -> Result<Periods, Error> {
+    /// Validates the query, and returns the whole periods that overlap its range. Refuses more than `most`, which
+    /// may be up to `PAGE_ITEMS_MAX`.
+    pub(crate) fn lay_out(&self, home_zone: Option<TimeZone>, now: i64, most: usize) -> Result<Periods, Error> {
         for (field, time) in [("from", self.from), ("to", self.to)] {
             if time.is_some_and(|time| !(0..=TIME_MAX).contains(&time)) {
                 return Err(invalid(field, "use Unix milliseconds between the years 1970 and 9998"));
@@ -84,11 +85,8 @@ impl PeriodQuery {
             PeriodUnit::Day | PeriodUnit::Month => self.dates(&zone, end),
         };
         let list = list.map_err(|error| invalid("to", error))?;
-        if list.len() > PAGE_ITEMS_MAX {
-            return Err(invalid(
-                "from",
-                format!("at most {PAGE_ITEMS_MAX} periods fit: use a later time"),
-            ));
+        if list.len() > most {
+            return Err(invalid("from", format!("at most {most} periods fit: use a later time")));
         }
 
         let zone = zone.iana_name().ok_or_else(unknown_zone)?.to_owned();
