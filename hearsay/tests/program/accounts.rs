@@ -71,12 +71,14 @@ fn an_administrator_manages_accounts_from_another_machine() {
     let url = format!("https://{}", server.address);
     let password = fs::read_to_string(server.sandbox.path("server/first-password")).unwrap();
 
-    let ended = server.run("login", &password, &["login", &url]);
-    let from_fingerprint = ended.stderr.split(" is ").nth(1).unwrap_or_default();
-    let fingerprint = from_fingerprint.split(':').take(32).collect::<Vec<_>>().join(":");
-    // A fingerprint has 32 bytes, each as two digits, with colons between them.
-    assert_eq!((ended.code, fingerprint.len()), (Some(0), 32 * 3 - 1), "{ended:?}");
-    wait_for_text(&server.sandbox.path("log"), &fingerprint);
+    let refused = server.run("login", &password, &["login", &url]);
+    assert!(refused.code == Some(1) && refused.stderr.contains("the password was not sent"), "{refused:?}");
+    wait_for_text(&server.sandbox.path("log"), refused.fingerprint());
+    server.run_ok(&password, &["login", &url, "--fingerprint", refused.fingerprint()]);
+
+    // The name is never resolved.
+    let unencrypted = server.run("other", &password, &["login", "http://server.invalid:7480"]);
+    assert!(unencrypted.code == Some(2) && unencrypted.stderr.contains("--plain-http"), "{unencrypted:?}");
 
     let plain = server.run("other", &password, &["login", &server.address]);
     assert!(
@@ -96,7 +98,8 @@ fn an_administrator_manages_accounts_from_another_machine() {
         let warning = format!("warning: the cluster {cluster} has no host");
         assert!(ended.code == Some(0) && ended.stderr.contains(&warning), "{ended:?}");
     }
-    server.run_ok("", &["account", "role", "olga", "none", "--cluster", "lab"]);
+    let unchanged = server.run("login", "", &["account", "role", "olga", "none", "--cluster", "lab"]);
+    assert_eq!(unchanged.stderr, "hearsay: the roles of olga: viewer in db, operator in web\n");
     server.run_ok("", &["account", "add", "ci", "--no-password"]);
     let accounts = "ACCOUNT  LOGIN     ROLES\nadmin    password  admin\nci       tokens    viewer\n\
                     olga     password  viewer in db, operator in web\n";
@@ -172,7 +175,8 @@ fn an_administrator_manages_accounts_from_another_machine() {
 fn logout_ends_the_token_or_keeps_the_file() {
     let mut server = HttpsServer::start(112);
     let password = fs::read_to_string(server.sandbox.path("server/first-password")).unwrap();
-    server.run("login", &password, &["login", &format!("https://{}", server.address)]);
+    let identity = server.sandbox.path("server/identity.pem");
+    server.run_ok(&password, &["login", &format!("https://{}", server.address), "--ca", identity.to_str().unwrap()]);
     let exists = |name: &str| server.sandbox.path(name).exists();
 
     let token = server.run_ok("", &["token", "add", "--name", "nightly CI"]);

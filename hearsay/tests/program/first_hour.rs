@@ -19,11 +19,7 @@ fn labels_are_merged_and_choose_hosts() {
         demo.run_ok(&["host", "label", host, "--add", "env=test", "--remove", "rack"]);
     }
 
-    let replaced = demo.run(&["host", "label", "h2", "role=web"]);
-    assert!(
-        replaced.code == Some(0) && replaced.stderr.contains("dropped env=test from h2"),
-        "{replaced:?}"
-    );
+    demo.run_ok(&["host", "label", "h2", "--replace", "role=web"]);
 
     let table = demo.run_ok(&["host", "ls", "--on", "h1"]);
     assert!(table.ends_with("  env=test,role=web\n"), "{table}");
@@ -95,15 +91,6 @@ fn a_script_gets_input_and_variables_that_no_process_list_shows() {
         "{shown}"
     );
 
-    let mut exec = spawn_hearsay(&demo, &["exec", "--on", "h1", "--", "cat"]);
-    exec.stdin.take().unwrap().write_all(b"lost\n").unwrap();
-    assert_eq!(
-        wait_for_output(exec)
-            .stderr
-            .matches("standard input is ignored. Add --stdin")
-            .count(),
-        1
-    );
     assert!(
         demo.run_ok(&["exec", "--on", "h1", "--shell", "--", "seq 3 |", "tail -1"])
             .starts_with("h1  3\n")
@@ -111,7 +98,7 @@ fn a_script_gets_input_and_variables_that_no_process_list_shows() {
 }
 
 #[test]
-fn put_warns_when_a_private_file_becomes_readable() {
+fn put_says_what_it_has_done_to_a_private_file() {
     let demo = Demo::up("3");
     let key = demo.0.write("key", "secret\n");
     let copy = demo.0.path("copy").display().to_string();
@@ -120,17 +107,12 @@ fn put_warns_when_a_private_file_becomes_readable() {
 
     let planned = demo.run(&[&put[..], &["--dry-run"]].concat());
     assert!(
-        planned.stderr.contains("would be readable by other users on h1"),
+        planned.stdout.contains("would create (mode 600)"),
         "{planned:?}"
     );
     assert!(demo.run_ok(&["job", "ls"]).ends_with(" (dry run)\n"));
 
-    let ended = demo.run(&put);
-    assert!(
-        ended.code == Some(0) && ended.stderr.contains("private (mode 600), but its copy is readable"),
-        "{ended:?}"
-    );
-
+    demo.run_ok(&[&put[..], &["--mode", "644"]].concat());
     assert!(
         demo.run_ok(&[&put[..], &["--preserve"]].concat())
             .starts_with("h1  changed (mode 600)\n")

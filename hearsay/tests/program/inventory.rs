@@ -201,7 +201,7 @@ fn an_inventory_is_no_list_of_hosts() {
 
     let ended = list("h1\n;h2\n");
     assert!(
-        ended.stdout.contains("\nh2") && ended.stderr.contains("hosts:2: `;` separates hosts, so `h2`"),
+        ended.code == Some(2) && ended.stderr.contains("hosts:2: `;` separates hosts"),
         "{ended:?}"
     );
     assert_eq!(list("h1;h2\n;\n").stderr, "");

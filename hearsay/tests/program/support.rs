@@ -89,6 +89,14 @@ pub(crate) fn run(arguments: &[&str]) -> CommandOutput {
     time_limited_hearsay(arguments).output().unwrap().into()
 }
 
+impl CommandOutput {
+    /// Returns the fingerprint that `hearsay login` has printed: 32 bytes of two digits each, with colons between them.
+    #[cfg(feature = "server")]
+    pub(crate) fn fingerprint(&self) -> &str {
+        &self.stderr.split(" is ").nth(1).unwrap()[..32 * 3 - 1]
+    }
+}
+
 impl From<Output> for CommandOutput {
     fn from(output: Output) -> Self {
         let text = |bytes| String::from_utf8(bytes).unwrap();

@@ -247,7 +247,7 @@ async fn accounts_see_only_their_clusters() {
 }
 
 #[tokio::test]
-async fn a_new_password_ends_the_logins_and_not_the_tokens() {
+async fn a_new_password_ends_the_logins_and_may_keep_the_tokens() {
     let world = TwoClusterServer::new().await;
     let admin = &world.admin;
     let olga = world.add_account("olga", json!({ "*": "viewer" })).await;
@@ -283,15 +283,15 @@ async fn a_new_password_ends_the_logins_and_not_the_tokens() {
     ])
     .await;
 
-    // A new password ends the account's logins, including their streaming responses. API tokens stay valid until
-    // somebody removes them.
+    // A new password ends the account's logins, including their streaming responses. API tokens stay valid on
+    // request.
     let (_, mut follower) = olga.follow("/api/events?follow=true").await;
     let mut seen = Vec::new();
     while !seen.ends_with(b"}\n") {
         follower.read_buf(&mut seen).await.unwrap();
     }
 
-    let new_password = json!({ "password": "another horse" });
+    let new_password = json!({ "password": "another horse", "old_password": "correct horse", "keep_tokens": true });
     assert_eq!(
         olga.send("PATCH", "/api/accounts/olga", &[], &new_password).await.0,
         200
@@ -401,7 +401,7 @@ async fn somebody_can_always_change_accounts() {
             &olga,
             "PATCH",
             "/api/accounts/olga",
-            json!({ "password": "short" }),
+            json!({ "password": "short", "old_password": "correct horse" }),
             400,
             "the password is too short: take 8 characters or more",
         ),

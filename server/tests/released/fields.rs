@@ -8,7 +8,7 @@ use server::Server;
 
 use super::answers::RELEASE_0_1_2;
 use super::{log_in_as_sample, select_fields};
-use crate::support::{ApiClient, MockAgent, sqlite_config, start_server};
+use crate::support::{ApiClient, MockAgent, sample_config, start_server};
 
 #[tokio::test]
 async fn the_jobs_of_a4a1164_name_their_update_whatever_their_names_are() {
@@ -21,7 +21,7 @@ async fn the_jobs_of_a4a1164_name_their_update_whatever_their_names_are() {
         .execute("UPDATE job SET name = 'roll back a (update 5)'", [])
         .unwrap();
 
-    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let server = Server::start(sample_config(data.path())).await.unwrap();
     let client = log_in_as_sample(&server).await;
 
     // A command, a `put`, two updates, the restore of the second one, and the operation of a service.

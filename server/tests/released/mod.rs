@@ -22,7 +22,7 @@ use server::Server;
 
 use self::answers::RELEASE_0_1_2;
 use self::times::Shift;
-use crate::support::{ApiClient, MockAgent, sqlite_config};
+use crate::support::{ApiClient, MockAgent, sample_config};
 
 const SAMPLE_FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/5318529/server");
 
@@ -119,7 +119,7 @@ async fn the_data_of_5318529_opens_whole() {
     let stored_events = restore_sample(data.path());
     // The migration keeps the database of schema 1 under this name, so it has to set this file aside.
     fs::write(data.path().join("hearsay.db.1"), "an earlier copy").unwrap();
-    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let server = Server::start(sample_config(data.path())).await.unwrap();
     let client = log_in_as_sample(&server).await;
     assert!(!data.path().join("first-password").exists());
 
@@ -168,7 +168,7 @@ async fn the_data_of_a4a1164_gives_the_responses_of_that_release() {
     let stored = RELEASE_0_1_2.load("server/database.sql", &data.path().join("hearsay.db"));
     RELEASE_0_1_2.unpack("server/files.tar.gz", data.path());
 
-    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let server = Server::start(sample_config(data.path())).await.unwrap();
     assert_responses(&log_in_as_sample(&server).await, &stored).await;
     server.end().await;
 }
@@ -177,7 +177,7 @@ async fn the_data_of_a4a1164_gives_the_responses_of_that_release() {
 async fn the_options_in_schema_2_open_whole() {
     let data = tempfile::tempdir().unwrap();
     load_dump(data.path(), include_str!("schema-2.sql"));
-    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let server = Server::start(sample_config(data.path())).await.unwrap();
     let client = ApiClient::log_in_as_admin(&server, data.path()).await;
 
     let (status, job) = client.send("POST", "/api/jobs/1/retry", &[], &Value::Null).await;
@@ -196,7 +196,7 @@ async fn the_options_in_schema_2_open_whole() {
 async fn the_debt_in_schema_3_opens_whole() {
     let data = tempfile::tempdir().unwrap();
     load_dump(data.path(), include_str!("schema-3.sql"));
-    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let server = Server::start(sample_config(data.path())).await.unwrap();
     let client = ApiClient::log_in_as_admin(&server, data.path()).await;
 
     let updates = client.get("/api/updates").await;
@@ -239,7 +239,7 @@ async fn the_debt_in_schema_3_opens_whole() {
 async fn the_service_and_the_batch_in_schema_4_open_whole() {
     let data = tempfile::tempdir().unwrap();
     load_dump(data.path(), include_str!("schema-4.sql"));
-    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let server = Server::start(sample_config(data.path())).await.unwrap();
     let client = ApiClient::log_in_as_admin(&server, data.path()).await;
 
     let services = client.get("/api/services").await;
@@ -292,7 +292,7 @@ async fn a_backup_of_format_1_opens_whole() {
         .unwrap()
         .execute_batch(end_now_sql)
         .unwrap();
-    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let server = Server::start(sample_config(data.path())).await.unwrap();
     let client = ApiClient::log_in_as_admin(&server, data.path()).await;
 
     assert_eq!(

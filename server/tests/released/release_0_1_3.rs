@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use super::answers::{RELEASE_0_1_3, create_database, move_times};
 use super::times::Shift;
 use super::{assert_responses, log_in_as_sample};
-use crate::support::{ApiClient, sqlite_config};
+use crate::support::{ApiClient, sample_config};
 
 /// The sample's webhook has this address in an encrypted row, so a test cannot choose another one.
 const WEBHOOK_ADDRESS: &str = "127.0.215.251:28489";
@@ -70,7 +70,7 @@ async fn the_data_folder_and_the_backup_open_whole_and_deliver_their_pending_web
 async fn assert_opens_whole(data: &Path, shift: Shift, deliveries: &mut UnboundedReceiver<Delivery>) {
     // The logs are read first, so that the test notices if the server deletes one.
     let logs = read_logs(data);
-    let server = Server::start(sqlite_config(data)).await.unwrap();
+    let server = Server::start(sample_config(data)).await.unwrap();
     let client = log_in_as_sample(&server).await;
 
     assert_responses(&client, &stored_responses(shift)).await;

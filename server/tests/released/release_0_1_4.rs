@@ -23,7 +23,7 @@ use super::answers::{RELEASE_0_1_4, create_database, move_times};
 use super::release_0_1_3::{move_times_in_database, read_logs};
 use super::times::Shift;
 use super::{assert_responses, log_in_as_sample, select_fields};
-use crate::support::{ApiClient, sqlite_config};
+use crate::support::{ApiClient, sample_config};
 
 const WEBHOOK_SECRET: &[u8] = b"sample-webhook-secret-0002";
 
@@ -52,7 +52,7 @@ impl Sample {
 }
 
 async fn start_and_log_in(data: &Path) -> (Server, ApiClient) {
-    let server = Server::start(sqlite_config(data)).await.unwrap();
+    let server = Server::start(sample_config(data)).await.unwrap();
     let client = log_in_as_sample(&server).await;
     (server, client)
 }

@@ -12,7 +12,7 @@ use server::Server;
 use test_support::until_seen_async;
 
 use super::select_fields;
-use crate::support::{ApiClient, sqlite_config};
+use crate::support::{ApiClient, sample_config};
 
 /// The file `last-backup`, as the command that wrote the sample has left it.
 const LAST_BACKUP: &str = r#"{"created_at":1799051366638,"format":1,"last_job":1}"#;
@@ -33,7 +33,7 @@ fn restore_sample(data: &Path) {
 async fn grants_secrets_tokens_and_refused_messages_open_whole() {
     let data = tempfile::tempdir().unwrap();
     restore_sample(data.path());
-    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let server = Server::start(sample_config(data.path())).await.unwrap();
     let admin = ApiClient::log_in_as_admin(&server, data.path()).await;
 
     assert_eq!(
@@ -73,7 +73,7 @@ async fn grants_secrets_tokens_and_refused_messages_open_whole() {
 async fn the_file_about_the_last_backup_is_read() {
     let data = tempfile::tempdir().unwrap();
     fs::write(data.path().join("last-backup"), LAST_BACKUP).unwrap();
-    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let server = Server::start(sample_config(data.path())).await.unwrap();
     let admin = ApiClient::log_in_as_admin(&server, data.path()).await;
 
     let metrics = async || admin.send_for_text("GET", "/metrics", &[], &Value::Null).await.1;

@@ -144,7 +144,7 @@ async fn an_export_has_no_secret_and_an_edit_keeps_what_it_has_withheld() {
     let world = TwoClusterServer::new().await;
     let admin = &world.admin;
     let olga = world.add_account("olga", json!({ "*": "operator" })).await;
-    let first = json!({ "shell": "a", "env": { "A": "first {{x}}" }, "secret_env": { "B": "tiger" }, "stdin": "in" });
+    let first = json!({ "shell": "a", "env": { "A": "first {{.x}}" }, "secret_env": { "B": "tiger" }, "stdin": "in" });
     let saved = json!({ "stage": [
         { "on": "h1", "exec": first },
         { "on": "h2", "exec": { "script": "b", "env": { "A": "second" } } },
@@ -213,7 +213,7 @@ async fn an_export_has_no_secret_and_an_edit_keeps_what_it_has_withheld() {
         send(&olga, "PATCH /api/schedules/a", &json!({ "job": job }), 200).await;
     }
 
-    // The job gains a parameter, whose placeholder the first value already resembles.
+    // The job gains a parameter, so the braces in the first value must be escaped.
     job["parameters"] = json!({ "x": {} });
     job["stage"][0]["exec"]["secret_env"] = json!({ "C": "{{x}}" });
     send(
@@ -227,7 +227,7 @@ async fn an_export_has_no_secret_and_an_edit_keeps_what_it_has_withheld() {
     let export = admin.get("/api/schedules/a/export?with_values=true").await;
     let stages = &export["job"]["stage"];
     assert_eq!(stages[0]["exec"]["env"]["A"], "second");
-    assert_eq!(stages[1]["exec"]["env"]["A"], "first {{{{x}}");
+    assert_eq!(stages[1]["exec"]["env"]["A"], "first {{{{.x}}");
     assert_eq!(stages[2]["file"]["content"], "third");
     assert_eq!(export["values"], json!({ "x": { "withheld": true } }));
     let everything = format!(

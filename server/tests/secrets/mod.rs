@@ -15,7 +15,7 @@ use control::session::{Order, ToHost};
 use serde_json::{Value, json};
 use server::{Config, Server};
 
-use crate::support::{AgentSession, ApiClient, MockAgent, config, database, sqlite_config, start_server};
+use crate::support::{AgentSession, ApiClient, MockAgent, config, database, start_server};
 
 /// The secrets of [`job_with_secrets`]. Standard input is stored as base64.
 const SECRETS: [&str; 4] = ["script-secret", "env-secret", "c3RkaW4tc2VjcmV0", "file-secret"];
@@ -145,7 +145,7 @@ async fn the_migration_leaves_clear_text_only_in_its_copy() {
     old_database.execute_batch(more_jobs).unwrap();
     drop(old_database);
 
-    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let server = Server::start(crate::support::sample_config(data.path())).await.unwrap();
     // Before it migrates, the server copies the database to a file that is named after the old schema version.
     let copy = String::from_utf8_lossy(&fs::read(data.path().join("hearsay.db.2")).unwrap()).into_owned();
     let contents = database_contents(data.path(), None);

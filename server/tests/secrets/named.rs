@@ -17,7 +17,7 @@ async fn put_secret(client: &ApiClient, name: &str, body: Value) -> (u16, Value)
 
 /// Sets the secret `db` for all clusters.
 async fn set_value(client: &ApiClient, value: &str) {
-    let (status, answer) = put_secret(client, "db", json!({ "value": value })).await;
+    let (status, answer) = put_secret(client, "db", json!({ "value": value, "clusters": ["*"] })).await;
     assert!(status == 200 || status == 201, "{answer}");
 }
 
@@ -174,7 +174,8 @@ async fn a_secret_belongs_to_its_clusters() {
         (admin, "db", json!(["db"]), 201),
         (admin, "both", json!(["web", "db"]), 201),
         (&olga, "web", json!(["web"]), 403),
-        (&adam, "web", Value::Null, 403),
+        (&adam, "web", Value::Null, 400),
+        (&adam, "web", json!(["*"]), 403),
         (&adam, "web", json!(["web"]), 201),
         (&adam, "web", Value::Null, 200),
         (&adam, "web", json!(["web", "db"]), 403),

@@ -57,6 +57,11 @@ pub(crate) fn sqlite_config(data: &Path) -> Config {
     }
 }
 
+/// Returns the configuration of a server for a stored sample, which has a database but may lack its private identity.
+pub(crate) fn sample_config(data: &Path) -> Config {
+    Config { new_identity: true, ..sqlite_config(data) }
+}
+
 pub(crate) async fn start_server(data: &Path) -> Server {
     Server::start(config(data)).await.unwrap()
 }

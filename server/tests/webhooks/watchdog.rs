@@ -143,7 +143,7 @@ async fn only_a_lost_host_returns() {
 
     // The server would take a minute to find a mock agent lost.
     let database = rusqlite::Connection::open(data.path().join("hearsay.db")).unwrap();
-    let sql = "INSERT INTO event SELECT max(id) + 1, max(at), 'server', 'host.lost', NULL, 'h2', '' FROM event";
+    let sql = "INSERT INTO event SELECT max(id) + 1, max(at), 'server', 'host.lost', NULL, 'h2', '', NULL FROM event";
     database.execute(sql, []).unwrap();
     drop(database);
 

@@ -17,7 +17,7 @@ fn run_batch(demo: &Demo, arguments: &[&str]) -> CommandOutput {
 }
 
 #[test]
-fn replacement_strings_are_expanded_or_draw_a_warning() {
+fn replacement_strings_are_expanded_or_refused() {
     let demo = Demo::up("1");
     let list = demo.0.write("list", "a.txt\nb c.txt\n.d.txt\n");
     let folder = demo.0.path("").display().to_string();
@@ -33,9 +33,9 @@ fn replacement_strings_are_expanded_or_draw_a_warning() {
         )
     };
 
-    let plain = rename(&["--dry-run"]);
+    let plain = rename(&[]);
     assert!(
-        plain.stdout.starts_with("mv a.txt '{.}.md'\n") && plain.stderr.contains("gets `{.}` unchanged"),
+        plain.code == Some(2) && plain.stderr.contains("add --expand"),
         "{plain:?}"
     );
     assert_eq!(rename(&["--dry-run", "-I", "{}"]).stderr, "dry run: 3 items on h1\n");
@@ -105,7 +105,7 @@ fn items_get_the_options_of_exec_also_in_a_retry() {
     demo.0.write("cure", "");
     demo.run_ok(&["batch", "retry", "1"]);
     let expected = [0, 1]
-        .map(|item| format!("n{item} {item} hunter2 from-file typed {user}\n"))
+        .map(|item| format!("n{item} {item} hunter2 *** typed {user}\n"))
         .concat();
     assert_eq!(demo.run_ok(&["batch", "output", "1"]), expected);
 
@@ -149,13 +149,11 @@ fn a_mistyped_program_stops_at_the_failure_limit() {
 }
 
 #[test]
-fn standard_error_and_warnings_stay_out_of_the_output() {
+fn standard_error_stays_out_of_the_output() {
     let demo = Demo::up("1");
 
-    // The seeming comment in this value makes the host print a warning.
-    let secrets = demo.0.write("secrets", "A=7 # id\n");
     let line = r"seq 30000 >&2; printf 'out{}\377'; echo trouble{} >&2; [ {} != 1 ]";
-    let flags = ["--count", "3", "--env-file", &secrets, "--shell", line];
+    let flags = ["--count", "3", "--shell", line];
     let run_with = |extra_flags: &[&str]| {
         spawn_hearsay(&demo, &[&["batch", "run", "--on", "h1"], extra_flags, &flags].concat())
             .wait_with_output()
@@ -163,7 +161,7 @@ fn standard_error_and_warnings_stay_out_of_the_output() {
     };
 
     let mixed = String::from_utf8_lossy(&run_with(&[]).stdout).into_owned();
-    assert!(mixed.contains("hearsay: warning") && mixed.contains("trouble0"));
+    assert!(mixed.contains("trouble0"));
 
     let ended = run_with(&["--stdout-only"]);
     assert_eq!(

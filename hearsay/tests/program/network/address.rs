@@ -211,6 +211,7 @@ fn an_agent_dials_again_if_the_other_side_is_silent() {
 
     // This stored enrolment makes the second agent start as a host that has already enrolled.
     fs::create_dir(site.path("enrolled")).unwrap();
+    site.sandbox.write("enrolled/keyring", "");
     site.sandbox.write(
         "enrolled/server",
         &serde_json::json!({ "token": enrolled_token, "key": "0f" }).to_string(),

@@ -147,12 +147,7 @@ fn a_pinned_login_survives_renewals_and_accepts_no_stranger() {
         &first_key,
     );
     let site = &server.site;
-    site.assert_exit(
-        "login",
-        &["login", &server.ip_url],
-        0,
-        "the password is sent although nothing confirms",
-    );
+    site.log_in_pinned("login", &server.ip_url, "the password was not sent");
 
     let token = site.run_ok("login", &["token", "add"]);
     // The output is a login file with the same keys as in release 0.1.1, whose commit is 5318529.
@@ -264,12 +259,7 @@ fn authorities_are_trusted_for_the_name_of_the_server() {
 
     site.sandbox.write("system.pem", &authority.pem);
     site.run_ok("system", &["login", url]);
-    site.assert_exit(
-        "address",
-        &["login", &server.ip_url],
-        0,
-        "warning: its certificate is not for 127.0.0.1",
-    );
+    site.log_in_pinned("address", &server.ip_url, "its certificate is not for 127.0.0.1");
 
     let second_key = generate_key();
     server.renew(&authority.issue(&second_key, "localhost", FUTURE_YEAR), &second_key);

@@ -95,6 +95,14 @@ impl ServerSite {
         ended.stdout
     }
 
+    /// Logs in with the fingerprint that a first attempt prints, which must be refused with `text`.
+    #[track_caller]
+    fn log_in_pinned(&self, login: &str, url: &str, text: &str) {
+        let refused = self.run(login, &["login", url]);
+        assert!(refused.code == Some(1) && refused.stderr.contains(text), "{refused:?}");
+        self.run_ok(login, &["login", url, "--fingerprint", refused.fingerprint()]);
+    }
+
     /// Runs a command, and asserts that it exits with `code` and that its standard error contains `text`.
     #[track_caller]
     fn assert_exit(&self, login: &str, arguments: &[&str], code: i32, text: &str) {

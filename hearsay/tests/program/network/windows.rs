@@ -146,7 +146,7 @@ fn the_api_presents_such_a_chain_and_a_login_trusts_such_an_authority() {
 
     site.run_ok("ca", &["login", url, "--ca", &site.path("ca.pem")]);
     site.run_ok("ca", &["host", "ls"]);
-    site.assert_exit("pinned", &["login", url], 0, "nothing confirms this certificate");
+    site.log_in_pinned("pinned", url, "nothing confirms this certificate");
     site.sandbox.write("system.pem", &site.read("ca.pem"));
     site.run_ok("system", &["login", url]);
 }

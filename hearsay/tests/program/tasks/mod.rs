@@ -146,10 +146,7 @@ fn a_daemon_lives_on_and_does_not_hold_up_the_end() {
     assert_eq!(report.result.outcome, Outcome::Successful);
     assert!(started.elapsed() < Duration::from_secs(10));
 
-    // The agent warns because this daemon would die at its next write. A daemon whose output is redirected causes no
-    // warning.
-    let warning = "started\nhearsay: warning: a process of the command still has its output open";
-    assert!(report.log_text().starts_with(warning), "{}", report.log_text());
+    assert_eq!(report.log_text(), "started\n");
     session.send_script(2, "exec >/dev/null 2>&1; sleep 61.61 &");
     assert_eq!(session.wait_for_report(2).log_text(), "");
 

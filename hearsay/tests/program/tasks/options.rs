@@ -34,7 +34,7 @@ fn a_command_gets_its_directory_environment_and_input() {
     // `HEARSAY_INDEX` is the task's position in its stage, which the file must not override.
     let file = fixture.sandbox.write(
         "env",
-        "\u{feff}export A=\"a\\$b\" # rotated\r\nB=file\r\nC=x #y\r\nHEARSAY_INDEX=9\r\n",
+        "\u{feff}export A=\"a\\$b\" # rotated\r\nB=file\r\nC='x #y'\r\nHEARSAY_INDEX=9\r\n",
     );
     let options = json!({ "env_file": file, "env": { "B": "option" }, "cwd": "/usr" });
     let report = run_action(
@@ -42,10 +42,7 @@ fn a_command_gets_its_directory_environment_and_input() {
         1,
         &shell_action("echo \"$A,$B,$C,$HEARSAY_INDEX,$PWD\"", options),
     );
-    let warning = "` #` and what follows are part of this value: if that is a comment, put the value in quotes";
-    assert_eq!(
-        report.log_text(),
-        format!("hearsay: warning: {file}:3: {warning}\na$b,option,x #y,0,/usr\n")
+    assert_eq!(report.log_text(), "a$b,option,x #y,0,/usr\n"
     );
 
     for (number, cwd, cause) in [(2, "/no/such", "No such file"), (3, file.as_str(), "Not a directory")] {

@@ -144,12 +144,12 @@ fn the_old_files_come_back_if_the_runner_dies_during_the_check() {
 }
 
 #[test]
-fn a_private_file_that_replaces_a_public_one_draws_a_warning() {
+fn a_private_file_does_not_replace_a_public_one() {
     let demo = SharedDemo::add_host();
     let host = demo.host.as_str();
     write_file(&demo, "new/key", b"2", 0o600);
     write_file(&demo, "app/key", b"1", 0o644);
 
-    let put = demo.run_ok(&["put", &demo_path(&demo, "new"), &demo_path(&demo, "app"), "--on", host]);
-    assert!(put.contains("warning: key is private (mode 600)"), "{put}");
+    let put = demo.run(&["put", &demo_path(&demo, "new"), &demo_path(&demo, "app"), "--on", host]);
+    assert!(put.code == Some(1) && put.stdout.contains("key: it has the mode 644"), "{put:?}");
 }
