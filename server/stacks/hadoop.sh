@@ -18,6 +18,25 @@ use_hadoop() {
     export JDK_JAVA_OPTIONS
 }
 
+# Installs Java, and refuses a heap with which it would not start, before anything stops.
+install_hadoop() (
+    need_java
+    need_user
+    use_hadoop
+
+    # Hadoop's scripts take a bare number as megabytes, and leave an empty value to Java.
+    heap=$HADOOP_HEAPSIZE_MAX
+    if [[ $heap =~ ^[0-9]+$ ]]; then heap+=m; fi
+    output=$("$JAVA_HOME/bin/java" ${heap:+"-Xmx$heap"} -version 2>&1) ||
+        fail "Java does not start with heap=$HADOOP_HEAPSIZE_MAX: $(grep -vE -m 1 '^Error|Picked up' <<<"$output")"
+)
+
+# Runs one of Hadoop's commands, with 124 as its exit code after its time: hadoop_tool SECONDS hdfs dfs -ls /
+hadoop_tool() (
+    use_hadoop
+    HADOOP_HEAPSIZE_MAX=256m timeout "$1" "$HADOOP_HOME/bin/$2" "${@:3}" 2>&1 | sed '/Picked up JDK_JAVA_OPTIONS/d'
+)
+
 # Prints the body of a daemon's page. Without one it exits, and says why: http_get DAEMON ADDRESS PORT PATH
 http_get() {
     local place="$1 at $2 port $3" response code reason status=0

@@ -14,7 +14,7 @@ tar -xf "$tarball" -C "$work/client" --strip-components 1
 hearsay demo up 3
 
 add() { hearsay service add "$1" --stack "$1" --package "$tarball" --on all --set heap=256m --ready 5m "${@:2}"; }
-dfs() { "$work/client/bin/hdfs" dfs -fs hdfs://127.0.0.1:8020 "$@"; }
+dfs() { "$work/client/bin/hdfs" --config "$work/settings" dfs "$@"; }
 JAVA_HOME=${JAVA_HOME:-$(dirname "$(dirname "$(readlink -f "$(command -v java)")")")}
 export JAVA_HOME
 
@@ -26,7 +26,7 @@ kafka)
     ;;
 hdfs | yarn)
     add hdfs
-    hearsay service grow hdfs --role secondarynamenode=h1 --ready 5m
+    hearsay service client hdfs --into "$work/settings"
     echo written | dfs -put - /test
     [ "$stack" = hdfs ] || add yarn --use hdfs
     ;;

@@ -48,6 +48,32 @@ require_other_datanodes() {
     done <<<"$datanodes"
 }
 
+# Prints the path of a file with blocks that wants MIN to MAX replicas, if there is one. Fails if it cannot list all
+# files in time: find_file SECONDS MIN MAX
+find_file() {
+    local line status=0
+
+    # The columns are the mode, the replicas, the owner, the group, the size, the date, the time and the path.
+    line=$(hadoop_tool "$1" hdfs dfs -ls -R / |
+        awk -v min="$2" -v max="$3" '/^-/ && $2 >= min && $2 <= max && $5 > 0 { print; exit }') || status=$?
+
+    [ -n "$line" ] || return "$status"
+    echo "/${line#* /}"
+}
+
+# Prints why files could not be read while a datanode restarts, if any were written with one replica. A block of such a
+# file lacks no replica, so the namenode does not count it as endangered: describe_single_replicas FIGURES
+describe_single_replicas() {
+    local file
+    [ "$(jmx_attribute BlocksTotal <<<"$1")" != 0 ] || return 0
+
+    if ! file=$(find_file 40 1 1 2>/dev/null); then
+        echo 'files have been written with one replica, and could not be read meanwhile'
+    elif [ -n "$file" ]; then
+        echo "files such as $file have one replica, and could not be read meanwhile: run \`hdfs dfs -setrep 2 /\`"
+    fi
+}
+
 require_no_safe_mode() {
     local safe_mode
     safe_mode=$(ask_namenode NameNodeInfo Safemode)
@@ -57,7 +83,13 @@ require_no_safe_mode() {
 # Fails while the namenode is in the safe mode with which it starts, so that an operation waits until HDFS accepts
 # writes. Only a person ends a safe mode that a person or a full disk has caused: require_end_of_startup SAFE_MODE
 require_end_of_startup() {
+    # These blocks are all that is left of later files, and the lost storage might still turn up. So a person decides.
+    [[ $1 != *'generation stamps in future'* ]] ||
+        fail 'files can be read, but not written, since the datanodes have blocks that are newer than the checkpoint.' \
+            "To delete these blocks, run \`hdfs dfsadmin -safemode forceExit\`"
+
     [[ -n $1 && $1 != *manually* && $1 != *'Resources are low'* ]] || return 0
 
-    fail "the namenode is still in safe mode. Start all datanodes, or allow more time with --ready: $1"
+    fail 'the namenode is still in safe mode. Start all datanodes, or allow more time with --ready. If blocks are' \
+        "lost for good, run \`hdfs dfsadmin -safemode leave\`: $1"
 }

@@ -13,9 +13,12 @@ data=$HEARSAY_STORAGE/kafka
 install() {
     need_java
     need_user
-    local version
+    local version output
     version=$(java -version 2>&1 | sed -n 's/.* version "\([0-9]*\).*/\1/p')
     [ "${version:-0}" -ge 17 ] || fail "Kafka 4 needs Java 17 or later, and this host has ${version:-another one}"
+
+    output=$(java "-Xmx$HEAP" -version 2>&1) ||
+        fail "Java does not start with heap=$HEAP: $(grep -vE -m 1 '^Error|Picked up' <<<"$output")"
 }
 
 configure() {
@@ -33,6 +36,11 @@ run() {
     [ ! -e "$data/kafka/meta.properties" ] || fail "both $data and its folder kafka have data: move one set away"
     configure
     KAFKA_HEAP_OPTS="-Xms$HEAP -Xmx$HEAP" exec "$home/bin/kafka-server-start.sh" "$HEARSAY_ROOT/server.properties"
+}
+
+# Prints how many members of a role have lost their storage: count_emptied ROLE
+count_emptied() {
+    tr ' ' '\n' <<<"${HEARSAY_EMPTY:-}" | grep -c "/$1$" || true
 }
 
 # Runs one of Kafka's tools, and sets `output`. Exits if it fails, with 124 after its time: tool SECONDS topics --list

@@ -37,6 +37,7 @@ fi
 endangered=$(count_endangered_blocks "$figures")
 [ "$endangered" = 0 ] || fail "$endangered blocks have no replica to spare"
 
-# A block that was written with one replica lacks none, so the namenode has not counted it as endangered.
-[ "$REPLICATION" != 1 ] || [ "$(jmx_attribute BlocksTotal <<<"$figures")" = 0 ] ||
-    never_safe 'files have been written with one replica, and could not be read meanwhile'
+if [ "$REPLICATION" = 1 ]; then
+    reason=$(describe_single_replicas "$figures")
+    [ -z "$reason" ] || never_safe "$reason"
+fi

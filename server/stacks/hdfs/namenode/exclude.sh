@@ -18,6 +18,5 @@ update_exclude_file() {
 
 # Makes the running namenode read the file.
 refresh_nodes() {
-    use_hadoop
-    HADOOP_HEAPSIZE_MAX=256m "$HADOOP_HOME/bin/hdfs" dfsadmin -refreshNodes
+    hadoop_tool 120 hdfs dfsadmin -refreshNodes
 }

@@ -13,6 +13,13 @@ if ! figures=$(namenode_figures 2>/dev/null); then
     exit
 fi
 
+# Hadoop only logs that it can make no checkpoint of another file system.
+own_pool=$(sed -n 's/^blockpoolID=//p' "$HEARSAY_STORAGE/checkpoint/current/VERSION" 2>/dev/null) || true
+if [ -n "$own_pool" ] && pool=$(ask_namenode NameNodeInfo BlockPoolId 2>/dev/null) && [ "$pool" != "$own_pool" ]; then
+    fail 'its checkpoint is of another file system. If files are missing, the namenode was formatted: move its' \
+        'storage away, and repair it. Otherwise take this member out, and add it again'
+fi
+
 uptime=$(($(date +%s) - $(stat -c %Y "$HEARSAY_ROOT/started")))
 if is_checkpoint_overdue "$figures" && [ "$uptime" -gt "$(checkpoint_age_max)" ]; then
     fail "checkpoints do not reach the namenode ($(describe_checkpoint "$figures")): see the logs of both"

@@ -2,6 +2,4 @@
 # Installs Java.
 # shellcheck source=/dev/null
 . "$HEARSAY_STACK/hadoop.sh"
-need_java
-need_user
-use_hadoop
+install_hadoop

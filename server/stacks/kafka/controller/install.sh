@@ -13,7 +13,7 @@ fi
 # themselves without the data.
 # shellcheck disable=SC2154
 former=$(grep -so '"voterId"' "$data/__cluster_metadata-0/quorum-state" | wc -l) || true
-if [ "$former" -gt 0 ] && [ $((2 * (VOTERS - former))) -gt "$VOTERS" ] && [ -z "${HEARSAY_FORCE:-}" ]; then
+if [ "$former" -gt 0 ] && [ $((2 * (VOTERS - former))) -gt "$VOTERS" ]; then
     fail "this controller's data is from a quorum of $former, and $((VOTERS - former)) new controllers would outvote" \
         "it: remove the service, and add it with the former controllers"
 fi

@@ -2,9 +2,7 @@
 # Installs Java.
 # shellcheck source=/dev/null
 . "$HEARSAY_STACK/hadoop.sh"
-need_java
-need_user
-use_hadoop
+install_hadoop
 
 if [[ -n ${HEARSAY_STARTED:-} && ${HEARSAY_PREVIOUS_VERSION:-} == [12] ]]; then
     echo "warning: with version $HEARSAY_PREVIOUS_VERSION of the stack, the resource manager has not saved its" \
