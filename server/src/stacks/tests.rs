@@ -413,8 +413,8 @@ fn yarn_finds_the_namenode_of_its_hdfs() {
     let (draft, hdfs) = render_builtin("hdfs", &[]);
     // The optional role takes no host away from the datanodes.
     let roles: Vec<&str> = draft.members.iter().map(|member| member.role.as_str()).collect();
-    assert_eq!(roles, ["namenode", "datanode", "datanode"]);
-    assert_eq!(hdfs.format, 1);
+    assert_eq!(roles, ["namenode", "datanode", "datanode", "secondarynamenode"]);
+    assert_eq!(hdfs.format, 4);
 
     let default_fs = property("fs.defaultFS", "hdfs://192.0.2.1:8020");
     assert_has_lines(&hdfs, 1, "core-site.xml", &[&default_fs]);

@@ -8,6 +8,7 @@ mod api;
 mod format_3;
 mod format_4;
 mod hadoop;
+mod kafka;
 mod maintenance;
 mod membership;
 mod page;

@@ -148,3 +148,30 @@ fn new_controllers_must_not_be_the_majority_beside_one_with_data() {
     install_after(r#"{"voterId":1}"#, 1, "add it with the former controllers");
     install_after(r#"{"voterId":1},{"voterId":2},{"voterId":3}"#, 0, "");
 }
+
+#[test]
+fn what_the_quorum_could_never_do_is_refused_at_once() {
+    let (controller, _node) = formatted_controller();
+    let files = std::fs::read_to_string(controller.path("config/env")).unwrap();
+
+    // The scripts read this file into their variables.
+    let allow = |operation, variables: &str, code, end: &str| {
+        let common = "HEARSAY_HOST=h1 HEARSAY_RUNNING=1 HEARSAY_RUNNING_CONFIG=$HEARSAY_CONFIG";
+        let flags = "HEARSAY_RESTARTS= HEARSAY_FORCE=";
+        controller.write("config/env", &format!("{files}{common} {flags} {variables}\n"));
+        controller.expect_in(operation, "allow", code, end);
+    };
+
+    allow("restart", "HEARSAY_RESTARTS=1", 0, "");
+    allow("restart", "HEARSAY_RESTARTS=1 VOTERS=2", 1, "lets the service pause");
+    allow("restart", "HEARSAY_RESTARTS=1 VOTERS=2 HEARSAY_FORCE=1", 0, "");
+
+    let minority = "HEARSAY_WITH_DATA='h1/controller h2/controller' HEARSAY_EMPTY='h3/controller h3/broker'";
+    let majority = "HEARSAY_WITH_DATA=h1/controller HEARSAY_EMPTY='h2/controller h3/controller'";
+    allow("start", majority, 0, "");
+
+    // This file says that the metadata log has the voters.
+    controller.write("storage/kafka/hearsay-voter-port", "9193");
+    allow("start", minority, 0, "");
+    allow("start", majority, 1, "restore their storage from a backup");
+}

@@ -87,7 +87,11 @@ fn a_datanode_stops_only_if_the_others_live_and_no_block_depends_on_it() {
     assert_eq!(run_safe(), "1 the datanode 127.0.0.1:9886 has been silent for 7 s");
     pages.set_live_nodes(&[(9886, json!({}))]);
     assert!(run_safe().starts_with("78 files have been written with one replica"));
-    pages.set_attribute("FSNamesystem", "BlocksTotal", 0);
+
+    // Once the files can be listed, their own replication counts.
+    hadoop.list_file(1);
+    assert!(run_safe().starts_with("78 files such as /logs/a b have one replica"));
+    hadoop.list_file(2);
 
     // While a client socket occupies a port, nothing can listen there. That port stands in for a dead datanode.
     let client = TcpStream::connect(("127.0.0.1", pages.port)).unwrap();

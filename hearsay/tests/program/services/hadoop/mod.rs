@@ -5,8 +5,10 @@
 //! is a server and hosts as local processes, and `cluster.0.0` is its temporary folder. `run_operation` runs
 //! `hearsay service`, and checks its exit code and the beginning of its last line.
 
+mod drain;
 mod health;
 mod pages;
+mod repair;
 mod upkeep;
 
 use std::fs;
@@ -21,12 +23,15 @@ use crate::support::CommandOutput;
 
 /// The stand-in for the programs `hadoop`, `hdfs` and `yarn`. It treats pid files and storage layouts (the versions of
 /// the namenode's format on disk) as Hadoop does. Each daemon records its arguments and its environment in the folder
-/// `$AT`. The file `refreshed` there gets the datanodes that the namenode was last told to exclude.
+/// `$AT`. The file `refreshed` there gets the datanodes that the namenode was last told to exclude, and the
+/// file `rmadmin` a line for each call of that tool. `hdfs dfs` prints the file `listing`.
 const FAKE_HADOOP: &str = r#"#!/bin/bash
 storage=${HADOOP_OPTS#*storage=} && name=${storage%% -D*}/name && pid=$HADOOP_PID_DIR/$1.pid
 ! kill -0 "$(cat "$pid")" 2>/dev/null || { echo "$1 is running"; exit 1; }
 mkdir -p "$HADOOP_LOG_DIR"
 [ "$*" != 'dfsadmin -refreshNodes' ] || exec cp "$HEARSAY_ROOT/exclude" "$AT/refreshed"
+[ "$1" != dfs ] || exec cat "$AT/listing"
+[ "$1" != rmadmin ] || { echo "${*:2}" >>"$AT/rmadmin"; exit; }
 [ "$1" != namenode ] || [ -f "$HADOOP_PID_DIR/exclude" ] || { echo 'FileNotFoundException: exclude' >&2; exit 1; }
 write() { mkdir -p "$name/current" && echo "layoutVersion=$LAYOUT" >"$name/current/VERSION"; }
 [ "$2" != -format ] || { write; exit; }
@@ -45,6 +50,15 @@ echo "$LAYOUT $*" >>"$AT/$1.starts"
 exec bash -c 'while sleep 0.2; do :; done' java $HADOOP_OPTS
 "#;
 
+/// The stand-in for `java`, which knows one heap that it cannot use.
+const FAKE_JAVA: &str = r#"#!/bin/sh
+echo 'NOTE: Picked up JDK_JAVA_OPTIONS: --add-opens' >&2
+[ "$1" != -Xmxwrong ] || { echo "Invalid maximum heap size: $1" >&2; exit 1; }
+"#;
+
+/// The settings for the web ports of the first two members of an HDFS service.
+const HDFS_PORTS: [&str; 2] = ["namenode_http_port", "datanode_http_port"];
+
 /// A demo of two hosts that runs the stand-in for Hadoop.
 struct HadoopCluster {
     cluster: ServiceCluster,
@@ -52,20 +66,25 @@ struct HadoopCluster {
 }
 
 impl HadoopCluster {
-    /// Starts the demo, and adds an HDFS service named `fs` whose package has storage layout -66.
+    /// Starts the demo, and adds an HDFS service named `fs` whose package has storage layout -66. It has no
+    /// secondary namenode.
     fn up() -> Self {
+        let hadoop = Self::without_services();
+        let flags = ["--stack", "hdfs", "--without", "secondarynamenode"];
+        hadoop.add_service("fs", &flags, HDFS_PORTS);
+        hadoop
+    }
+
+    fn without_services() -> Self {
         let hadoop = Self {
             cluster: ServiceCluster(Demo::up("2")),
             pages: FakePages::serve(),
         };
-        hadoop.write_executable("bin/java", "#!/bin/sh\n");
+        hadoop.write_executable("bin/java", FAKE_JAVA);
         hadoop.cluster.0.0.write(
             "env",
             &format!("AT={0}\nPATH={0}/bin:/usr/bin:/bin\n", hadoop.cluster.path("")),
         );
-
-        let added = hadoop.add_service("fs", &["--stack", "hdfs"], ["namenode_http_port", "datanode_http_port"]);
-        assert!(added.stdout.contains("nothing makes checkpoints"), "{added:?}");
         hadoop
     }
 
@@ -117,6 +136,16 @@ impl HadoopCluster {
         archive
     }
 
+    /// Makes `hdfs dfs -ls -R /` list a folder, an empty file, and the file `/logs/a b` with this many replicas.
+    fn list_file(&self, replicas: u32) {
+        let listing = format!(
+            "drwxr-xr-x   - hadoop supergroup          0 2027-01-08 01:00 /logs\n\
+             -rw-r--r--   9 hadoop supergroup          0 2027-01-08 01:00 /logs/empty\n\
+             -rw-r--r--   {replicas} hadoop supergroup         12 2027-01-08 01:00 /logs/a b\n"
+        );
+        self.cluster.0.0.write("listing", &listing);
+    }
+
     /// Waits until a daemon has started, and returns the value of one of its environment variables.
     fn daemon_variable(&self, daemon: &str, name: &str) -> String {
         let find = || {
@@ -149,8 +178,9 @@ impl HadoopCluster {
             "{}/{role}/{name}.sh",
             self.daemon_variable(role, "HEARSAY_STACK")
         ));
-        let keys = ["STACK", "CONFIG", "STORAGE", "ROOT", "SERVICE"].map(|key| format!("HEARSAY_{key}"));
+        let keys = ["STACK", "CONFIG", "STORAGE", "ROOT", "SERVICE", "PACKAGE"].map(|key| format!("HEARSAY_{key}"));
         command.envs(keys.iter().map(|key| (key, self.daemon_variable(role, key))));
+        command.envs(["AT", "PATH"].map(|key| (key, self.daemon_variable(role, key))));
         command.envs(variables.iter().copied());
 
         let ended = CommandOutput::from(command.output().unwrap());

@@ -124,6 +124,12 @@ impl FakePages {
         self.set_document(NODE_PATH, Some(&RESOURCE_MANAGER_NODE.replace("RUNNING", state)));
     }
 
+    /// Makes the resource manager list the node manager without capacity.
+    pub(super) fn set_node_drained(&self) {
+        let node = RESOURCE_MANAGER_NODE.replace(r#""memory":8192"#, r#""memory":0"#);
+        self.set_document(NODE_PATH, Some(&node));
+    }
+
     /// Serves the recorded connection between datanode and namenode, with the fields in `changes` replaced. A null
     /// removes a field.
     pub(super) fn set_connection(&self, changes: &Value) {

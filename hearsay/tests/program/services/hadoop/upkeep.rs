@@ -221,3 +221,66 @@ fn a_dead_datanode_is_replaced_only_while_the_others_live() {
     let status = cluster.0.run_ok(&["service", "status", "fs"]);
     assert!(!status.contains("h2") && !status.contains("stale"), "{status}");
 }
+
+#[test]
+fn what_could_never_finish_is_refused_before_anything_changes() {
+    let hadoop = HadoopCluster::up();
+    let cluster = &hadoop.cluster;
+    let assert_refused = |arguments: &[&str], reason: &str| {
+        let ended = cluster.run_operation(arguments, 1, &format!("{} fs FAILED", arguments[0]));
+        assert!(ended.stdout.contains(reason), "{ended:?}");
+    };
+
+    assert_refused(
+        &["set", "fs", "heap=wrong"],
+        "Java does not start with heap=wrong: Invalid maximum heap size",
+    );
+
+    cluster.run_operation(&["grow", "fs", "--role", "datanode=h1"], 0, "grow fs SUCCESSFUL");
+    hadoop.list_file(1);
+    assert_refused(&["restart", "fs"], "files such as /logs/a b have one replica");
+
+    let shrink = ["shrink", "fs", "--role", "datanode=h1"];
+    let staying = (FIRST_PORT, json!({}));
+    hadoop
+        .pages
+        .set_live_nodes(&[staying.clone(), (SECOND_PORT, json!({}))]);
+    hadoop.list_file(2);
+    assert_refused(&shrink, "could never end: run `hdfs dfs -setrep 1 /` first");
+    assert_eq!(cluster.read("refreshed"), "");
+    hadoop.wait_for_starts(&["-66 namenode"]);
+
+    // Nothing is copied from a datanode that is dead.
+    hadoop.pages.set_live_nodes(&[staying]);
+    cluster.run_operation(&shrink, 0, "shrink fs SUCCESSFUL");
+}
+
+#[test]
+fn clients_get_the_addresses_and_the_settings_of_both_services() {
+    let hadoop = HadoopCluster::up();
+    let cluster = &hadoop.cluster;
+    let set = ["set", "fs", "conf.dfs.blocksize=1m", "--force"];
+    cluster.run_operation(&set, 0, "set fs SUCCESSFUL");
+    hadoop.add_yarn();
+
+    let file_system = ("core-site.xml", "fs.defaultFS", "hdfs://127.0.0.1:8020");
+    for (service, (file, name, value)) in [
+        ("fs", file_system),
+        ("fs", ("hdfs-site.xml", "dfs.replication", "1")),
+        ("yarn", file_system),
+        ("yarn", ("hdfs-site.xml", "dfs.blocksize", "1m")),
+        ("yarn", ("mapred-site.xml", "mapreduce.framework.name", "yarn")),
+        (
+            "yarn",
+            ("yarn-site.xml", "yarn.resourcemanager.address", "127.0.0.1:8032"),
+        ),
+    ] {
+        let folder = format!("{service}-{name}");
+        cluster
+            .0
+            .run_ok(&["service", "client", service, "--into", &cluster.path(&folder)]);
+
+        let text = cluster.read(&format!("{folder}/{file}"));
+        assert!(text.contains(&format!("<name>{name}</name><value>{value}<")), "{text}");
+    }
+}
