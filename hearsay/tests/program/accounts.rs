@@ -72,13 +72,19 @@ fn an_administrator_manages_accounts_from_another_machine() {
     let password = fs::read_to_string(server.sandbox.path("server/first-password")).unwrap();
 
     let refused = server.run("login", &password, &["login", &url]);
-    assert!(refused.code == Some(1) && refused.stderr.contains("the password was not sent"), "{refused:?}");
+    assert!(
+        refused.code == Some(1) && refused.stderr.contains("the password was not sent"),
+        "{refused:?}"
+    );
     wait_for_text(&server.sandbox.path("log"), refused.fingerprint());
     server.run_ok(&password, &["login", &url, "--fingerprint", refused.fingerprint()]);
 
     // The name is never resolved.
     let unencrypted = server.run("other", &password, &["login", "http://server.invalid:7480"]);
-    assert!(unencrypted.code == Some(2) && unencrypted.stderr.contains("--plain-http"), "{unencrypted:?}");
+    assert!(
+        unencrypted.code == Some(2) && unencrypted.stderr.contains("--plain-http"),
+        "{unencrypted:?}"
+    );
 
     let plain = server.run("other", &password, &["login", &server.address]);
     assert!(
@@ -99,7 +105,10 @@ fn an_administrator_manages_accounts_from_another_machine() {
         assert!(ended.code == Some(0) && ended.stderr.contains(&warning), "{ended:?}");
     }
     let unchanged = server.run("login", "", &["account", "role", "olga", "none", "--cluster", "lab"]);
-    assert_eq!(unchanged.stderr, "hearsay: the roles of olga: viewer in db, operator in web\n");
+    assert_eq!(
+        unchanged.stderr,
+        "hearsay: the roles of olga: viewer in db, operator in web\n"
+    );
     server.run_ok("", &["account", "add", "ci", "--no-password"]);
     let accounts = "ACCOUNT  LOGIN     ROLES\nadmin    password  admin\nci       tokens    viewer\n\
                     olga     password  viewer in db, operator in web\n";
@@ -176,7 +185,15 @@ fn logout_ends_the_token_or_keeps_the_file() {
     let mut server = HttpsServer::start(112);
     let password = fs::read_to_string(server.sandbox.path("server/first-password")).unwrap();
     let identity = server.sandbox.path("server/identity.pem");
-    server.run_ok(&password, &["login", &format!("https://{}", server.address), "--ca", identity.to_str().unwrap()]);
+    server.run_ok(
+        &password,
+        &[
+            "login",
+            &format!("https://{}", server.address),
+            "--ca",
+            identity.to_str().unwrap(),
+        ],
+    );
     let exists = |name: &str| server.sandbox.path(name).exists();
 
     let token = server.run_ok("", &["token", "add", "--name", "nightly CI"]);

@@ -106,10 +106,7 @@ fn put_says_what_it_has_done_to_a_private_file() {
     let put = ["put", &key, &copy, "--on", "h1"];
 
     let planned = demo.run(&[&put[..], &["--dry-run"]].concat());
-    assert!(
-        planned.stdout.contains("would create (mode 600)"),
-        "{planned:?}"
-    );
+    assert!(planned.stdout.contains("would create (mode 600)"), "{planned:?}");
     assert!(demo.run_ok(&["job", "ls"]).ends_with(" (dry run)\n"));
 
     demo.run_ok(&[&put[..], &["--mode", "644"]].concat());

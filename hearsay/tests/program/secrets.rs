@@ -258,7 +258,9 @@ fn a_webhook_shows_its_secret_once_and_its_url_never() {
     ]);
     let listed = demo.run_ok(&["webhook", "ls"]);
     assert!(
-        listed.ends_with(&format!("http://{closed_address}  starting  -              job.failed,host.lost\n")),
+        listed.ends_with(&format!(
+            "http://{closed_address}  starting  -              job.failed,host.lost\n"
+        )),
         "{listed}"
     );
 

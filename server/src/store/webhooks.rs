@@ -299,12 +299,14 @@ mod tests {
     }
 
     #[test]
-    fn format_1_opens_whole_and_gains_no_option() {
+    fn format_1_opens_whole_and_gains_the_defaults_of_today() {
         let mut stored: Value = serde_json::from_str(include_str!("webhook-1.json")).unwrap();
         let reopened = reopen(&stored).unwrap();
 
         let defaults = json!({
-            "format": 2, "old_secret": null, "schedules": [], "backoff": "quick", "set_aside": false,
+            "format": 3, "old_secret": null, "schedules": [], "backoff": "quick", "set_aside": true,
+            "events": ["job.failed", "batch.failed", "update.rollback", "update.incomplete", "component.unhealthy",
+                       "host.lost", "host.cloned", "schedule.skipped"],
             "disabled": null, "resumed_at": null,
         });
         for (field, value) in defaults.as_object().unwrap() {
@@ -314,11 +316,15 @@ mod tests {
     }
 
     #[test]
-    fn format_2_opens_whole_and_a_later_one_is_refused() {
-        let mut stored: Value = serde_json::from_str(include_str!("webhook-2.json")).unwrap();
-        assert_eq!(reopen(&stored).unwrap(), stored);
+    fn formats_2_and_3_open_whole_and_a_later_one_is_refused() {
+        for sample in [include_str!("webhook-2.json"), include_str!("webhook-3.json")] {
+            let mut stored: Value = serde_json::from_str(sample).unwrap();
+            let reopened = reopen(&stored).unwrap();
+            stored["format"] = 3.into();
+            assert_eq!(reopened, stored);
 
-        stored["format"] = 3.into();
-        assert!(reopen(&stored).unwrap_err().to_string().contains("has the format 3"));
+            stored["format"] = 4.into();
+            assert!(reopen(&stored).unwrap_err().to_string().contains("has the format 4"));
+        }
     }
 }

@@ -19,6 +19,9 @@ pub(crate) enum WebhookEventKind {
     Unhealthy,
     #[serde(rename = "host.lost")]
     HostLost,
+    /// Two machines have used the key of a host.
+    #[serde(rename = "host.cloned")]
+    HostCloned,
     #[serde(rename = "schedule.skipped")]
     Skipped,
     /// A job has succeeded that is no part of a batch, an update, a patch or a service's change.
@@ -38,13 +41,14 @@ pub(crate) enum WebhookEventKind {
 
 impl WebhookEventKind {
     /// The kinds that a webhook gets if it names none. Receivers treat them as alerts, so good news is not among them.
-    pub(super) const DEFAULTS: [Self; 7] = [
+    pub(super) const DEFAULTS: [Self; 8] = [
         Self::JobFailed,
         Self::BatchFailed,
         Self::Rollback,
         Self::Incomplete,
         Self::Unhealthy,
         Self::HostLost,
+        Self::HostCloned,
         Self::Skipped,
     ];
 
@@ -56,6 +60,7 @@ impl WebhookEventKind {
             Self::Incomplete => "update.incomplete",
             Self::Unhealthy => "component.unhealthy",
             Self::HostLost => "host.lost",
+            Self::HostCloned => "host.cloned",
             Self::Skipped => "schedule.skipped",
             Self::JobSucceeded => "job.succeeded",
             Self::BatchSucceeded => "batch.succeeded",

@@ -8,6 +8,7 @@ mod fields;
 mod release_0_1_3;
 mod release_0_1_4;
 mod schema_6;
+mod schema_7;
 mod schemas;
 #[path = "../../../released/times.rs"]
 mod times;

@@ -19,13 +19,14 @@ use crate::output;
 use refused::MessageChoice;
 
 /// The kinds of events that a webhook receives by default.
-const ALERTS: [&str; 7] = [
+const ALERTS: [&str; 8] = [
     "job.failed",
     "batch.failed",
     "update.rollback",
     "update.incomplete",
     "component.unhealthy",
     "host.lost",
+    "host.cloned",
     "schedule.skipped",
 ];
 

@@ -124,7 +124,10 @@ fn ordinary_edits_do_not_widen_a_choice_of_hosts() {
          hearsay exec --dry-run --on 'all,!env=prod' -- true
          hearsay host label h1 --replace env=test; hearsay host ls --on h1",
     );
-    assert!(chosen.starts_with("1 exec  h2\n") && chosen.ends_with("  env=test\n"), "{chosen}");
+    assert!(
+        chosen.starts_with("1 exec  h2\n") && chosen.ends_with("  env=test\n"),
+        "{chosen}"
+    );
 
     demo.0.write("hosts", "h1\n;h2\n");
     demo.assert_fails("hearsay exec --on @hosts -- true", 2, "hosts:2: `;` separates hosts");

@@ -42,8 +42,7 @@ fn a_command_gets_its_directory_environment_and_input() {
         1,
         &shell_action("echo \"$A,$B,$C,$HEARSAY_INDEX,$PWD\"", options),
     );
-    assert_eq!(report.log_text(), "a$b,option,x #y,0,/usr\n"
-    );
+    assert_eq!(report.log_text(), "a$b,option,x #y,0,/usr\n");
 
     for (number, cwd, cause) in [(2, "/no/such", "No such file"), (3, file.as_str(), "Not a directory")] {
         let reason = run_action(&mut session, number, &shell_action("true", json!({ "cwd": cwd })))

@@ -151,5 +151,8 @@ fn a_private_file_does_not_replace_a_public_one() {
     write_file(&demo, "app/key", b"1", 0o644);
 
     let put = demo.run(&["put", &demo_path(&demo, "new"), &demo_path(&demo, "app"), "--on", host]);
-    assert!(put.code == Some(1) && put.stdout.contains("key: it has the mode 644"), "{put:?}");
+    assert!(
+        put.code == Some(1) && put.stdout.contains("key: it has the mode 644"),
+        "{put:?}"
+    );
 }

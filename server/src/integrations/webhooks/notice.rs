@@ -51,6 +51,7 @@ pub(super) fn kind_of(event: &Event) -> Option<WebhookEventKind> {
         ("service", "ended") => {
             (event.detail.split(' ').nth(2)? == successful).then_some(WebhookEventKind::UpdateSucceeded)
         }
+        ("host", "cloned") => Some(WebhookEventKind::HostCloned),
         ("host", "connected") => Some(WebhookEventKind::HostReturned),
         _ if event.what == SERVER_BACKED_UP => Some(WebhookEventKind::BackupSucceeded),
         (_, "rolling_back") => Some(WebhookEventKind::Rollback),
@@ -119,6 +120,10 @@ pub(super) fn build(store: &Store, kind: WebhookEventKind, event: &Event) -> Res
                 json!({ "component": name, "version": version, "state": verb, "host": host }),
             )
         }
+        WebhookEventKind::HostCloned => (
+            format!("The host {host} has a clone: {}", event.detail),
+            json!({ "host": host }),
+        ),
         WebhookEventKind::HostLost => (
             format!("The host {host} is lost: {}", event.detail),
             json!({ "host": host }),
@@ -327,6 +332,7 @@ mod tests {
                 "zk server: secret",
                 Some("The server of the service zk is inconsistent on h1"),
             ),
+            ("host.cloned", "two keys", Some("The host h1 has a clone: two keys")),
             ("host.lost", "not connected", Some("The host h1 is lost: not connected")),
             ("host.dead", "", None),
         ] {
