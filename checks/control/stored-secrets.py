@@ -54,7 +54,7 @@ def encrypted(scene: Scene) -> None:
 
     http, listen = free_ports(2)
     flags = ["--data", data, "--database", url, "--http", f"127.0.0.1:{http}", "--listen", f"127.0.0.1:{listen}"]
-    server = scene.background("server", scene.program, "server", *flags)
+    server = scene.background("server", scene.program, "server", "--new-identity", *flags)
     server.wait_for(lambda: is_listening(http), "the server")
     log_in = f'echo sample-password-1 | "$0" login http://127.0.0.1:{http} --name sample'
     run("sh", "-c", log_in, scene.program, env=login)

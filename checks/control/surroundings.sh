@@ -213,7 +213,9 @@ part_caddy() {
     log_in "$proxy" --ca "$root"
     check_streams caddy KILL
     hearsay token add >program.toml
-    HEARSAY_LOGIN=pinned.toml log_in "$proxy"
+    local fingerprint
+    fingerprint=$(HEARSAY_LOGIN=pinned.toml log_in "$proxy" 2>&1 | grep -oE '([0-9A-F]{2}:){31}[0-9A-F]{2}' || true)
+    HEARSAY_LOGIN=pinned.toml log_in "$proxy" --fingerprint "$fingerprint"
 
     step 'Caddy renews its certificate with a new key'
     stop caddy

@@ -126,7 +126,7 @@ def restore(story: Story) -> Path:
         story.url = databases.create("restored")
         story.database_flags = ["--database", story.url]
         story.demo.flags = tuple(story.database_flags)
-    story.demo.run("server", "restore", backup, "--data", story.data, *story.database_flags)
+    story.demo.run("server", "restore", backup, "--keep-access", "--data", story.data, *story.database_flags)
     story.demo.up()
 
     story.expect_event("missed the run of")

@@ -56,7 +56,7 @@ def move(demo: Demo, source: str | None, target: str | None) -> None:
         stop.set()
         thread.join()
     shutil.rmtree(data)
-    demo.run("server", "restore", file, "--data", data, *(["--database", target] if target else []))
+    demo.run("server", "restore", file, "--keep-access", "--data", data, *(["--database", target] if target else []))
     # Without any flag the demo would use those of its last start.
     demo.flags = ("--database", target) if target else ("--inbox-max-age", "10m")
     demo.up()

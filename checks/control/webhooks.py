@@ -170,7 +170,7 @@ def rotation(scene: Scene) -> None:
 def refusals(scene: Scene) -> None:
     """Messages that were set aside are listed, and arrive with a valid signature when they are sent again."""
     demo = scene.enter_context(Demo(scene.program, scene.folder, 1))
-    receiver = Receiver(scene, demo, "site", "--set-aside")
+    receiver = Receiver(scene, demo, "site")
     receiver.failures = [(422, {}), (413, {}), (400, {})]
     receiver.start()
     for _ in range(4):

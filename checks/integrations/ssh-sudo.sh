@@ -38,7 +38,7 @@ mkdir -m 755 "$work/etc"
 # shellcheck disable=SC2016
 printf '#!/bin/sh\necho "$(id -u) $HOME $SECRET $(cat)"\n' >"$work/script"
 echo input | hearsay exec --on db1 --stdin --script "$work/script" --user nobody --env-file "$work/etc/secrets" |
-    grep '65534 /nonexistent hidden input'
+    grep -F '65534 /nonexistent *** input'
 
 step "root's files, and the login's own"
 echo text >"$work/text"
