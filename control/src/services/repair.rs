@@ -75,6 +75,8 @@ pub(crate) struct RoleRules {
     pub(crate) when_empty: WhenEmpty,
     pub(crate) successor: Option<String>,
     pub(crate) rescue_by: Option<String>,
+    /// The version of the stack that can repair this role, as `NAME=VERSION`, if the service's own would lose data.
+    pub(crate) repairing_stack: Option<String>,
 }
 
 /// How a service starts.
@@ -182,6 +184,8 @@ impl<'a> Situation<'a> {
             let Some(empty) = self.layout.seats_of(&role.name).find(|seat| self.starts_empty(seat)) else {
                 continue;
             };
+            self.require_capable_stack(role, empty)?;
+
             let plan = match role.when_empty {
                 WhenEmpty::Leads => self.plan_for_leader(role, empty)?,
                 WhenEmpty::Votes => self.plan_for_voters(role)?,
@@ -200,6 +204,26 @@ impl<'a> Situation<'a> {
             ));
         }
         Ok(Plan::Copy)
+    }
+
+    /// Fails if the service's version of the stack would lose surviving data in the repair of this member.
+    fn require_capable_stack(&self, role: &RoleRules, empty: &Seat) -> Result<(), String> {
+        let is_at_stake = |seat: &Seat| role.when_empty == WhenEmpty::Leads || seat.role == role.name;
+        let survivors = self.hosts_where(|seat| is_at_stake(seat) && self.has_data(seat));
+        let Some(stack) = role
+            .repairing_stack
+            .as_ref()
+            .filter(|_| self.is_lost(empty) && !survivors.is_empty())
+        else {
+            return Ok(());
+        };
+
+        let service = self.service;
+        Err(format!(
+            "the {} on {} is empty, and this version of the stack could lose the data on {survivors}: run `hearsay \
+             service stop {service}` and `hearsay service set {service} --stack {stack}`, and then repeat this",
+            role.name, empty.host
+        ))
     }
 
     /// Decides about an empty member that the others would follow.

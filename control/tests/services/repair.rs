@@ -1,8 +1,14 @@
-//! Tests the decisions about empty storage, with each combination of the members' states.
+//! Tests the decisions about empty storage, with each combination of the members' states, and who may take part.
 
-use control::services::Manner;
+use control::engine::{Input, Problem};
+use control::model::update::State::Successful;
+use control::services::draft::Request;
 use control::services::repair::{Findings, Layout, Plan, Situation};
+use control::services::{Kind, Manner};
 use serde_json::json;
+
+use crate::assert_refused;
+use crate::world::World;
 
 /// The states of a member: it has data, is empty, is absent, or is kept down with its data.
 const STATES: [char; 4] = ['d', 'e', 'a', 'k'];
@@ -86,4 +92,22 @@ fn empty_voters_do_not_overrule_the_data_of_another_role() {
     assert!(plan.unwrap_err().contains("would overrule the data on h3"));
     assert!(first.contains(&3) && !first.contains(&4), "{first:?}");
     assert_eq!(decide("votes", 3, &states, true).0, Ok(Plan::Anew));
+}
+
+#[test]
+fn an_agent_that_cannot_protect_the_data_takes_part_in_no_repair() {
+    let mut world = World::new();
+    let json = json!({"agent": "0.1.4"}).to_string();
+    world.handle(Input::Facts { host: "h2".to_owned(), json });
+
+    let mut request = Request::default();
+    request.manner.force = true;
+    assert_refused(
+        &mut world,
+        (Kind::Start, "zk"),
+        &request,
+        Problem::Conflict,
+        "needs Hearsay 0.2.0 on h2",
+    );
+    assert_eq!(world.run(Kind::Restart, "zk", &request), Successful);
 }

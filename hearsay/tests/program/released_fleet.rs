@@ -90,8 +90,8 @@ fn the_hosts_of_0_1_3_run_its_job_schedule_and_service_and_roll_back_its_update_
 
 #[test]
 fn an_own_stack_of_0_1_3_keeps_its_name_although_a_built_in_stack_has_it_now() {
-    // Version 3 is that of the built-in `postgres`.
-    for version in ["1", "3"] {
+    // Version 4 is that of the built-in `postgres`.
+    for version in ["1", "4"] {
         let demo = restore_demo(&["h1", "h2"], |folder| {
             unpack_edited_0_1_3(folder, |dump| rename_stack(&dump, version));
         });
@@ -107,7 +107,7 @@ fn an_own_stack_of_0_1_3_keeps_its_name_although_a_built_in_stack_has_it_now() {
         }
 
         // Unless the own stack has its version, the built-in one is still available under that.
-        let built_in = demo.run_ok(&["stack", "show", "postgres=3"]);
+        let built_in = demo.run_ok(&["stack", "show", "postgres=4"]);
         assert_eq!(built_in.contains("standby"), version == "1", "{built_in}");
     }
 }

@@ -9,7 +9,7 @@ use crate::engine::StageHosts;
 use crate::model::step::service::Verb;
 use crate::services::draft::Draft;
 use crate::services::repair::{Layout, RoleRules, Seat};
-use crate::services::stack::Role;
+use crate::services::stack::{Manifest, Role};
 use crate::services::{Kind, Member, OldData, Script};
 
 impl Fleet {
@@ -44,6 +44,7 @@ impl Fleet {
             when_empty: manifest.when_empty(role),
             successor: role.successor.clone(),
             rescue_by: role.rescue_by.clone(),
+            repairing_stack: repairing_stack(manifest, role),
         };
         let is_enrolled = |member: &Member| self.host_in_cluster(&draft.cluster, &member.host).is_some();
 
@@ -102,4 +103,14 @@ impl Participants<'_> {
 /// Returns whether the operation is the first attempt to add a service, none of whose members starts with data.
 pub(super) fn is_fresh(draft: &Draft) -> bool {
     draft.based_on.is_none() && draft.manner.old_data != Some(OldData::Keep)
+}
+
+/// Returns the version of a built-in stack that can repair the role, if this version cannot. Before version 4, HDFS
+/// cannot use its checkpoint, and an empty Kafka broker may become the leader of its partitions.
+fn repairing_stack(manifest: &Manifest, role: &Role) -> Option<String> {
+    let needs_scripts = matches!(
+        (&*manifest.name, &*role.name),
+        ("hdfs", "namenode") | ("kafka", "broker")
+    );
+    (needs_scripts && manifest.format < Some(4)).then(|| format!("{}=4", manifest.name))
 }

@@ -277,7 +277,8 @@ impl Fleet {
         let connected = hosts
             .into_iter()
             .filter(|host| self.engine.absent_since(host).is_none());
-        self.engine.check_current_agents(connected, work, "")
+        self.engine
+            .check_current_agents(connected, work, "do without that host")
     }
 
     /// Refuses the operation if the hosts of its members cannot take part. Otherwise returns the absent and removed

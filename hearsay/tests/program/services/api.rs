@@ -148,6 +148,20 @@ fn a_viewer_changes_nothing_and_a_stranger_sees_nothing() {
 }
 
 #[test]
+fn stored_records_of_formats_3_and_4_open_whole() {
+    for sample in [
+        include_str!("../../samples/member-3.json"),
+        include_str!("../../samples/member-4.json"),
+    ] {
+        let record: control::services::member::Record = serde_json::from_str(sample).unwrap();
+        assert_eq!(
+            json!(record),
+            serde_json::from_str::<serde_json::Value>(sample).unwrap()
+        );
+    }
+}
+
+#[test]
 fn a_stored_record_of_format_2_opens() {
     let record: control::services::member::Record =
         serde_json::from_str(include_str!("../../samples/member-2.json")).unwrap();

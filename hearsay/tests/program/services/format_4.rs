@@ -117,6 +117,40 @@ fn without_its_copy_a_service_is_unsafe_and_its_leader_is_never_formatted() {
 }
 
 #[test]
+fn an_earlier_hdfs_is_not_repaired_at_the_cost_of_its_data() {
+    let scripts = [
+        ("scripts/init.sh", r#"echo new >"$HEARSAY_STORAGE/data""#),
+        ("scripts/run.sh", "exec sleep 1000"),
+        ("scripts/check.sh", "true"),
+    ];
+    let cluster = super::format_3::cluster_with_stack("[[role]]\nname = 'own'\n", &scripts);
+    let roles = "[[role]]\nname = 'namenode'\nmax = 1\n[[role]]\nname = 'datanode'\n";
+    cluster.0.0.write(
+        "stack/stack.toml",
+        &format!("format = 3\nname = 'hdfs'\nversion = '3'\n{roles}"),
+    );
+    cluster.0.run_ok(&["stack", "add", &cluster.path("stack")]);
+    let add = [
+        "add",
+        "q",
+        "--stack",
+        "hdfs",
+        "--role",
+        "namenode=h1",
+        "--role",
+        "datanode=h1",
+    ];
+    cluster.run_operation(&add, 0, "add q SUCCESSFUL");
+
+    fs::remove_file(cluster.path("demo/h1/services/q/namenode/storage/data")).unwrap();
+    cluster.assert_fails_with(
+        &["start", "q", "--accept-loss"],
+        "`hearsay service set q --stack hdfs=4`",
+    );
+    assert_eq!(cluster.read("demo/h1/services/q/datanode/storage/data"), "new");
+}
+
+#[test]
 fn what_can_never_finish_is_refused_at_once_and_a_drain_is_undone() {
     let cluster = cluster_with_files(&[]);
     let pids = (cluster.read("index.pid"), cluster.read_host_files("pid"));

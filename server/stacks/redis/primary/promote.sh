@@ -86,7 +86,7 @@ for replica in "${REPLICAS[@]}"; do
     elif [ "$(field role)" = master ]; then
         object "the replica on $name has become a primary, and may have newer data: promote that one"
     elif ((is_cut_off)) && has_reached_primary; then
-        object "only the replica on $name has reached the primary since its start, so it may have more: promote that one"
+        object "the replica on $name has reached the primary since its start, and this one has not: promote that one"
     fi
 done
 
