@@ -359,13 +359,15 @@ fn interrupted_or_lost_storage_needs_a_person() {
         ),
         (Successful, 2)
     );
+
+    // A member that runs without its files is stopped, and initialised too.
     world.machines.member_mut("w", "h1").has_data = false;
     assert_eq!(
         (
             world.run(Kind::Start, "w", &forced),
             world.machines.member_mut("w", "h1").format_count
         ),
-        (Successful, 2)
+        (Successful, 3)
     );
 }
 
