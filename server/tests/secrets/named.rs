@@ -238,7 +238,7 @@ async fn a_bad_value_is_refused_without_being_quoted() {
     job["stage"][0]["exec"]["secrets"]["AGAIN"] = json!("db");
     let (status, answer) = admin.send("POST", "/api/jobs", &[], &job).await;
     assert!(
-        status == 409 && answer.to_string().contains("is longer than"),
+        status == 409 && answer.to_string().contains("variables and secrets"),
         "{answer}"
     );
 

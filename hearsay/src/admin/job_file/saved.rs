@@ -91,12 +91,6 @@ impl SavedJobFile {
         }
     }
 
-    /// Returns the job with the values of all its parameters inserted, or `None` if some have no value.
-    fn fixed_job(&self) -> Option<Value> {
-        let is_complete = parameters::render(&self.file.written, &self.values, Purpose::Submit).is_ok();
-        is_complete.then(|| template::protect_braces(json!(self.file.spec)))
-    }
-
     /// Returns the job for the server, and the values of the parameters that it still declares.
     pub(in crate::admin) fn job_and_values(&self) -> Result<(Value, Values), Error> {
         let JobFile { written, spec, .. } = &self.file;
@@ -137,11 +131,7 @@ impl SavedJobFile {
         }
 
         let message = "the job cannot be saved with its parameters: use none in the stages that name local files";
-        let job = self.fixed_job().ok_or_else(|| Error::Usage(message.to_owned()))?;
-        output::warn(format_args!(
-            "warning: {message}. It is saved with their present values"
-        ));
-        Ok((job, Values::new()))
+        Err(Error::Usage(message.to_owned()))
     }
 }
 

@@ -60,7 +60,7 @@ fn replacement_strings_are_expanded_or_refused() {
     assert!(
         run_batch(&demo, &["--count", "1", "--", "echo", "{/}"])
             .stderr
-            .contains("gets `{/}` unchanged")
+            .contains("has `{/}`")
     );
     let unknown = demo.run(&["batch", "run", "--on", "h9", "--count", "1", "--dry-run", "--", "true"]);
     assert!(unknown.code == Some(1) && unknown.stdout.is_empty(), "{unknown:?}");

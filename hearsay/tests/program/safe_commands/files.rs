@@ -151,6 +151,17 @@ fn a_replaced_schedule_keeps_its_times_and_an_undeclared_name_is_refused() {
     );
 
     demo.0.write(
+        "wide.toml",
+        "parameters.hosts = 'all'\n[[stage]]\non = '{{hosts}}'\nexec.command = ['true']\n",
+    );
+    demo.bash_ok("hearsay schedule add narrow --job wide.toml --param hosts=h1");
+    demo.assert_fails(
+        "hearsay schedule add narrow --job wide.toml --replace",
+        1,
+        "would get its default",
+    );
+
+    demo.0.write(
         "typo.toml",
         "[[stage]]\non = 'h1'\nexec.command = ['echo', '{{svc}}']\n",
     );

@@ -149,6 +149,25 @@ pub(super) fn check_runs_unattended(timing: Option<&Timing>, work: &SavedWork) -
     }
 }
 
+/// Fails if a replacement leaves out a saved value, so that runs would take the default, which may name more hosts.
+fn refuse_return_to_default(old: &SavedWork, new: &SavedWork) -> Result<(), Problem> {
+    let (Some((_, old_values)), Some((template, values))) = (old.template(), new.template()) else {
+        return Ok(());
+    };
+
+    let takes_default = |name: &&String| !values.contains_key(*name) && template.own_value(name, values).is_some();
+    match old_values.keys().find(takes_default) {
+        Some(name) => Err(invalid(
+            &format!("values.{name}"),
+            format!(
+                "`{name}` has a saved value, and would get its default: give one with --param {name}=VALUE, or keep \
+                 it with `hearsay schedule edit --job`"
+            ),
+        )),
+        None => Ok(()),
+    }
+}
+
 /// Validates a cron expression and its time zone, and returns both in their normal form.
 pub(super) fn parse_timing(cron: Option<&str>, zone: Option<&str>) -> Result<Option<Timing>, Problem> {
     let (cron, zone) = match (cron, zone) {
@@ -196,6 +215,12 @@ impl App {
             _ => (timing, catch_up),
         };
         check_runs_unattended(timing.as_ref(), &work)?;
+        // A replacement is also the repair of work that cannot be read.
+        if let Some(old) = old.as_ref().filter(|old| old.takes_parameters)
+            && let Ok(old_work) = self.read_schedule_work(old).await
+        {
+            refuse_return_to_default(&old_work, &work)?;
+        }
 
         let requested_at = wall_time();
         if let Some(old) = old.as_mut().filter(|old| old.timing != timing && !dry_run) {
