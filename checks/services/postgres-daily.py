@@ -2,7 +2,7 @@
 """A service of Debian's PostgreSQL in daily use: settings, passwords, promotions, failures, and the guide's backup."""
 # programs: hearsay
 # needs: isolated apt:pg_ctlcluster=postgresql
-# minutes: 10
+# minutes: 15
 
 import contextlib
 import os
@@ -19,18 +19,21 @@ PORT = 15432
 
 
 class Database(Service):
-    """The service `db`, with its primary on h1, and standbys on h2 and h3."""
+    """The service `db`, with its primary on h1, and standbys on h2 and h3. Without `password`, it generates one."""
 
-    def __init__(self, scene: Scene, *settings: str) -> None:
+    def __init__(self, scene: Scene, *settings: str, password: str | None = PASSWORD) -> None:
         # If root runs this check, the members run as the user postgres.
         scene.folder.chmod(0o711)
         super().__init__(scene, "db", PORT)
-        self.write_secrets(POSTGRES_PASSWORD=PASSWORD)
 
-        self.flags = ["--stack", "postgres", "--env-file", str(self.secrets), f"--set=port={PORT}"]
-        self.flags += [f"--set={setting}" for setting in settings]
+        self.flags = ["--stack", "postgres", f"--set=port={PORT}", *(f"--set={setting}" for setting in settings)]
+        if password:
+            self.write_secrets(POSTGRES_PASSWORD=password)
+            self.flags += ["--env-file", str(self.secrets)]
         self.run("add", *self.flags, "--on", "h1,h2,h3")
-        self.client = Postgres([f"127.0.0.1:{PORT + offset}" for offset in range(HOSTS)], PASSWORD)
+
+        password = password or self.demo.run("service", "password", "db").strip()
+        self.client = Postgres([f"127.0.0.1:{PORT + offset}" for offset in range(HOSTS)], password)
 
     def sql(self, host: str, statement: str) -> str:
         return self.client.query(f"127.0.0.1:{self.port + self.members('offset')[host]}", statement)
@@ -136,7 +139,7 @@ def changes(scene: Scene) -> None:
 
 def missed_limits(scene: Scene) -> None:
     """A standby that was kept down while max_connections rose and fell returns with the present value."""
-    db = Database(scene, "conf.max_connections=150")
+    db = Database(scene, "conf.max_connections=150", "synchronous_standbys=0")
     for first, values in ((0, [50]), (1000, [200, 50])):
         db.run("stop", "--on", "h3")
         for value in values:
@@ -409,11 +412,11 @@ def forked_primary(scene: Scene) -> None:
 
 def backup(scene: Scene) -> None:
     """The guide's steps back the data up from a standby, and restore it on all members."""
-    db = Database(scene)
+    db = Database(scene, password=None)
     db.run("promote", "h2")
     db.fill(0)
     db.await_rows(1000)
-    db.follow_guide("Back PostgreSQL up", PGPASSWORD=PASSWORD)
+    db.follow_guide("Back PostgreSQL up")
 
     db.sql("h2", "TRUNCATE numbers")
     db.run("promote", "h3")
