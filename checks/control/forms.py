@@ -5,16 +5,19 @@ The check plays a colleague through the API, while a form is open in the browser
 """
 # programs: hearsay
 # needs: apt:chromedriver=chromium-driver isolated
-# minutes: 2
+# minutes: 3
 
+import http.server
+import os
 import shutil
+import signal
 from pathlib import Path
 from typing import Any
 
 from lib.browser import NARROW, WIDE
 from lib.control_page import Page, main, proxy
 from lib.demo import EXAMPLE, Demo
-from lib.harness import Scene, equal, expect, run, until
+from lib.harness import Scene, equal, expect, proc_files, run, serve, until
 
 HOSTS = 2
 JOB = {"stage": [{"on": "h1", "exec": {"command": ["true"]}}]}
@@ -189,6 +192,101 @@ def a_webhook_shows_a_conflict(desk: Desk) -> None:
     desk.demo.run("webhook", "rm", "chat")
 
 
+def a_webhook_that_loses_messages_is_failing(desk: Desk) -> None:
+    page = desk.page
+    statuses = [500]
+
+    class Receiver(http.server.BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.send_response(statuses[-1])
+            self.end_headers()
+
+    desk.visit("webhooks")
+    page.click("New webhook")
+    page.write(name="alerts", url=f"http://127.0.0.1:{serve(desk.scene, Receiver)}/")
+    page.click("Save")
+    page.click("Test")
+    page.see("failing", ".webhook .state")
+
+    statuses.append(204)
+    page.click("Test")
+    page.see("The test message was delivered.")
+    page.see("healthy", ".webhook .state")
+
+    failing_job = {"stage": [{"on": "h1", "exec": {"command": ["false"]}}]}
+    statuses.append(400)
+    desk.api("POST", "jobs", failing_job)
+    page.see("1 message set aside")
+    equal((page.text(".webhook .state").strip(), page.text(".good")), ("failing", ""), "the state and the success")
+
+    statuses.append(500)
+    desk.api("POST", "jobs", failing_job)
+    page.see("Waiting\n1 message", ".webhook dl")
+    desk.look("failing-webhook")
+    page.click("Overview")
+    page.see("Webhook alerts", ".attention")
+    desk.demo.run("webhook", "rm", "alerts")
+
+
+def a_name_in_braces_is_a_parameter_or_escaped(desk: Desk) -> None:
+    page = desk.page
+    desk.visit("new-schedule")
+    page.write(name="braces", **{"stage-1-on": "h1", "stage-1-code": "echo {{svc}}"})
+    page.click("Save")
+    page.see("svc", ".problem")
+    desk.look("undeclared")
+
+    page.write(**{"stage-1-code": "echo {{{{svc}}"})
+    page.click("Save")
+    page.confirm("Run now")
+    until(lambda: page.text(".log pre").strip(), "{{svc}}", "the output")
+
+
+def a_new_password_needs_the_present_one_and_a_repetition(desk: Desk) -> None:
+    page = desk.page
+    present = desk.demo.password()
+    desk.api("POST", "accounts", {"name": "pat", "password": present, "roles": {"demo": "viewer"}})
+    desk.log_in("pat")
+    desk.visit("accounts/pat")
+    for old, repeated, refusal in [(present, "misspelt", "differ"), ("guessed", "second-password", "is wrong")]:
+        page.write(old=old, new="second-password", repeated=repeated)
+        page.click("Change")
+        page.see(refusal, ".problem")
+    desk.look("password")
+
+    page.write(old=present)
+    page.click("Change")
+    page.see("Your password is changed.")
+    page.log_in(desk.port, WIDE, "pat", "second-password", HOSTS)
+
+
+def a_restore_holds_accounts_and_tokens_until_they_are_confirmed(desk: Desk) -> None:
+    page = desk.page
+    demo = desk.demo
+    desk.api("POST", "accounts", {"name": "olga", "password": demo.password(), "roles": {"demo": "operator"}})
+    desk.api("POST", "tokens", {"valid": "1d", "name": "deploy"})
+    data = demo.folder / "demo/server"
+    demo.run("server", "backup", demo.folder / "backup.tar.gz", "--data", data)
+
+    server = demo.pid("server")
+    os.kill(server, signal.SIGKILL)
+    until(lambda: dict(proc_files("cmdline")).get(server, ""), "", "the server's process")
+    shutil.rmtree(data)
+    demo.run("server", "restore", demo.folder / "backup.tar.gz", "--data", data)
+    demo.up()
+
+    desk.log_in()
+    page.see("Confirm or remove each.", ".attention")
+    page.click("1 token")
+    page.see("held")
+    desk.look("held")
+    page.confirm(None, "[aria-label='Confirm olga']")
+    page.confirm(None, "[aria-label^='Confirm token']")
+    until(lambda: [it["name"] for it in desk.api("GET", "tokens") if it["held"]], [], "the held tokens")
+    equal(next(it["held"] for it in desk.api("GET", "accounts") if it["name"] == "olga"), False, "olga is held")
+
+
 def a_double_click_is_one_request(desk: Desk) -> None:
     page = desk.page
     desk.api("POST", "schedules", {"name": "yearly", "cron": "@yearly", "zone": "UTC", "job": JOB})
@@ -237,7 +335,7 @@ def losing_a_role_needs_a_confirmation(desk: Desk) -> None:
     until(lambda: page.value("cluster"), "demo", "the proposed cluster")
     page.write(cluster="*")
     for control in ["Give this role", "Remove"]:
-        equal(page.decline(control), "You lose your own role admin in all clusters. Continue?", "the question")
+        expect("You lose your own role admin in all clusters." in page.decline(control), "the question names the loss")
     expect("you lose all access" in page.decline("Remove this account"), "the question names the loss")
     equal(desk.sent(), [], "the requests")
     desk.look("account")
@@ -445,6 +543,10 @@ STORIES = [
     labels_of_a_colleague_stay,
     a_secret_gets_no_rights_back,
     a_webhook_shows_a_conflict,
+    a_webhook_that_loses_messages_is_failing,
+    a_name_in_braces_is_a_parameter_or_escaped,
+    a_new_password_needs_the_present_one_and_a_repetition,
+    a_restore_holds_accounts_and_tokens_until_they_are_confirmed,
     a_double_click_is_one_request,
     a_lost_response_is_no_success_and_no_second_job,
     losing_a_role_needs_a_confirmation,

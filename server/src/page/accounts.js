@@ -1,6 +1,6 @@
 // Who may do what: accounts with their roles, and tokens.
 import { reactive, ref } from './vendor/vue.js'
-import { ask, get, live, send } from './api.js'
+import { ask, get, leave, live, send } from './api.js'
 import { attempt } from './attempt.js'
 import { ClusterField } from './cluster-field.js'
 import { identity, includes, isAdminOfAll } from './roles.js'
@@ -57,8 +57,14 @@ export const Accounts = {
       const consequence = id === identity.value.token.id ? 'You are logged out' : 'Whoever uses it loses access'
       if (confirm(`Remove this token? ${consequence}.`)) await ask('DELETE', `api/tokens/${id}`)
     })
+    const release = (path, question) => act(async () => {
+      if (confirm(`${question} It may have been taken away since the backup.`)) await ask('POST', `${path}/confirm`)
+    })
+    const confirmAccount = ({ name, roles }) =>
+      release(`api/accounts/${encodeURIComponent(name)}`, `Give ${name} access again, with ${roleList(roles)}?`)
+    const confirmToken = ({ id }) => release(`api/tokens/${id}`, 'Give this token access again?')
     return { accounts, tokens, isOpen, token, problem, form, role, wish, failure, isBusy, identity, purposes,
-      add, addToken, removeToken, ago, clean, isAdminOfAll, moment, place, roleList }
+      add, addToken, removeToken, confirmAccount, confirmToken, ago, clean, isAdminOfAll, moment, place, roleList }
   },
   template: `
     <div class="title"><h1>{{ isAdminOfAll() ? 'Accounts' : 'Account' }}</h1></div>
@@ -68,7 +74,10 @@ export const Accounts = {
       <tbody>
         <tr v-for="account in accounts" :key="account.name">
           <td class="name"><a :href="'#/accounts/' + account.name">{{ account.name }}</a></td>
-          <td>{{ roleList(account.roles) }}</td>
+          <td>{{ roleList(account.roles) }}
+            <template v-if="account.held"><span class="label warning">held</span>
+              <button class="link" :aria-label="'Confirm ' + account.name" :disabled="isBusy"
+                @click="confirmAccount(account)">Confirm</button></template></td>
           <td class="took">{{ account.has_password ? 'a password' : 'tokens only' }}</td>
         </tr>
       </tbody>
@@ -103,7 +112,10 @@ export const Accounts = {
         <tbody>
           <tr v-for="token in tokens" :key="token.id">
             <td class="name">{{ clean(token.name ?? purposes[token.purpose] ?? token.purpose) }}
-              <span v-if="token.id === identity.token.id" class="label">this one</span></td>
+              <span v-if="token.id === identity.token.id" class="label">this one</span>
+              <template v-if="token.held"><span class="label warning">held</span>
+                <button v-if="isAdminOfAll()" class="link" :aria-label="'Confirm token ' + token.id" :disabled="isBusy"
+                  @click="confirmToken(token)">Confirm</button></template></td>
             <td>{{ token.account ?? [token.host, token.cluster].filter(Boolean).join(' in ') }}<template v-if="token.uses_left > 1">, {{ token.uses_left }} machines</template></td>
             <td class="detail quiet">
               {{ token.last_used_at ? 'used ' + ago(token.last_used_at) : 'no use recorded' }}</td>
@@ -121,7 +133,7 @@ export const Account = {
   props: { name: String },
   setup({ name }) {
     const account = ref()
-    const password = reactive({ new: '', repeated: '' })
+    const password = reactive({ old: '', new: '', repeated: '', keepsTokens: false })
     const isOwn = name === identity.value.name
     const path = `api/accounts/${encodeURIComponent(name)}`
     async function read() {
@@ -135,16 +147,22 @@ export const Account = {
 
     // A cluster has one role, so to give one can take another away.
     const setRole = (cluster, role) => act(async () => {
-      const old = (await read()).roles[cluster]
-      const loser = isOwn ? 'You lose your own' : `${name} loses the`
-      if (!includes(role, old) && !confirm(`${loser} role ${old} in ${place(cluster)}. Continue?`)) return
-      await ask('PATCH', path, { roles: { [cluster]: role } })
+      const { [cluster]: old, ...others } = (await read()).roles
+      const loss = `${isOwn ? 'You lose your own' : `${name} loses the`} role ${old} in ${place(cluster)}.`
+      const rest = roleList({ ...others, ...role && { [cluster]: role } })
+      if (!includes(role, old) && !confirm(`${loss} What remains: ${rest}. Continue?`)) return
+
+      // The server keeps a higher role in one cluster only if the request names it, as the question has.
+      await ask('PATCH', path, { roles: { ...cluster === '*' && (await read()).roles, [cluster]: role } })
     })
     const setPassword = () => act(async () => {
       if (password.new !== password.repeated) throw new Error('The new password and its repetition differ.')
-      await ask('PATCH', path, { password: password.new })
+      const { new: chosen, old, keepsTokens } = password
+      await ask('PATCH', path, { password: chosen, old_password: isOwn ? old : undefined, keep_tokens: keepsTokens })
+      if (isOwn) return leave('Your password is changed. Log in with the new one.')
+
       Object.assign(password, { new: '', repeated: '' })
-      return 'The password is changed, and the logins of this account have ended.'
+      return `The password is changed, and the logins ${keepsTokens ? '' : 'and tokens '}of this account have ended.`
     })
     const remove = () => act(async () => {
       const consequence = isOwn ? 'It is your own, so you lose all access' : 'Its tokens end'
@@ -153,7 +171,7 @@ export const Account = {
       location.hash = '#/accounts'
     })
     return { account, password, outcome, problem, role, failure, isBusy, setRole, setPassword, remove,
-      isAdminOfAll, place }
+      isOwn, isAdminOfAll, place }
   },
   template: `
     <div class="title"><h1>{{ name }}</h1></div>
@@ -176,12 +194,16 @@ export const Account = {
       <section>
         <h2>Password</h2>
         <form class="fields panel" @submit.prevent="setPassword">
+          <label v-if="isOwn">Present password
+            <input v-model="password.old" name="old" type="password" autocomplete="current-password" required></label>
           <label>New password
             <input v-model="password.new" name="new" type="password" autocomplete="new-password" minlength="8" required>
           </label>
           <label>Once more
             <input v-model="password.repeated" name="repeated" type="password" autocomplete="new-password" required>
           </label>
+          <label class="switch line"><input v-model="password.keepsTokens" name="keep-tokens" type="checkbox">
+            Keep the tokens of programs, which otherwise end</label>
           <p class="line"><button :disabled="isBusy">Change</button></p>
         </form>
       </section>

@@ -78,7 +78,7 @@ export async function enter(name, password) {
 }
 
 // Forgets the login in this browser.
-function leave(problem = '') {
+export function leave(problem = '') {
   warnings.clear()
   sessionStorage.removeItem(LOGIN)
   Object.assign(session, { name: undefined, token: undefined, problem })

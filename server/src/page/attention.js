@@ -2,7 +2,7 @@
 // A finding has `tone`, `state`, `title` and `link`, and may have `detail`. One about the past has its time as `at`.
 import { describeState, familyOf, isActive, nounOf, titleOf } from './rollout.js'
 import { pathOf } from './service-parts.js'
-import { counted, inOrder, presence } from './texts.js'
+import { cloneText, counted, inOrder, presence } from './texts.js'
 
 // Most names in one finding.
 const NAMES = 5
@@ -83,11 +83,23 @@ function failedJobs(data, since) {
 const failing = (noun, link, rows) => rows.filter(row => row.state === 'failing')
   .map(({ name, problem }) => failed({ state: 'failing', title: `${noun} ${name}`, link, detail: problem?.detail }))
 
+const clones = hosts => hosts.filter(host => host.clone).map(({ name, clone }) =>
+  failed({ state: 'cloned', title: `Host ${name}`, link: `#/hosts/${name}`, detail: cloneText(clone) }))
+
+function held(noun, rows) {
+  const count = rows.filter(row => row.held).length
+  const detail = 'They have no access since a restore. Confirm or remove each.'
+  return count ? [{ tone: 'WARNING', state: 'held', title: counted(count, noun), link: '#/accounts', detail }] : []
+}
+
 // Returns what is wrong now, and then what has gone wrong after `since`, the newest first.
 export function findings(data, since) {
   const { hosts, components, services, updates, batches, schedules, sources, webhooks } = data
   const all = [
     ...lostHosts(hosts),
+    ...clones(hosts),
+    ...held('account', data.accounts),
+    ...held('token', data.tokens),
     ...sickComponents(components),
     ...services.flatMap(service => {
       const [title, link] = [`Service ${service.name}`, `#/${pathOf(service)}`]

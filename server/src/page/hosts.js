@@ -5,7 +5,7 @@ import { ask, get, live, now, send } from './api.js'
 import { attempt } from './attempt.js'
 import { ClusterField } from './cluster-field.js'
 import { DraftConflicts, useDraft } from './draft.js'
-import { agentVersion, byName, moment, presence, size, span, splitList } from './texts.js'
+import { agentVersion, byName, cloneText, moment, presence, size, span, splitList } from './texts.js'
 import { HostHealth } from './health.js'
 import { JobTable } from './jobs.js'
 import { changedEntries, isSame } from './json.js'
@@ -129,7 +129,8 @@ export const Host = {
       await ask('DELETE', path)
       location.hash = '#/hosts'
     })
-    return { host, jobs, path, isEditing, failure, isBusy, problem, facts, remove, presence, labelList, hasRole }
+    return { host, jobs, path, isEditing, failure, isBusy, problem, facts, remove, presence, labelList,
+      cloneText, hasRole }
   },
   template: `
     <div class="title">
@@ -137,6 +138,7 @@ export const Host = {
       <span v-if="host" :class="['presence', presence(host).split(',')[0]]">{{ presence(host) }}</span>
     </div>
     <p v-if="problem" class="problem" role="alert">{{ problem }}</p>
+    <p v-if="host?.clone" class="notice" role="status">{{ cloneText(host.clone) }}</p>
     <div v-if="host" class="columns">
       <div>
         <host-health :host="name"></host-health>

@@ -23,6 +23,7 @@ const PAUSE = 1000
 const DISMISSED = `hearsay dismissed ${location.pathname}`
 
 const about = pattern => event => pattern.test(event.what)
+const forAdmins = path => async () => isAdminOfAll() ? get(path) : []
 
 // Number of the newest failed jobs whose hosts are looked up.
 const EXPLAINED = 20
@@ -53,7 +54,9 @@ const PARTS = {
   schedules: { load: () => get('api/schedules'), concerns: about(/^schedule\./) },
   pending: { load: () => get('api/patches/pending'), concerns: about(/^(patch\.|job\.ended)/) },
   sources: { load: () => get('api/sources'), concerns: () => false },
-  webhooks: { load: async () => isAdminOfAll() ? get('api/webhooks') : [], concerns: about(/^webhook\./) },
+  webhooks: { load: forAdmins('api/webhooks'), concerns: about(/^webhook\./) },
+  accounts: { load: forAdmins('api/accounts'), concerns: about(/^account\./) },
+  tokens: { load: forAdmins('api/tokens'), concerns: about(/^(account|token)\./) },
 }
 
 // Returns the work that has not ended, each with `state`, `title`, `link` and `detail`.

@@ -227,6 +227,9 @@ function jobJson({ keepGoing, parameters, stages }, saved) {
       throw new Error(`Stage ${index + 1}: ${error.message}`)
     }
   })
+
+  // A job without parameters needs the table too, if it has literal braces.
+  if (!isSame(job, saved.job) && /\{{4}\s*[\w-]+\s*\}\}/.test(JSON.stringify(job))) job.parameters ??= {}
   return job
 }
 

@@ -103,7 +103,8 @@ export const ScheduleForm = {
       <template v-if="form.hasStages">
         <h2>Parameters</h2>
         <p v-pre class="quiet">
-          Whoever runs the job fills these in. Write <code>{{name}}</code> where a stage needs the value.</p>
+          Whoever runs the job fills these in. Write <code>{{name}}</code> where a stage needs the value, and
+          <code>{{{{name}}</code> for the text <code>{{name}}</code> itself.</p>
         <parameter-fields v-for="(parameter, index) in form.parameters" :key="parameter.key" :parameter="parameter"
           :number="index + 1" :is-timed="form.timed" @remove="form.parameters.splice(index, 1)"></parameter-fields>
         <p><button type="button" class="second" @click="addParameter">Add a parameter</button></p>

@@ -18,7 +18,7 @@ function settings({ action: { exec, file }, options }) {
   return Object.entries({
     user: options.user,
     directory: options.cwd,
-    variables: options.env_names?.join(', '),
+    variables: options.env_names?.filter(name => !name.startsWith('HEARSAY_MASK_')).join(', '),
     secrets: Object.entries(options.secrets ?? {}).map(([variable, name]) => `${variable} from ${name}`).join(', '),
     'variables from': exec?.env_file,
     input: options.stdin_bytes !== undefined && size(options.stdin_bytes),

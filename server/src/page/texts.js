@@ -59,6 +59,10 @@ export function presence({ connected, alive, seen_at }) {
   return `${alive === false ? 'dead' : 'away'}, seen ${ago(seen_at)}`
 }
 
+// Explains the field `clone` of a host.
+export const cloneText = ({ kept, refused }) =>
+  `A machine at ${refused} has the identity of the one at ${kept}, and is refused. Enrol the real one again.`
+
 // The order that people expect of names: h2 before h10.
 export const inOrder = new Intl.Collator('en', { numeric: true }).compare
 export const byName = (one, other) => inOrder(one.name, other.name)

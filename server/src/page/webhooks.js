@@ -1,5 +1,5 @@
 // The webhooks, each with its health and the messages that it has set aside because the receiver refused them.
-import { ref, shallowRef } from './vendor/vue.js'
+import { ref, shallowRef, watch } from './vendor/vue.js'
 import { ask, get, live, send } from './api.js'
 import { attempt } from './attempt.js'
 import { clean } from './terminal.js'
@@ -57,6 +57,9 @@ const WebhookCard = {
     const path = webhookPath(name)
     const { failure, outcome, isBusy, act } = attempt()
 
+    // A later failure outdates the success of a test.
+    watch(() => props.webhook.problem?.detail, (_, before) => { if (!before) outcome.value = '' })
+
     const test = () => act(() => deliver(`${path}/test`, 'test message'))
     const resume = () => act(() => ask('POST', `${path}/resume`))
     const renewSecret = () => act(async () => {
@@ -69,7 +72,7 @@ const WebhookCard = {
     })
 
     return {
-      outcome, failure, isBusy, test, resume, renewSecret, endOldSecret, remove, TONES, clean, counted, moment,
+      outcome, failure, isBusy, test, resume, renewSecret, endOldSecret, remove, TONES, ago, clean, counted, moment,
     }
   },
   template: `
@@ -81,6 +84,11 @@ const WebhookCard = {
       <dl v-if="webhook.events">
         <dt>To</dt><dd>{{ webhook.origin }}</dd>
         <dt>Events</dt><dd>{{ webhook.events.join(', ') }}</dd>
+        <dt>Last delivery</dt><dd>{{ webhook.last_delivered_at ? ago(webhook.last_delivered_at) : 'none' }}</dd>
+        <template v-if="webhook.waiting_count">
+          <dt>Waiting</dt>
+          <dd>{{ counted(webhook.waiting_count, 'message') }}{{ webhook.waiting_count < 100 ? '' : ' or more' }}</dd>
+        </template>
         <template v-if="webhook.schedules.length">
           <dt>Schedules</dt><dd>{{ webhook.schedules.join(', ') }}</dd>
         </template>
@@ -105,7 +113,7 @@ const WebhookCard = {
         <button class="second danger" :disabled="isBusy" @click="remove">Remove</button>
       </p>
       <p v-if="failure" class="problem" role="alert">{{ clean(failure) }}</p>
-      <div class="good" role="status">{{ webhook.state === 'failing' ? '' : outcome }}</div>
+      <div class="good" role="status">{{ outcome }}</div>
     </section>`,
 }
 
