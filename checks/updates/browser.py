@@ -197,6 +197,29 @@ def patch(page: Page, root: Path, version: str) -> None:
     page.see("1 restored")
 
 
+def leave_out(page: Page, root: Path) -> None:
+    """A patch that leaves out a held package is incomplete, and can be rolled back."""
+    for name in ["libdemo", "demo-tools"]:
+        run(APT_ROOT, root, "publish", "stable-security", name, "7")
+    run(APT_ROOT, root, "run", "apt-mark", "hold", "libdemo")
+
+    page.run("location.hash = '#/patches/new?security&on=h1'")
+    page.write(soak="0s")
+    page.click("Preview")
+    page.click("Start")
+    page.see("Some of the chosen work is not done")
+    page.see("left out libdemo 7 (security): kept back", ".notes")
+    for width in (WIDE, NARROW):
+        page.resize(width)
+        page.look("incomplete")
+
+    page.click("Overview")
+    page.click(None, ".attention li:has(.DOUBTFUL) a")
+    page.confirm("Roll back")
+    page.see("1 restored")
+    run(APT_ROOT, root, "run", "apt-mark", "unhold", "libdemo")
+
+
 def repack(page: Page, root: Path, name: str) -> None:
     """Patches a package whose old file is gone, and sees the file that its rollback leaves different."""
     run(APT_ROOT, root, "publish", "stable", name, "1")
@@ -320,6 +343,7 @@ def check(scene: Scene, page: Page, files: Path | None) -> None:
         page.resize(width)
         repeat_and_follow(page, demo, version)
         patch(page, root, version)
+    leave_out(page, root)
     for width, name in [(WIDE, "demo-web"), (NARROW, "demo-mail")]:
         page.resize(width)
         repack(page, root, name)
