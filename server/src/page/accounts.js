@@ -175,7 +175,8 @@ export const Account = {
   },
   template: `
     <div class="title"><h1>{{ name }}</h1></div>
-    <p v-if="problem || failure" class="problem" role="alert">{{ problem || failure }}</p>
+    <p v-if="problem || failure" class="problem" role="alert">
+      {{ problem || failure.replace('old_password: ', '') }}</p>
     <p role="status">{{ outcome }}</p>
     <template v-if="account">
       <section>
@@ -194,7 +195,7 @@ export const Account = {
       <section>
         <h2>Password</h2>
         <form class="fields panel" @submit.prevent="setPassword">
-          <label v-if="isOwn">Present password
+          <label v-if="isOwn">Old password
             <input v-model="password.old" name="old" type="password" autocomplete="current-password" required></label>
           <label>New password
             <input v-model="password.new" name="new" type="password" autocomplete="new-password" minlength="8" required>

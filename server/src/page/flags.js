@@ -38,6 +38,8 @@ const FLAG = new RegExp(`\`[^\`]*\`|(?<=${LEAD_IN})--([a-z-]+)(?: \\S*[A-Z]{4,})
 /** @param {string} text An error, a warning or a reason from the server. */
 export const explain = text => clean(text)
   .replace(/(?<=with )--old-data (keep|set-aside)/g, (_, choice) => `"Old data: ${choice.replace('-', ' ')}"`)
+  .replace('add it to [parameters]', 'add that parameter')
+  .replace(' in a job that has [parameters], which may be empty', '')
   .replace(/add --param \S+=VALUE/, 'enter a value for it')
   .replace(/add --replace \(`replace`\)/, 'edit that one')
   .replace('leave out --no-inherit', 'choose "Keep each host\'s services and check"')
