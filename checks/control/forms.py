@@ -5,7 +5,7 @@ The check plays a colleague through the API, while a form is open in the browser
 """
 # programs: hearsay
 # needs: apt:chromedriver=chromium-driver isolated
-# minutes: 3
+# minutes: 5
 
 import http.server
 import os

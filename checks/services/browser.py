@@ -105,7 +105,7 @@ def members(page: Page, demo: Demo) -> None:
         page.wait_for(lambda: demo.api("GET", "services/demo/cache")["operation"]["kind"] == operation, operation)
         demo.run("service", "follow", "cache")
 
-    secrets = write_secrets(demo.folder)
+    secrets = write_secrets(demo.folder, REDIS_PASSWORD="password-of-the-check")
     add = ["cache", "--stack", "redis", "--on", "h1,h2,h3", "--set", "port=16379", "--env-file", secrets]
     demo.run("service", "add", *add, "--soak", "0s")
     page.click("Services")

@@ -13,6 +13,7 @@ const DEFAULT_EVENTS = {
   'update.incomplete': 'Work was left undone',
   'component.unhealthy': 'A component is unhealthy',
   'host.lost': 'A host is lost',
+  'host.cloned': 'A host was cloned',
   'schedule.skipped': 'A run was skipped',
 }
 
