@@ -133,7 +133,7 @@ check_older() {
 check_roles() {
     create
     works rm c
-    refuses 'former replica on h2 has data' "${add[@]}" --role primary=h2 --role replica=h1,h3
+    refuses 'the primary on h2 is empty' "${add[@]}" --role primary=h2 --role replica=h1,h3
     restore demo/h2/services/c/primary/storage "$replica"/*
     works "${add[@]}" --role primary=h2 --role replica=h1,h3
     have '1000 old' 1 2 3
