@@ -107,8 +107,11 @@ async fn assert_responses(client: &ApiClient, stored: &Value) {
 
         // A stored schedule restarts stale units, although the releases stored `false` by default.
         let mut stored = stored.clone();
-        if let Some(restart_stale) = stored.pointer_mut("/patch/restart_stale") {
-            *restart_stale = true.into();
+        if let Some(patch) = stored
+            .get_mut("patch")
+            .filter(|patch| path.starts_with("api/schedules/") && patch.is_object())
+        {
+            patch["restart_stale"] = (patch["no_needrestart"] != true).into();
         }
         answers::assert_kept(path, &actual, &stored);
     }
