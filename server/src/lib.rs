@@ -41,6 +41,7 @@ mod http_client;
 #[cfg_attr(not(feature = "kafka"), allow(unreachable_pub))]
 mod integrations;
 mod logs;
+mod notices;
 mod opening;
 mod page;
 mod presence;

@@ -24,8 +24,8 @@ const QUOTES_IN_QUOTES: &str =
 pub(super) struct EnvFile {
     /// The names and values, in the order of the file.
     pub(super) variables: Vec<(String, String)>,
-    /// The lines that can be understood in two ways.
-    pub(super) warnings: Vec<Diagnostic>,
+    /// The first line that can be understood in two ways.
+    ambiguity: Option<Diagnostic>,
 }
 
 /// An error in one line. It never quotes the file, whose content is secret.
@@ -55,7 +55,7 @@ enum InnerQuotes {
 /// would. An ambiguous line is an error, because a wrong guess would give a command the wrong secret.
 pub(super) fn parse(bytes: &[u8]) -> Result<EnvFile, Diagnostic> {
     let file = parse_as_marked(bytes, InnerQuotes::Refuse)?;
-    file.warnings.first().copied().map_or(Ok(file), Err)
+    file.ambiguity.map_or(Ok(file), Err)
 }
 
 /// Parses the copy that an agent has saved for a member of a service.
@@ -99,7 +99,7 @@ fn parse_literally(text: &str) -> Result<EnvFile, Diagnostic> {
         .filter(|(_, text)| !text.is_empty() && !text.starts_with('#'))
         .map(read)
         .collect::<Result<_, _>>()?;
-    Ok(EnvFile { variables, warnings: Vec::new() })
+    Ok(EnvFile { variables, ambiguity: None })
 }
 
 /// Parses a file with the quoting rules of sh.
@@ -157,8 +157,7 @@ impl EnvFile {
         let rest = &entry[name.len() + 1..];
         let value = read_value(rest, inner_quotes)?;
         self.variables.push((name.to_owned(), value.text));
-        self.warnings
-            .extend(value.ambiguity.map(|text| Diagnostic { line, text }));
+        self.ambiguity = self.ambiguity.or(value.ambiguity.map(|text| Diagnostic { line, text }));
         Ok(&rest[value.length..])
     }
 }

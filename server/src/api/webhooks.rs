@@ -22,10 +22,10 @@ use super::{App, AppState, Routes, list_limit, refusal_to_problem};
 use crate::clock::wall_time;
 use crate::driver::DriverMessage;
 use crate::health;
-use crate::integrations::webhooks::{LAST_MESSAGE_PART, count_waiting};
+use crate::notices::count_waiting;
 use crate::store::Store;
 use crate::store::webhooks::{SetAsideOutcome, WEBHOOK_SOURCE, WebhookChangeRequest, unknown_message, unknown_webhook};
-use crate::webhooks::{SetAsideMessage, Webhook, WebhookEdit, WebhookNotice, WebhookReceiver};
+use crate::webhooks::{LAST_MESSAGE_PART, SetAsideMessage, Webhook, WebhookEdit, WebhookNotice, WebhookReceiver};
 
 pub(super) fn routes() -> Routes {
     vec![

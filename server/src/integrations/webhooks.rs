@@ -1,9 +1,7 @@
 //! Delivers the control server's events to webhooks.
 //!
 //! Each webhook reads the table of events from its own saved position. It therefore gets its events in order and at
-//! least once, and a receiver that is down delays nothing else. A *notice* is the message that is sent about an event.
-
-mod notice;
+//! least once, and a receiver that is down delays nothing else.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,25 +18,17 @@ use crate::api::App;
 use crate::clock::wall_time;
 use crate::driver::{self, DriverMessage};
 use crate::health::SourceHealth;
+use crate::notices::{notice_for, wanted_kind};
 use crate::secret;
+use crate::store::Store;
 use crate::store::inbox::SourcePosition;
 use crate::store::webhooks::{SET_ASIDE_MAX, WEBHOOK_SOURCE, WebhookChangeRequest};
-use crate::store::{self, EventFilter, Store};
 use crate::webhooks::{
-    AfterFailure, DeliveryAttempts, SetAsideMessage, Webhook, WebhookEventKind, WebhookNotice, WebhookReceiver,
+    AfterFailure, DeliveryAttempts, LAST_MESSAGE_PART, SetAsideMessage, Webhook, WebhookNotice, WebhookReceiver,
 };
 
 /// The part of a webhook's health that records the attempts to deliver its present message.
 const HEALTH_PART: &str = "deliver";
-
-/// The part that records a message which is not repeated: a refused one, or a test. It fails until a message arrives.
-pub(crate) const LAST_MESSAGE_PART: &str = "last message";
-
-/// The number of waiting messages at which counting stops.
-const WAITING_COUNT_MAX: usize = 100;
-
-/// The most events that are read to count the waiting messages.
-const WAITING_EVENTS_MAX: u64 = 5000;
 
 /// The pause after a problem within the server, such as a failure of its database.
 const INTERNAL_RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -109,46 +99,6 @@ async fn serve(app: Arc<App>, name: String, webhook: Option<Webhook>) {
         sender.report_failure(&detail);
         sleep(INTERNAL_RETRY_DELAY).await;
     }
-}
-
-fn wanted_kind(webhook: &Webhook, event: &Event) -> Option<WebhookEventKind> {
-    notice::kind_of(event).filter(|kind| webhook.events.contains(kind))
-}
-
-/// Returns the notice about an event, or `None` if the event is not one for this webhook.
-fn notice_for(store: &Store, webhook: &Webhook, event: &Event) -> store::Result<Option<WebhookNotice>> {
-    let Some(kind) = wanted_kind(webhook, event) else {
-        return Ok(None);
-    };
-    let notice = notice::build(store, kind, event)?;
-
-    let wanted = &webhook.schedules;
-    if wanted.is_empty() || !kind.can_have_schedule() {
-        return Ok(notice);
-    }
-    Ok(notice.filter(|notice| {
-        notice.data["schedule"]
-            .as_str()
-            .is_some_and(|name| wanted.contains(name))
-    }))
-}
-
-/// Returns a lower bound of the number of messages that a webhook has yet to send, as the account `admin` sees them.
-pub(crate) fn count_waiting(store: &Store, webhook: &Webhook, admin: &str) -> store::Result<usize> {
-    let positions = store.source_positions(WEBHOOK_SOURCE)?;
-    let position = positions.get(&webhook.id).and_then(|number| number.parse().ok());
-    let filter = EventFilter {
-        after: position.or(Some(0)),
-        ..EventFilter::default()
-    };
-
-    let events = store.events(&filter, WAITING_EVENTS_MAX, admin)?;
-    let notices = events
-        .iter()
-        .filter_map(|event| notice_for(store, webhook, event).transpose());
-    notices
-        .take(WAITING_COUNT_MAX)
-        .try_fold(0, |count, notice| notice.map(|_| count + 1))
 }
 
 /// The state of the task that delivers one webhook's events.

@@ -1,4 +1,4 @@
-//! Builds the message that a webhook sends about an event.
+//! Chooses the events that a webhook reports, and builds the *notice* about each: the message that is sent.
 //!
 //! A message has only names, numbers and states. Commands, output and reasons that quote output are left out, because
 //! they may contain secrets.
@@ -16,8 +16,9 @@ use serde_json::{Value, json};
 
 use crate::files::last_backup::SERVER_BACKED_UP;
 use crate::schedules::ScheduleNote;
-use crate::store::{BatchEnding, HOST_LOST, JobEnding, Result, Store};
-use crate::webhooks::{WebhookEventKind, WebhookNotice};
+use crate::store::webhooks::WEBHOOK_SOURCE;
+use crate::store::{BatchEnding, EventFilter, HOST_LOST, JobEnding, Result, Store};
+use crate::webhooks::{Webhook, WebhookEventKind, WebhookNotice};
 
 /// The maximum number of hosts that a message lists in `data`.
 const DATA_HOSTS_MAX: usize = 100;
@@ -27,8 +28,55 @@ const TEXT_HOSTS_MAX: usize = 5;
 /// The length to which clients truncate a job name that they generate from a command.
 const GENERATED_NAME_MAX: usize = 60;
 
+/// The number of waiting messages at which counting stops.
+const WAITING_COUNT_MAX: usize = 100;
+
+/// The most events that are read to count the waiting messages.
+const WAITING_EVENTS_MAX: u64 = 5000;
+
+/// Returns the kind of notice that an event may cause, if the webhook has subscribed to it.
+pub(crate) fn wanted_kind(webhook: &Webhook, event: &Event) -> Option<WebhookEventKind> {
+    kind_of(event).filter(|kind| webhook.events.contains(kind))
+}
+
+/// Returns the notice about an event, or `None` if the event is not one for this webhook.
+pub(crate) fn notice_for(store: &Store, webhook: &Webhook, event: &Event) -> Result<Option<WebhookNotice>> {
+    let Some(kind) = wanted_kind(webhook, event) else {
+        return Ok(None);
+    };
+    let notice = build(store, kind, event)?;
+
+    let wanted = &webhook.schedules;
+    if wanted.is_empty() || !kind.can_have_schedule() {
+        return Ok(notice);
+    }
+    Ok(notice.filter(|notice| {
+        notice.data["schedule"]
+            .as_str()
+            .is_some_and(|name| wanted.contains(name))
+    }))
+}
+
+/// Returns a lower bound of the number of messages that a webhook has yet to send, as the account `admin` sees them.
+pub(crate) fn count_waiting(store: &Store, webhook: &Webhook, admin: &str) -> Result<usize> {
+    let positions = store.source_positions(WEBHOOK_SOURCE)?;
+    let position = positions.get(&webhook.id).and_then(|number| number.parse().ok());
+    let filter = EventFilter {
+        after: position.or(Some(0)),
+        ..EventFilter::default()
+    };
+
+    let events = store.events(&filter, WAITING_EVENTS_MAX, admin)?;
+    let notices = events
+        .iter()
+        .filter_map(|event| notice_for(store, webhook, event).transpose());
+    notices
+        .take(WAITING_COUNT_MAX)
+        .try_fold(0, |count, notice| notice.map(|_| count + 1))
+}
+
 /// Returns the kind of notice that an event may cause, or `None` if webhooks do not report such events.
-pub(super) fn kind_of(event: &Event) -> Option<WebhookEventKind> {
+fn kind_of(event: &Event) -> Option<WebhookEventKind> {
     let successful = update::State::Successful.name();
 
     match event.what.split_once('.')? {
@@ -68,7 +116,7 @@ fn ends_incomplete_rollback(event: &Event) -> bool {
 
 /// Builds the notice for an event. Returns `None` for a job that is part of larger work with a notice of its own, and
 /// for the connection of a host that was not lost.
-pub(super) fn build(store: &Store, kind: WebhookEventKind, event: &Event) -> Result<Option<WebhookNotice>> {
+fn build(store: &Store, kind: WebhookEventKind, event: &Event) -> Result<Option<WebhookNotice>> {
     let job = event.job.unwrap_or(0);
     let host = event.host.as_deref().unwrap_or_default();
     let (noun, verb) = event.what.split_once('.').unwrap_or_default();
