@@ -4,6 +4,7 @@
 parts:
   peers     `true` on 20 hosts with hearsay, release 0.1.4, Ansible, Salt and ClusterShell, in turn
   release   `true` on 1 and on 20 hosts with hearsay and release 0.1.4, in turn
+  patch     a patch of 10 small packages on one host with hearsay and release 0.1.4, in turn
   growth    server CPU, and bytes that the command line receives, per task: 50 and 500 hosts, 5 and 50 stages
   load      `job ls` while twenty jobs on 100 hosts are followed
 
@@ -34,8 +35,10 @@ from lib.harness import Failure, Process, cpu_seconds, equal, expect, prepare_pr
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 RELEASE = "76bf4200"
-PARTS = ["peers", "release", "growth", "load"]
+PARTS = ["peers", "release", "patch", "growth", "load"]
 HOSTS = 20
+APT_ROOT = REPOSITORY / "checks/lib/apt-root"
+PACKAGES = [f"package{number}" for number in range(10)]
 # What the tasks of a job print, and their command.
 COMMANDS = {"": ["true"], "line": ["echo", "line"]}
 # Seconds in which server and hosts finish deleting the orders of a job.
@@ -60,11 +63,14 @@ class Benchmark:
         run("tar", "-xf", self.work / "source.tar", "-C", source)
         return build(source, source / "target")
 
+    @cached_property
+    def programs(self) -> dict[str, Path]:
+        return {"hearsay": self.program, f"hearsay {RELEASE}": self.released}
+
     def start_both(self, stack: ExitStack, name: str) -> dict[str, Demo]:
-        programs = {"hearsay": self.program, f"hearsay {RELEASE}": self.released}
         return {
             label: stack.enter_context(Demo(program, self.work / f"{name}{index}", HOSTS))
-            for index, (label, program) in enumerate(programs.items())
+            for index, (label, program) in enumerate(self.programs.items())
         }
 
     def in_turn(self, tools: list[Tool], title: str) -> None:
@@ -97,6 +103,19 @@ class Benchmark:
             demos = self.start_both(stack, "release").items()
             self.in_turn([true(name, demo, "h1", 1) for name, demo in demos], "`true` on 1 host")
             self.in_turn([true(name, demo, "all", HOSTS) for name, demo in demos], f"`true` on {HOSTS} hosts")
+
+    def patch(self) -> None:
+        with ExitStack() as stack:
+            tools = []
+            for index, (name, program) in enumerate(self.programs.items()):
+                root = self.work / f"packages{index}"
+                make_packages(root)
+
+                demo = Demo(program, self.work / f"patch{index}", 1)
+                demo.variables |= {"APT_CONFIG": str(root / "apt.conf"), "DPKG_ROOT": str(root)}
+                stack.enter_context(demo)
+                tools.append(Tool(name, partial(run_patch, demo, root), demo.pid("server")))
+            self.in_turn(tools, f"a patch of {len(PACKAGES)} packages")
 
     def growth(self) -> None:
         by_hosts: dict[str, list[tuple[str, list[float]]]] = {word: [] for word in COMMANDS}
@@ -215,6 +234,25 @@ def received_bytes(demo: Demo, words: Words, tasks: int, word: str) -> int:
 
 def true(name: str, demo: Demo, on: str, hosts: int) -> Tool:
     return Tool(name, partial(run_job, demo, ["exec", "--on", on, "--", "true"], hosts), demo.pid("server"))
+
+
+def make_packages(root: Path) -> None:
+    """Makes a folder of packages whose repository has each in the versions 1 and 2."""
+    run(APT_ROOT, root, "init")
+    for name in PACKAGES:
+        run(APT_ROOT, root, "publish", "stable", name, "1")
+        run(APT_ROOT, root, "publish", "stable-security", name, "2")
+
+
+def run_patch(demo: Demo, root: Path) -> float:
+    """Installs version 1 of all packages, and returns the milliseconds of the patch to version 2."""
+    old = [f"{name}=1" for name in PACKAGES]
+    run(APT_ROOT, root, "run", "apt-get", "install", "--yes", "--allow-downgrades", *old)
+
+    milliseconds, _ = hearsay(demo, "patch", "apply", "--on", "h1", "--soak", "0s", "--no-refresh")
+    versions = run(APT_ROOT, root, "run", "dpkg-query", "--show").split()[1::2]
+    equal(versions, ["2"] * len(PACKAGES), "the versions after a patch")
+    return milliseconds
 
 
 def after_pause(tool: Tool) -> float:
