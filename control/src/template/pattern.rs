@@ -3,7 +3,7 @@
 //! A class such as `\w` has thousands of characters, and `\w{1,255}` repeats their automaton 255 times, which takes
 //! megabytes. So a pattern is compiled for one value, with only that value's characters left in each class.
 
-use regex::RegexBuilder;
+use regex_automata::meta::Regex;
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind, Look};
 
 /// The most [places](Pattern::places) in all patterns of a job. It bounds the time that a run takes to check its values.
@@ -39,9 +39,8 @@ impl Pattern {
             Hir::look(Look::End),
         ]);
 
-        // Printing adds groups, so a pattern that the parser has accepted may now be nested more deeply.
-        let mut builder = RegexBuilder::new(&whole.to_string());
-        let compiled = builder.size_limit(COMPILED_BYTES_MAX).nest_limit(1000).build().ok()?;
+        let limits = Regex::config().nfa_size_limit(Some(COMPILED_BYTES_MAX));
+        let compiled = Regex::builder().configure(limits).build_from_hir(&whole).ok()?;
         Some(compiled.is_match(value))
     }
 }
@@ -66,11 +65,7 @@ fn narrow(pattern: &Hir, characters: &ClassUnicode) -> Hir {
             class.intersect(characters);
             Hir::class(Class::Unicode(class))
         }
-        // The group keeps two repetitions in a row apart when the pattern is printed.
-        HirKind::Capture(group) => Hir::capture(regex_syntax::hir::Capture {
-            sub: Box::new(narrow(&group.sub, characters)),
-            ..group.clone()
-        }),
+        HirKind::Capture(group) => narrow(&group.sub, characters),
         HirKind::Repetition(repetition) => Hir::repetition(repetition.with(narrow(&repetition.sub, characters))),
         HirKind::Concat(parts) => Hir::concat(narrow_all(parts)),
         HirKind::Alternation(parts) => Hir::alternation(narrow_all(parts)),
