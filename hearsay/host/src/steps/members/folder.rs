@@ -31,14 +31,25 @@ use std::path::{Path, PathBuf};
 use control::model::digest::Digest;
 use control::model::text;
 use control::services::member::{FORMAT, Record, Release, Verdict};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::processes::boot_identity;
 use crate::steps::component::{create_folder, delete, list_names};
 use crate::steps::kind::short_digest;
 // `reserved` reads and writes JSON files that can be replaced even on a full disk.
 use crate::steps::{cannot, reserved};
 
 const RECORD_FILE: &str = "record.json";
+
+/// The content of the file `health`.
+#[derive(Serialize, Deserialize)]
+struct SavedVerdict {
+    /// Identifies the boot in which the checks ran. A member that was healthy before a crash may not have come back.
+    boot: Option<String>,
+    #[serde(flatten)]
+    verdict: Verdict,
+}
 
 /// The folder of one member, `services/SERVICE/ROLE`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -240,18 +251,22 @@ impl MemberFolder {
         reserved::write(&path, &record).map_err(cannot("write", &path))
     }
 
-    /// Returns the verdict of the last health check. An unreadable file gives the default verdict, and the next check
-    /// replaces the file.
+    /// Returns the verdict of the last health check since this machine has booted. Without one, or if the file is
+    /// unreadable, that is the default verdict, and the next check replaces the file.
     pub(super) fn verdict(&self) -> Verdict {
-        reserved::read(&self.state_file("health"))
-            .ok()
-            .flatten()
-            .unwrap_or_default()
+        let saved: Option<SavedVerdict> = reserved::read(&self.state_file("health")).ok().flatten();
+        saved
+            .filter(|saved| saved.boot == boot_identity().ok())
+            .map_or_default(|saved| saved.verdict)
     }
 
     pub(super) fn write_verdict(&self, verdict: &Verdict) -> Result<(), String> {
         let path = self.state_file("health");
-        reserved::write(&path, verdict).map_err(cannot("write", &path))
+        let saved = SavedVerdict {
+            boot: boot_identity().ok(),
+            verdict: verdict.clone(),
+        };
+        reserved::write(&path, &saved).map_err(cannot("write", &path))
     }
 
     /// Deletes all of the member's files but its storage (the folder with its data), and returns the path at which the
@@ -336,5 +351,25 @@ impl MemberFolder {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_verdict_does_not_outlast_a_reboot() {
+        let data = tempfile::tempdir().unwrap();
+        fs::create_dir(data.path().join("state")).unwrap();
+        let folder = MemberFolder::from_path(data.path().to_owned());
+
+        let verdict = Verdict::certain(&Record::default(), &Ok("the primary".to_owned()));
+        folder.write_verdict(&verdict).unwrap();
+        assert_eq!(folder.verdict(), verdict);
+
+        let earlier = SavedVerdict { boot: Some("an earlier boot".to_owned()), verdict };
+        reserved::write(&folder.state_file("health"), &earlier).unwrap();
+        assert_eq!(folder.verdict(), Verdict::default());
     }
 }
