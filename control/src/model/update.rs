@@ -115,6 +115,17 @@ impl NewUpdate {
             ignore_services: false,
         }
     }
+
+    /// Returns the request as release 0.1.4 read it if it named neither `inherit` nor `restart_stale`. The database may
+    /// hold the hash of that JSON for an idempotency key.
+    #[must_use]
+    pub fn with_former_defaults(mut self) -> Self {
+        self.release.inherit = None;
+        if let Some(choice) = &mut self.release.patch {
+            choice.restart_stale = false;
+        }
+        self
+    }
 }
 
 impl From<RequestFields> for NewUpdate {

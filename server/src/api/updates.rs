@@ -217,13 +217,20 @@ impl App {
         key: Option<&str>,
         dry_run: bool,
     ) -> Result<StartedUpdate, Problem> {
-        let hash = || secret::hash(&serde_json::to_string(&update).unwrap_or_default());
-        let key = key.map(|key| (key.to_owned(), hash()));
+        let hash_of = |update: &NewUpdate| secret::hash(&serde_json::to_string(update).unwrap_or_default());
+        let mut key = key.map(|key| (key.to_owned(), hash_of(&update)));
+        let former_hash = hash_of(&update.clone().with_former_defaults());
 
         self.restrict_to_operable(&account, vec![&mut update.on]).await?;
         update.release.check().map_err(|error| check_error_to_problem(&error))?;
 
         let earlier = self.earlier_request(&account, key.as_ref()).await?;
+        if let (Some((_, hash)), Some((_, earlier_hash))) = (&mut key, &earlier)
+            && *earlier_hash == former_hash
+        {
+            *hash = former_hash;
+        }
+
         let release = &update.release;
         let files = release.artifact.iter().map(|sha256| ("artifact", sha256));
         // A repeated request skips this check, so that it gets its update even if the artifact has been deleted since.

@@ -111,6 +111,12 @@ fn stored_responses(shift: Shift) -> Value {
         let time = stored["admin"][path].pointer(pointer).unwrap();
         *moved["admin"][path].pointer_mut(pointer).unwrap() = time.clone();
     }
+
+    // The release called this webhook healthy, although it had set a message aside.
+    let webhook = &mut moved["admin"]["api/webhooks"][0];
+    webhook["state"] = "failing".into();
+    webhook["problem"] =
+        json!({ "detail": "a message has been set aside: 127.0.215.252:28489 responds with 422 Unprocessable Entity" });
     moved
 }
 
