@@ -102,7 +102,7 @@ fn its_list_of_installed_files_tells_them_from_a_stray_file() {
 
     let refused = demo.run(&update);
     assert!(
-        refused.code == Some(1) && refused.stdout.ends_with("--leave-files: notes\n"),
+        refused.code == Some(1) && refused.stdout.contains("would lack notes, written into"),
         "{refused:?}"
     );
 

@@ -89,7 +89,7 @@ fn an_update_and_its_rollback_change_the_leader_last() {
     // The leader has yielded once, which is no failure.
     let jobs = cluster.0.run_ok(&["job", "ls"]);
     assert!(jobs.contains("CANCELED") && !jobs.contains("FAILED"), "{jobs}");
-    assert!(!cluster.0.run_ok(&["history"]).contains("FAILED"));
+    assert!(!cluster.0.run_ok(&["history", "--limit", "0"]).contains("FAILED"));
 }
 
 #[test]

@@ -86,7 +86,8 @@ fn a_waiting_command_does_not_take_another_job_with_its_number_for_its_own() {
     // The client is paused, so that it notices nothing until another job has taken its job's number.
     kill_process(Pid::from_child(&waiting), Signal::STOP).unwrap();
 
-    restore_backup(&demo, &file);
+    // Otherwise the end of its login would stop the client.
+    restore_backup_with(&demo, &["--keep-access", &file]);
     assert_eq!(demo.run(&["demo", "up", "1"]).code, Some(0));
     assert!(
         demo.run_ok(&["exec", "--on", "h1", "--", "true"])
@@ -103,6 +104,10 @@ fn a_waiting_command_does_not_take_another_job_with_its_number_for_its_own() {
 
 /// Kills the demo's server, and replaces its data folder with the backup in `file`. Returns the output of the restore.
 pub(crate) fn restore_backup(demo: &Demo, file: &str) -> CommandOutput {
+    restore_backup_with(demo, &[file])
+}
+
+fn restore_backup_with(demo: &Demo, arguments: &[&str]) -> CommandOutput {
     let data = demo.0.path("demo/server");
     // The server writes its process id into the file `lock`, and keeps that file locked while it runs.
     let server = fs::read_to_string(data.join("lock")).unwrap().trim().parse().unwrap();
@@ -112,5 +117,5 @@ pub(crate) fn restore_backup(demo: &Demo, file: &str) -> CommandOutput {
     });
 
     fs::remove_dir_all(&data).unwrap();
-    demo.run(&["server", "--data", data.to_str().unwrap(), "restore", file])
+    demo.run(&[&["server", "--data", data.to_str().unwrap(), "restore"], arguments].concat())
 }

@@ -85,11 +85,11 @@ fn no_version_starts_without_the_data_of_the_one_before() {
     for flags in ["", "--force", "--no-inherit"] {
         let refused = host.update(2, flags);
         assert_says(&refused, " FAILED: 1 untouched");
-        assert_says(&refused, "--leave-files: data.db, uploads, var\n");
+        assert_says(&refused, "would lack data.db, uploads, var, written into");
     }
     assert_says(
         &host.update(2, "--shared var --shared uploads"),
-        "--leave-files: data.db\n",
+        "would lack data.db, written into",
     );
 
     // The paths are named once, and later updates keep them.

@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     fn read(query: &str) -> Result<TlsSettings> {
-        PostgresUrl::parse(&format!("postgres://h/d?{query}")).map(|url| url.tls)
+        PostgresUrl::parse(&format!("postgres://localhost/d?{query}")).map(|url| url.tls)
     }
 
     #[test]

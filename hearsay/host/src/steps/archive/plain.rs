@@ -361,10 +361,10 @@ fn refuse_left_data(context: &StepContext, new: &Release, paths: &ReleasePaths) 
         }
     }
     Err(format!(
-        "the new version would lack what was written into {}: keep each with --shared PATH, or go on without with \
-         --leave-files: {}",
-        paths.link.display(),
-        strays::abbreviate(named)
+        "the new version would lack {}, written into {}: keep each path with --shared PATH, or go on without them with \
+         --leave-files",
+        strays::abbreviate(named),
+        paths.link.display()
     ))
 }
 
