@@ -419,7 +419,7 @@ impl<'a> Situation<'a> {
 
 /// Returns what to do about lost storage.
 pub(super) fn repair_advice(service: &str) -> String {
-    format!("restore or mount it, or let it copy from the others with `hearsay service start {service} --force`")
+    format!("restore or mount it, or repair it with `hearsay service start {service} --force`")
 }
 
 impl fmt::Display for Seat {

@@ -218,7 +218,7 @@ impl SavedWork {
                 fields.values = saved.values.clone();
             }
             Self::Fixed(ScheduledWork::Job(spec)) => {
-                fields.job = Some(template::protect_braces(job_file::to_json(spec)))
+                fields.job = Some(template::protect_braces(job_file::to_json(spec)));
             }
             Self::Fixed(ScheduledWork::Patch(patch)) => fields.patch = Some(json!(patch)),
             Self::Fixed(ScheduledWork::Sync(sync)) => fields.sync = Some(json!(sync)),

@@ -87,10 +87,18 @@ impl<S: Site> ActiveMember<'_, S> {
         self.site.report(&Findings::rescue_word(&archive))
     }
 
+    #[expect(
+        clippy::redundant_closure_for_method_calls,
+        reason = "the method itself is not generic in its lifetime"
+    )]
+    fn is_lost(&self) -> bool {
+        self.ask(|situation, seat| situation.is_lost(seat)) == Some(true)
+    }
+
     /// Stops the member and sets its data aside, as far as the plan needs that. Without a layout it does both.
     pub(super) fn reset(&mut self) -> Result<(), String> {
         // A member that runs without its files stops too. What it writes as it exits is set aside.
-        let is_lost = self.ask(|situation, seat| situation.is_lost(seat)) == Some(true);
+        let is_lost = self.is_lost();
         match self.plan()? {
             Some((Plan::Copy, _)) if !is_lost => Ok(()),
             Some((Plan::Rescue { .. }, _)) if !is_lost => self.stop(),
@@ -156,7 +164,7 @@ impl<S: Site> ActiveMember<'_, S> {
         let Err(reason) = self.await_health() else {
             return Ok(());
         };
-        let is_lost = self.ask(|situation, seat| situation.is_lost(seat)) == Some(true);
+        let is_lost = self.is_lost();
         if !is_lost || self.is_running() || self.site.is_cancelled() {
             return Err(reason);
         }
