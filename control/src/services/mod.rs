@@ -27,6 +27,7 @@ mod script;
 mod service;
 mod signal;
 pub mod stack;
+mod unknown_promotion;
 
 pub use crate::model::step::service::{Manner, OldData};
 pub(crate) use operation::Switch;
@@ -35,6 +36,7 @@ pub use report::{Facts, MEMBERS_PER_HOST_MAX, Report, State};
 pub use script::Script;
 pub use service::{Changes, Deployment, Member, Recipe, Service, Version, Wanted, member_key};
 pub use signal::StopSignal;
+pub use unknown_promotion::UnknownPromotion;
 
 /// The prefix of the environment variables in which the step that prepares a host gets the service's named secrets. It
 /// keeps a secret for a variable such as `PATH` from affecting the step itself.

@@ -52,6 +52,9 @@ pub struct Report {
     pub service: String,
     /// The role in which the member joined, which names its folder.
     pub role: String,
+    /// The role with which the member runs, or last ran. Agents of release 0.1.4 do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub present_role: Option<String>,
     /// The member's state.
     pub state: State,
     /// The first line of a check that passed, or the cause of another state.
@@ -77,6 +80,7 @@ impl Report {
         Self {
             service: service.to_owned(),
             role: role.to_owned(),
+            present_role: None,
             state,
             detail: text::clean(detail, DETAIL_BYTES_MAX),
             settings_version: None,

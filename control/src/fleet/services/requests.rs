@@ -23,7 +23,7 @@ use crate::model::step::Ticket;
 use crate::model::time::Now;
 use crate::model::update;
 use crate::services::draft::Draft;
-use crate::services::{Deployment, Kind, MEMBERS_PER_HOST_MAX, Member, Operation, Service, Wanted};
+use crate::services::{Deployment, Kind, MEMBERS_PER_HOST_MAX, Member, Operation, Service, UnknownPromotion, Wanted};
 
 /// Returns a refusal of the kind `Conflict`, which also says that nothing was started.
 pub(super) fn conflict(detail: &str) -> Refusal {
@@ -233,8 +233,27 @@ impl Fleet {
         }
 
         self.check_dependencies(draft)?;
+        self.check_roles(draft)?;
         self.check_promotion(draft)?;
         Ok((open.map(|open| open.row.id), self.check_member_hosts(draft)?))
+    }
+
+    /// Refuses an operation that would undo a promotion which the server does not know.
+    fn check_roles(&self, draft: &Draft) -> Result<(), Refusal> {
+        let find = |service| UnknownPromotion::find(service, |member| self.member_report(service, member));
+        let Some(promotion) = draft.based_on.as_ref().and_then(find) else {
+            return Ok(());
+        };
+
+        let is_named = |host: &str| {
+            let mut members = draft.members.iter();
+            members.any(|member| member.host == host && draft.named_ids.contains(&member.id))
+        };
+        match draft.kind {
+            Kind::Stop | Kind::Remove => Ok(()),
+            Kind::Promote if promotion.promoted.is_none_or(is_named) => Ok(()),
+            _ => Err(conflict(&promotion.describe())),
+        }
     }
 
     /// Refuses a promotion that may lose data, where the stack's `promote.sh` would not do so before anything changes.

@@ -11,6 +11,7 @@ use test_support::{need, require, until};
 
 use super::{Demo, ServiceCluster, Signal, is_running, three_free_ports};
 use crate::support::CommandOutput;
+use crate::updates::backup::restore_backup;
 
 /// Version 3 of the stack, which release 0.1.4 had built in.
 const STACK_3: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/samples/redis-stack-3.tar.gz");
@@ -142,6 +143,40 @@ fn a_promotion_after_a_death_says_what_is_at_stake_and_force_does_not_accept_it(
     redis
         .cluster
         .assert_fails_with(&["promote", "q", "h1", "--accept-loss"], "still serves");
+}
+
+#[test]
+fn a_restored_server_does_not_undo_a_later_promotion() {
+    if !require(&[need::REDIS]) {
+        return;
+    }
+    let redis = Redis::up(None);
+    let demo = &redis.cluster.0;
+    let backup = demo.0.write("server.tar.gz", "");
+    demo.run_ok(&[
+        "server",
+        "backup",
+        &backup,
+        "--data",
+        &redis.cluster.path("demo/server"),
+    ]);
+
+    redis.run(&["promote", "q", "h2"]);
+    assert_eq!(restore_backup(demo, &backup).code, Some(0));
+    assert_eq!(demo.run(&["demo", "up", "3"]).code, Some(0));
+    assert_eq!(redis.send("h2", &["SET", "key", "later"]), "OK");
+
+    let remedy = "repeat it with `hearsay service promote q h2`";
+    let status = || demo.run(&["service", "status", "q"]).stdout;
+    until("the hosts' reports", || status().contains(remedy));
+    assert!(!status().contains("service restart"), "{}", status());
+    for arguments in [&["restart", "q"][..], &["start", "q"], &["promote", "q", "h3"]] {
+        redis.cluster.assert_fails_with(arguments, remedy);
+    }
+
+    redis.run(&["promote", "q", "h2"]);
+    redis.run(&["restart", "q"]);
+    redis.await_key("later");
 }
 
 #[test]

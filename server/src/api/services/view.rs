@@ -10,12 +10,15 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use control::model::account::Role;
 use control::model::digest::Digest;
+use control::model::host::Host;
 use control::model::job::JobId;
 use control::model::secret::SecretReferences;
 use control::model::time::Time;
 use control::model::update;
 use control::services::stack::Settings;
-use control::services::{self, Changes, Debt, Kind, Manner, Member, Operation, Report, Service, Version, Wanted};
+use control::services::{
+    self, Changes, Debt, Kind, Manner, Member, Operation, Report, Service, UnknownPromotion, Version, Wanted,
+};
 use gossip_node::http::{Parameters, Problem, Segment, gauge};
 use serde::{Deserialize, Serialize};
 
@@ -202,22 +205,32 @@ impl From<&Version> for SettingsView {
 }
 
 impl VisibleRows {
-    /// Builds the view of a member from its host's latest report.
-    fn member_view(&self, app: &App, service: &Service, member: &Member) -> MemberView {
-        let Member { host, role, id, address, joining, kept_down, .. } = member.clone();
-        let row = self
-            .hosts
-            .iter()
-            .find(|row| row.name == host && row.cluster == service.cluster);
+    fn host_of(&self, service: &Service, member: &Member) -> Option<&Host> {
+        let mut hosts = self.hosts.iter();
+        hosts.find(|row| row.name == member.host && row.cluster == service.cluster)
+    }
+
+    fn member_report(&self, app: &App, service: &Service, member: &Member) -> Report {
         let is_connected = app
             .shared
             .connected
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .contains(&host);
-        let report = Report::of(row, is_connected, &service.name, member.folder());
+            .contains(&member.host);
+        Report::of(
+            self.host_of(service, member),
+            is_connected,
+            &service.name,
+            member.folder(),
+        )
+    }
+
+    /// Builds the view of a member from its host's latest report.
+    fn member_view(&self, app: &App, service: &Service, member: &Member) -> MemberView {
+        let Member { host, role, id, address, joining, kept_down, .. } = member.clone();
+        let report = self.member_report(app, service, member);
         // A restart would not help a member that is kept down, which gets its current files when it starts.
-        let stale = row.is_some() && !kept_down && service.differs(member, &report);
+        let stale = self.host_of(service, member).is_some() && !kept_down && service.differs(member, &report);
 
         // A member that a settings version has left unchanged counts as having that version too.
         let settings_version = match report.settings_version {
@@ -254,8 +267,15 @@ impl VisibleRows {
             .iter()
             .map(|member| self.member_view(app, service, member))
             .collect();
-        // Members are not reported as stale while an operation is still changing them, that is, until it is settled.
-        if operation.as_ref().is_some_and(|operation| !operation.is_settled()) {
+        // An operation changes members until it is settled.
+        let is_changing = operation.as_ref().is_some_and(|operation| !operation.is_settled());
+        let unknown_promotion =
+            UnknownPromotion::find(service, |member| self.member_report(app, service, member)).filter(|_| !is_changing);
+        let mut hazards = find_hazards(service, &self.services);
+        hazards.extend(unknown_promotion.as_ref().map(UnknownPromotion::describe));
+
+        // In either case a restart is no remedy.
+        if is_changing || unknown_promotion.is_some() {
             members.iter_mut().for_each(|member| member.stale = false);
         }
 
@@ -270,7 +290,7 @@ impl VisibleRows {
             wanted: service.wanted,
             settings_version: service.version().number,
             stale: is_behind || members.iter().any(|member| member.stale),
-            hazards: find_hazards(service, &self.services),
+            hazards,
             has_password: service
                 .version()
                 .recipe

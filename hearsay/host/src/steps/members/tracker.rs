@@ -32,7 +32,13 @@ pub(crate) fn read_facts(data: &Path) -> Facts {
 /// Returns a member's entry in the facts. A member whose record is unreadable is reported as inconsistent.
 fn read_report(folder: &MemberFolder) -> Report {
     match folder.record() {
-        Ok(record) => record.report(folder.service(), folder.role(), &folder.verdict()),
+        Ok(record) => Report {
+            present_role: record
+                .current
+                .as_ref()
+                .map(|release| folder.role_in(release).to_owned()),
+            ..record.report(folder.service(), folder.role(), &folder.verdict())
+        },
         Err(error) => Report::new(folder.service(), folder.role(), State::Inconsistent, &error),
     }
 }
