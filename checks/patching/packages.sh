@@ -145,7 +145,9 @@ check_needed() {
     is '2.0-1 active' on h2 "echo \$(installed $app) \$(systemctl is-active $app)"
     each run "$audit"
     run h2 "${install/install/remove} $app-plugin"
-    roll_back "$update"
+    begin rollback "$update"
+    ends 4 ROLLBACK_INCOMPLETE
+    says "h1  not restored: $app-extra, $app-lib"
     all_run 1
     is '2.0-1, 1.0-1, absent' on h1 "$versions"
     is '1.0-1, absent, absent' on h2 "$versions"
