@@ -112,6 +112,9 @@ fn stored_responses(shift: Shift) -> Value {
         *moved["admin"][path].pointer_mut(pointer).unwrap() = time.clone();
     }
 
+    // A stored webhook sets refused messages aside, although the release stored `false` by default.
+    moved["admin"]["api/webhooks"][1]["set_aside"] = true.into();
+
     // The release called this webhook healthy, although it had set a message aside.
     let webhook = &mut moved["admin"]["api/webhooks"][0];
     webhook["state"] = "failing".into();
