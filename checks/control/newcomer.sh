@@ -272,13 +272,21 @@ restore_server() {
 }
 
 go_back() {
+    local promoted
     does server backup backup.tar.gz --data server
 
+    promote_standby
+    promoted=$(members primary)
     does account rm olga
     olga_is_out
 
     restore_server
     olga_is_out
+
+    # The backup has the former primary.
+    await_text "service promote db $promoted" hearsay service status db
+    cannot "service promote db $promoted" service restart db
+    does service promote db "$promoted"
 
     does account ls
     does token ls
