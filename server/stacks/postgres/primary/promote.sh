@@ -179,7 +179,7 @@ take_over() {
 
     outcome="$FORMER_HOST did not hand over"
     assurance='this member has all its synchronous commits'
-    remarks='. Its own data is set aside when it returns'
+    remarks=". When $FORMER_HOST returns, its data is set aside"
 }
 
 # ---- the promotion ----

@@ -94,4 +94,4 @@ loss="writes that $former acknowledged after $since may be lost, and so may its 
 [ -n "$HEARSAY_MEMBER_CONNECTED" ] || loss+=". If it still runs, so may all that it accepts until its agent connects"
 require_accept_loss "$former cannot hand over, and replication is asynchronous, so $loss"
 send "$ADDRESS" "$PORT" <<<'REPLICAOF NO ONE' | grep -x OK >/dev/null || fail 'it did not accept REPLICAOF NO ONE'
-echo "$loss. Its own data is set aside before it joins as a replica"
+echo "$loss. Before $former joins as a replica, its data is set aside"
