@@ -20,7 +20,8 @@ pub(crate) const FIRST_PASSWORD_FILE: &str = "first-password";
 /// The circumstances of the server's start that are known before the database is opened.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StartConditions {
-    /// True if the data folder has no `identity.pem`, the certificate that hosts trust, and nobody has asked for a new one.
+    /// True if the data folder has no `identity.pem`, the certificate that hosts trust, and nobody has asked for a new
+    /// one.
     pub(crate) lacks_identity: bool,
     /// True if rows whose encryption key is missing are to be erased (`--erase-unreadable`).
     pub(crate) erase_unreadable: bool,

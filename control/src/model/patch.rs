@@ -336,7 +336,7 @@ impl From<NewPatch> for NewUpdate {
             like,
             ..
         } = patch;
-        // Whoever turns off one of the two ways of restarting daemons wants no such restarts.
+        // A user who turns off one of the two ways of restarting daemons wants no such restarts.
         let restart_stale = restart_stale.unwrap_or(!patch.no_needrestart);
         let no_needrestart = patch.no_needrestart || !restart_stale;
 

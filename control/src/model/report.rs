@@ -50,7 +50,7 @@ pub struct Notes {
     /// True if the host's new container inherits nothing, so that the update's own options describe it completely.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_all_options: bool,
-    /// What the last restore has failed to undo, apart from packages.
+    /// The changes that the last restore has failed to undo, apart from packages.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unrestored: Vec<String>,
     /// The accounts and rights that restores have brought back, such as `u1 in the group sudo`.

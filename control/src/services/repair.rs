@@ -18,7 +18,7 @@ pub const VARIABLE: &str = "HEARSAY_FINDINGS";
 /// The result of a first pass that has left a member's initialisation to the last pass.
 pub(crate) const POSTPONED: &str = "waits for the others";
 
-/// What a member's storage holds.
+/// The content of a member's storage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Storage {
     /// It has data.
@@ -29,7 +29,7 @@ pub enum Storage {
     Unused,
 }
 
-/// What the earlier steps of an operation have found. As text, these are words such as `2=empty` and `rescued=DIGEST`.
+/// The results of an operation's earlier steps. As text, these are words such as `2=empty` and `rescued=DIGEST`.
 #[derive(Debug, Clone, Default)]
 pub struct Findings {
     /// The storage of each member that has reported, by the member's id.
@@ -68,7 +68,7 @@ pub struct Seat {
     pub(crate) address: String,
 }
 
-/// What the stack says about the storage of a role.
+/// The stack's rules for the storage of a role.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RoleRules {
     pub(crate) name: String,
@@ -79,7 +79,7 @@ pub(crate) struct RoleRules {
     pub(crate) repairing_stack: Option<String>,
 }
 
-/// How a service starts.
+/// The way in which a service starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Plan {
     /// The members that have data keep it, and the empty ones copy from them.
@@ -102,7 +102,7 @@ pub struct Situation<'a> {
     pub service: &'a str,
     /// Its members.
     pub layout: &'a Layout,
-    /// What they have reported.
+    /// Their reports.
     pub findings: &'a Findings,
     /// The flags of the operation.
     pub manner: &'a Manner,

@@ -94,7 +94,7 @@ pub struct Hazard {
     pub text: String,
 }
 
-/// What a member does to the others if it starts with empty storage.
+/// The effect on the other members if one starts with empty storage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum WhenEmpty {
@@ -146,7 +146,7 @@ pub struct Role {
     /// The role whose members can be promoted to this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<String>,
-    /// What an empty member does to the others. [`Manifest::when_empty`] has the default.
+    /// The effect of an empty member on the others. [`Manifest::when_empty`] has the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub when_empty: Option<WhenEmpty>,
     /// The other role whose `rescue.sh` provides the data if this role's storage is lost.

@@ -6,7 +6,8 @@
 use regex_automata::meta::Regex;
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind, Look};
 
-/// The most [places](Pattern::places) in all patterns of a job. It bounds the time that a run takes to check its values.
+/// The most [places](Pattern::places) in all patterns of a job. It bounds the time that a run takes to check its
+/// values.
 pub(super) const PLACES_MAX: usize = 50_000;
 
 /// The maximum size of a compiled pattern, in bytes.

@@ -319,7 +319,8 @@ fn require_keyring(data: &Path) -> Result<(), Error> {
     )))
 }
 
-/// Fails if the data folder was enrolled on another machine, and otherwise remembers this one. `uuid` is this machine's.
+/// Fails if the data folder was enrolled on another machine, and otherwise remembers this one. `uuid` is this
+/// machine's.
 fn check_hardware(data: &Path, uuid: Option<&str>, was_enrolled: bool) -> Result<(), Error> {
     let Some(uuid) = uuid else { return Ok(()) };
     let file = data.join("hardware");

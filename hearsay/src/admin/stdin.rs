@@ -55,8 +55,8 @@ fn has_input() -> io::Result<bool> {
     Ok(is_pipe && (rustix::io::ioctl_fionread(&input)? > 0 || is_in_pipeline() == Some(true)))
 }
 
-/// Returns whether a shell has made the pipe, whose writer may be slow or may have failed. The pipes that cron, sshd and
-/// CI runners give to their children are empty too, but mean nothing.
+/// Returns whether a shell has made the pipe, whose writer may be slow or may have failed. The pipes that cron, sshd
+/// and CI runners give to their children are empty too, but mean nothing.
 fn is_in_pipeline() -> Option<bool> {
     let input_of = |process: &str| fs::read_link(format!("/proc/{process}/fd/0")).ok();
     let own_input = input_of("self")?;

@@ -255,7 +255,8 @@ fn catch_ignored_signals() {
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = ignored.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok());
 
-    // Rust ignores SIGPIPE, and resets it for children by itself. The terminal's signals would interrupt a write for ever.
+    // Rust ignores SIGPIPE, and resets it for children by itself. The terminal's signals would interrupt a write for
+    // ever.
     let stays_ignored = [
         rustix::process::Signal::PIPE,
         rustix::process::Signal::TTIN,

@@ -71,11 +71,13 @@ impl App {
         Ok(report)
     }
 
-    /// Returns a webhook without its secrets, and with only the origin of its URL. `viewer` is an admin of all clusters.
+    /// Returns a webhook without its secrets, and with only the origin of its URL. `viewer` is an admin of all
+    /// clusters.
     async fn webhook_view(self: &Arc<Self>, webhook: &Webhook, viewer: &Account) -> Result<Value, Problem> {
         let health = self.health_of_webhook(&webhook.name).await?;
         let is_failing = health.problem.is_some();
-        let (stored, viewer) = (webhook.clone(), viewer.name.clone());
+        let stored = webhook.clone();
+        let viewer = viewer.name.clone();
         let read = move |store: &Store| {
             let delivered_at = store
                 .source_positions(WEBHOOK_SOURCE)?

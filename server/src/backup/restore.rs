@@ -27,7 +27,7 @@ const NAMED_JOBS_MAX: usize = 20;
 
 type BackupDecoder = GzDecoder<BufReader<File>>;
 
-/// What becomes of the accounts and tokens in a backup.
+/// The treatment of the accounts and tokens in a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoredAccess {
     /// They may have been removed since, so each waits for an admin. The account `admin` gets a new password.

@@ -148,7 +148,8 @@ impl WebhookSender {
         if wanted_kind(&self.webhook, event).is_none() {
             return Ok(None);
         }
-        let (webhook, event) = (self.webhook.clone(), event.clone());
+        let webhook = self.webhook.clone();
+        let event = event.clone();
         self.app.read(move |store| notice_for(store, &webhook, &event)).await
     }
 

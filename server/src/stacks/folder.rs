@@ -224,8 +224,8 @@ fn decode_text(path: &str, content: Option<&[u8]>) -> Result<String, String> {
     Ok(text.replace('\r', "\n"))
 }
 
-/// Fails if a required script is missing, or if a file looks like a misnamed script or a misplaced template. `format` is
-/// the format of the stack's manifest.
+/// Fails if a required script is missing, or if a file looks like a misnamed script or a misplaced template. `format`
+/// is the format of the stack's manifest.
 fn check_role(files: &StackFiles, role: &Role, optional: &[Script], format: Option<u32>) -> Result<(), String> {
     let scripts = BASIC_SCRIPTS
         .into_iter()

@@ -128,7 +128,7 @@ impl Templates {
         self.render_files(&self.client, &service_context(service, services), "clients")
     }
 
-    /// Renders some templates. `reader` says in errors whom the files are for.
+    /// Renders some templates. `reader` names the user of the files in errors.
     fn render_files(&self, targets: &[(String, String)], context: &Value, reader: &str) -> Result<Files, String> {
         let render = |(path, target): &(String, String)| {
             let mut output = BoundedBuffer::default();

@@ -144,8 +144,8 @@ pub(super) fn sees_event(account: &str) -> String {
 }
 
 impl Store {
-    /// Returns the clusters in which a job has run, with [`ALL`] for a host that is no longer known. The list is empty if
-    /// the job does not exist.
+    /// Returns the clusters in which a job has run, with [`ALL`] for a host that is no longer known. The list is empty
+    /// if the job does not exist.
     pub(crate) fn clusters_of_job(&self, id: JobId) -> Result<Vec<String>> {
         self.clusters_of_tasks(id, &cluster_of_row("task"))
     }

@@ -7,7 +7,8 @@
 //!
 //! Among the submodules, `copying` serves backups and restores, `preflight` checks an SQLite database before the first
 //! write, `readers` is the pool of read-only connections, `removal` erases single jobs, and `keys` has the keys that
-//! encrypt secrets. `holds` has the accounts and tokens that wait after a restore. `inbox` stores how far the integrations, such as Kafka, have read and written.
+//! encrypt secrets. `holds` has the accounts and tokens that wait after a restore. `inbox` stores how far the
+//! integrations, such as Kafka, have read and written.
 
 pub(crate) mod accounts;
 pub(crate) mod artifacts;

@@ -196,8 +196,8 @@ impl Webhook {
         }
     }
 
-    /// Converts a webhook of an earlier format, in which one refused message blocked all later ones unless its admin had
-    /// known the option. If it has all alerts of that time, it gets today's.
+    /// Converts a webhook of an earlier format, in which one refused message blocked all later ones unless its admin
+    /// had known the option. If it has all alerts of that time, it gets today's.
     pub(crate) fn with_defaults_of_format_3(mut self) -> Self {
         let later = [WebhookEventKind::Incomplete, WebhookEventKind::HostCloned];
         if WebhookEventKind::DEFAULTS

@@ -104,7 +104,7 @@ pub enum Pass {
     Last,
 }
 
-/// What a new member does with the data that a removed service has left in its storage.
+/// The treatment of the data that a removed service has left in a new member's storage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum OldData {
@@ -147,7 +147,7 @@ pub struct Manner {
     /// True if the operation may lose data, or set it aside. It overrides no other guard.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_loss: bool,
-    /// What new members do with old data. Without a choice, such data refuses the operation.
+    /// The treatment of old data. Without a choice, such data refuses the operation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old_data: Option<OldData>,
     /// True if hosts that are not connected are left out. Otherwise they prevent the operation.

@@ -30,8 +30,8 @@ const UNENCODED_PUNCTUATION: [&str; 8] = [
 /// The widths at which `base64` and OpenSSL wrap their lines.
 const BASE64_LINE_WIDTHS: [usize; 2] = [76, 64];
 
-/// Returns all spellings of a secret. Each of its lines is a secret of its own, so that it is also found with other line
-/// endings or with indentation.
+/// Returns all spellings of a secret. Each of its lines is a secret of its own, so that it is also found with other
+/// line endings or with indentation.
 pub(super) fn all(secret: &str) -> BTreeSet<String> {
     let shortest = if secret.trim().contains('\n') {
         PART_BYTES_MIN

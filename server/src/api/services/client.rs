@@ -1,4 +1,5 @@
-//! What the clients of a service need: the files with its addresses, and the password that the server generates for it.
+//! Serves what the clients of a service need: the files with its addresses, and the password that the server generates
+//! for it.
 
 use std::sync::Arc;
 

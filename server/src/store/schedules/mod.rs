@@ -121,7 +121,7 @@ fn decode_versioned<T: DeserializeOwned>(Versioned { format, mut value }: Versio
         .get_mut("patch")
         .filter(|patch| format <= 3 && patch["restart_stale"] == false)
     {
-        // Whoever has turned needrestart off did not want restarts.
+        // A user who has turned needrestart off did not want restarts.
         patch["restart_stale"] = (patch["no_needrestart"] != true).into();
     }
 

@@ -55,8 +55,8 @@ pub(in crate::steps) struct MemberTracker {
     signs_at: Duration,
 }
 
-/// What can be seen of a member without starting a process. If that changes, the member is checked at once, so that an
-/// exit or a lost storage shows whatever the pause between its checks.
+/// The facts about a member that can be read without a process. If they change, the member is checked at once, so that
+/// an exit or a lost storage shows whatever the pause between its checks.
 #[derive(Debug, Default, PartialEq)]
 struct Signs {
     is_supervised: bool,

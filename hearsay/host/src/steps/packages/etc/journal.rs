@@ -56,7 +56,7 @@ pub(super) struct Progress {
     /// True if a job has run during a transaction, so that nobody can tell its changes from those of the packages.
     #[serde(default)]
     pub(super) has_met_job: bool,
-    /// What the last restore should have undone, and has not.
+    /// The changes that the last restore should have undone, and has not.
     #[serde(default)]
     pub(super) unrestored: Vec<String>,
     /// The accounts and rights that restores have brought back.
