@@ -12,7 +12,7 @@ from lib.harness import Scene, equal, expect, main, run
 
 GUIDE = (Path(__file__).resolve().parents[2] / "docs/control/guide.md").read_text()
 
-# Each command gets this on its standard input, as the password or the secret that it may ask for.
+# Each command but `exec` gets this on its standard input, as the password or the secret that it may ask for.
 ANSWER = "tiger-lily-1234"
 
 
@@ -32,7 +32,8 @@ def team(scene: Scene) -> None:
     def shell(commands: str, login: Path = demo.login, code: int = 0) -> str:
         # A demo's hosts are this machine, whose services must not be restarted.
         commands = commands.replace('"systemctl"', '"echo"')
-        script = f'hearsay() {{ echo {ANSWER} | "{scene.program}" "$@"; }}\n{commands}'
+        call = f'"{scene.program}" "$@"'
+        script = f'hearsay() {{ if [ "$1" = exec ]; then {call}; else echo {ANSWER} | {call}; fi; }}\n{commands}'
         return run("env", "-C", scene.folder, "bash", "-ec", script, env={"HEARSAY_LOGIN": str(login)}, code=code)
 
     expect("nightly build" in shell(commands_under("Add accounts")[0]), "whoami does not name the token")
