@@ -99,7 +99,8 @@ def change(page: Page, demo: Demo) -> None:
 
 def members(page: Page, demo: Demo) -> None:
     def apply(control: str, preview: str, operation: str) -> None:
-        page.click(None, control)
+        # The page may not know yet that the last operation has ended.
+        page.click(None, f"{control}:enabled")
         page.see(preview)
         page.click("Apply")
         page.wait_for(lambda: demo.api("GET", "services/demo/cache")["operation"]["kind"] == operation, operation)

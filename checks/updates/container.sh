@@ -249,7 +249,7 @@ check_inherit() {
     update_h1 2 --no-inherit -- --network none
     for thing in 'at /data' 'mount /run/config at /config' 'port 8099:80/tcp' 'variable GREETING' 'network front' \
         'network back' RestartPolicy; do
-        has_text "$thing" hearsay job log "$id" >/dev/null || fail "the log does not name $thing"
+        has_text "$thing" hearsay job log "$id" --stage 1 >/dev/null || fail "the log does not name $thing"
     done
     roll_back "$id"
 
