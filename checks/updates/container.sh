@@ -328,7 +328,7 @@ check_sidecar() {
     roll_back "$earlier"
     update_h1 2
     earlier=$id
-    succeeds helper=5 --container --image "$(image 5)" --no-pull --on h1 --soak 0s
+    succeeds helper=5 --container --image "$(image 5)" --no-pull --on h1 --soak 0s --force
     has_text 'roll back its update' hearsay update rollback "$earlier" >/dev/null || fail 'no refusal'
     roll_back "$id"
     roll_back "$earlier"
