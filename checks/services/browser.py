@@ -99,8 +99,7 @@ def change(page: Page, demo: Demo) -> None:
 
 def members(page: Page, demo: Demo) -> None:
     def apply(control: str, preview: str, operation: str) -> None:
-        # The page may not know yet that the last operation has ended.
-        page.click(None, f"{control}:enabled")
+        page.click(None, control)
         page.see(preview)
         page.click("Apply")
         page.wait_for(lambda: demo.api("GET", "services/demo/cache")["operation"]["kind"] == operation, operation)
@@ -113,6 +112,13 @@ def members(page: Page, demo: Demo) -> None:
     page.click("cache")
     page.click(None, "summary")
     page.write(soak="0s")
+
+    # A preview outlasts the reloads that another person's operation causes.
+    page.click(None, "[aria-label='Promote h2']")
+    page.see("h2 becomes primary")
+    demo.run("service", "restart", "cache", "--on", "h3", "--soak", "1s")
+    page.see("h2 becomes primary", seconds=5)
+
     apply("[aria-label='Promote h2']", "h2 becomes primary", "promote")
     page.see("no write was lost")
     page.look("members")

@@ -118,8 +118,9 @@ export const Service = {
 
     const draft = useDraft(() => get(`${path}/settings`), toForm, concernsServices)
     const options = reactive({})
+    // Beside a source that is no getter, Vue would report each reload of the draft as a change.
     const { plan, transfer, failure, isBusy, act, attach, preview, start } =
-      usePlan([() => canonical([draft.form, draft.conflicts]), options, file])
+      usePlan([() => canonical([draft.form, draft.conflicts, options]), () => file.value])
 
     function onStart(_operation, request) {
       // The form shows what is in effect, also if the operation is rolled back.
