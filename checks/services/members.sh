@@ -50,7 +50,8 @@ zookeeper_under_load() {
     mapfile -t servers < <(endpoints zk 12181)
     start_writing zookeeper "${servers[@]}"
     operate SUCCESSFUL set zk tick_time=1000 --soak 2s
-    operate ROLLED_BACK set zk heap=wrong
+    operate FAILED set zk heap=wrong
+    operate ROLLED_BACK set zk bind=192.0.2.1
     # ZooKeeper starts with this one, but cannot join its quorum.
     hearsay service set zk election_port=4888 --ready 15s >operation.log 2>&1 && fail 'a bad setting was accepted'
     await ROLLED_BACK status zk .operation.state
@@ -66,7 +67,8 @@ redis_under_load() {
     mapfile -t servers < <(endpoints cache 16379)
     start_writing redis "${servers[@]}"
     operate SUCCESSFUL set cache maxmemory=100mb --soak 1s
-    operate ROLLED_BACK set cache maxmemory_policy=wrong
+    operate FAILED set cache maxmemory_policy=wrong
+    operate ROLLED_BACK set cache conf.loadmodule=/missing.so
     stop_writing
     await "$roles" details cache
 }

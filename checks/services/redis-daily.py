@@ -42,8 +42,8 @@ def passwords(scene: Scene) -> None:
     with Writer(store) as writer:
         service.write_secrets(REDIS_PASSWORD="second")
         store.passwords.append("second")
-        output = service.run("set", "maxmemory=2gib", state="ROLLED_BACK", says="'maxmemory 2gib': argument must be")
-        equal(starts(output), ["h2", "h2"], "the members that a typo restarts")
+        output = service.run("set", "conf.loadmodule=/missing.so", state="ROLLED_BACK", says="/missing.so")
+        equal(starts(output), ["h2", "h2"], "the members that a missing module restarts")
         service.settle()
         equal([accepts(service, "h1", it) for it in (PASSWORD, "second")], [True, False], "after the rollback")
         service.run("restart", "--on", "h3")

@@ -62,7 +62,7 @@ check_ordinary() {
     sleep 7
     crash 1
     works start c
-    operate ROLLED_BACK set c maxmemory_policy=wrong
+    operate ROLLED_BACK set c conf.loadmodule=/missing.so
     have '1001 new' 1 2 3
     works rm c
     works "${add[@]}" --on h1,h2

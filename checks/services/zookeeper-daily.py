@@ -33,7 +33,7 @@ def order(scene: Scene) -> None:
     service = stacks.zookeeper(scene)
     last = leader(service)
     equal(starts(service.run("set", "conf.snapCount=5000"))[-1], last, "the last to change")
-    service.run("set", "heap=wrong", state="ROLLED_BACK", says="code 1: Invalid maximum heap size")
+    service.run("set", "heap=wrong", state="FAILED", says="heap=wrong: Invalid maximum heap size")
     service.run("set", "bind=192.0.2.1", state="ROLLED_BACK", says="code 1: java.net.BindException")
     hung = service.process(slow := leader(service))
     os.kill(hung, signal.SIGSTOP)

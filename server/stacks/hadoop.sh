@@ -24,11 +24,10 @@ install_hadoop() (
     need_user
     use_hadoop
 
-    # Hadoop's scripts take a bare number as megabytes, and leave an empty value to Java.
+    # Hadoop's scripts take a bare number as megabytes.
     heap=$HADOOP_HEAPSIZE_MAX
     if [[ $heap =~ ^[0-9]+$ ]]; then heap+=m; fi
-    output=$("$JAVA_HOME/bin/java" ${heap:+"-Xmx$heap"} -version 2>&1) ||
-        fail "Java does not start with heap=$HADOOP_HEAPSIZE_MAX: $(grep -vE -m 1 '^Error|Picked up' <<<"$output")"
+    check_heap "$JAVA_HOME/bin/java" "$heap"
 )
 
 # Runs one of Hadoop's commands, with 124 as its exit code after its time: hadoop_tool SECONDS hdfs dfs -ls /

@@ -44,6 +44,13 @@ need_java() {
     command -v java >/dev/null || install_package default-jre-headless java-17-openjdk-headless
 }
 
+# Refuses a heap with which Java would not start. An empty one is left to Java: check_heap JAVA SIZE
+check_heap() {
+    local output
+    output=$("$1" ${2:+"-Xmx$2"} -version 2>&1) ||
+        fail "Java does not start with heap=$2: $(grep -vE -m 1 '^Error|Picked up' <<<"$output")"
+}
+
 # Creates the user of the role. HEARSAY_USER is empty if the agent cannot switch to one.
 need_user() {
     [ -z "$HEARSAY_USER" ] || id "$HEARSAY_USER" >/dev/null 2>&1 ||

@@ -13,12 +13,10 @@ data=$HEARSAY_STORAGE/kafka
 install() {
     need_java
     need_user
-    local version output
+    local version
     version=$(java -version 2>&1 | sed -n 's/.* version "\([0-9]*\).*/\1/p')
     [ "${version:-0}" -ge 17 ] || fail "Kafka 4 needs Java 17 or later, and this host has ${version:-another one}"
-
-    output=$(java "-Xmx$HEAP" -version 2>&1) ||
-        fail "Java does not start with heap=$HEAP: $(grep -vE -m 1 '^Error|Picked up' <<<"$output")"
+    check_heap java "$HEAP"
 }
 
 configure() {

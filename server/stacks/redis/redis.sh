@@ -23,8 +23,19 @@ install() {
         if [ -n "$HEARSAY_USER" ] && [ -d /run/systemd/system ]; then systemctl mask redis-server.service; fi
         install_package redis-server redis
     fi
+    check_settings
     need_user
     [ "$HEARSAY_PREVIOUS_VERSION" != 1 ] || rescue_users
+}
+
+# Refuses settings that the server cannot parse. Redis has no option for that, but it exits at the first bad line and
+# names it. So a bad line at the end keeps it from starting, and is named only if all others are good.
+check_settings() {
+    local last='port none' output problem
+    # Redis 6 creates the log file as soon as it reads that line, and the file would belong to the agent's user.
+    output=$({ grep -vi '^logfile ' "$HEARSAY_CONFIG/redis.conf" && echo "$last"; } | "$(program server)" - 2>&1) || true
+    problem=$(sed -n '/^>>> /{s///;N;s/\n/: /;p}' <<<"$output")
+    [[ $problem = "'$last'"* ]] || fail "Redis refuses the setting ${problem:-in redis.conf: $(tail -n 1 <<<"$output")}"
 }
 
 # Returns whether the server program has a version or a later one: is_at_least 6 2

@@ -193,3 +193,29 @@ fn an_exit_shows_long_before_the_next_check() {
     until("the exit shows", || cluster.member_values("state")[2] == "unhealthy");
     assert!(killed_at.elapsed().as_secs() < 30, "{:?}", killed_at.elapsed());
 }
+
+#[test]
+fn a_kafka_of_an_earlier_format_is_not_repaired_beside_surviving_data() {
+    // The server recognises that stack by its name and its role, so the scripts of `quorum` can stand in.
+    let cluster = ServiceCluster::up();
+    let manifest = super::QUORUM_MANIFEST
+        .replace("quorum", "kafka")
+        .replace("node", "broker");
+    cluster.0.0.write("stack/stack.toml", &manifest);
+    fs::rename(cluster.path("stack/node"), cluster.path("stack/broker")).unwrap();
+    cluster.0.run_ok(&["stack", "add", &cluster.path("stack")]);
+    cluster.run_operation(
+        &["add", "q", "--stack", "kafka=1", "--on", "all"],
+        0,
+        "add q SUCCESSFUL",
+    );
+
+    cluster.run_operation(&["stop", "q"], 0, "stop q SUCCESSFUL");
+    cluster.empty_storage("h3");
+    for flags in [&["--force"][..], &["--force", "--accept-loss"]] {
+        let start = [&["start", "q"], flags].concat();
+        cluster.assert_fails_with(&start, "`hearsay service set q --stack kafka=4`");
+    }
+    assert_eq!(cluster.read("formats").lines().count(), 3);
+    assert_eq!(cluster.member_values("state"), json!(["stopped", "stopped", "stopped"]));
+}

@@ -182,14 +182,16 @@ impl ServiceCluster {
     }
 }
 
-/// Returns the first of three free ports in a row. They lie below the ports that Linux gives to other tests.
-fn three_free_ports() -> u16 {
+/// Returns the first of `count` free ports in a row. They lie below the ports that Linux gives to other tests.
+///
+/// No port is given twice, because it also looks free while its member is stopped.
+fn free_ports(count: u16) -> u16 {
     static TAKEN: AtomicU16 = AtomicU16::new(0);
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let first = 20_000 + u16::try_from(std::process::id() % 100).unwrap() * 100;
+    let first = 10_000 + u16::try_from(std::process::id() % 100).unwrap() * 200;
 
-    let mut candidates = std::iter::repeat_with(|| first + TAKEN.fetch_add(3, Ordering::Relaxed));
-    candidates.find(|&port| (port..port + 3).all(is_free)).unwrap()
+    let mut candidates = std::iter::repeat_with(|| first + TAKEN.fetch_add(count, Ordering::Relaxed));
+    candidates.find(|&port| (port..port + count).all(is_free)).unwrap()
 }
 
 /// Returns whether a process exists and is not a zombie.

@@ -7,30 +7,15 @@ use std::fs::{self, Permissions};
 use std::net::TcpListener;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::process::Command;
-use std::sync::atomic::{AtomicU16, Ordering};
 
 use rustix::process::{Pid, kill_process};
 use test_support::{need, require, until};
 
-use super::ServiceCluster;
+use super::{ServiceCluster, free_ports};
 use crate::jobs::Demo;
 use crate::support::{CommandOutput, Signal};
 
 const PASSWORD: &str = "it's:secret";
-
-/// Returns the first of three free ports. They lie below the ports that Linux gives to other tests.
-fn free_ports() -> u16 {
-    static TAKEN: AtomicU16 = AtomicU16::new(0);
-    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let first = 10_000 + u16::try_from(std::process::id() % 300).unwrap() * 30;
-
-    loop {
-        let port = first + TAKEN.fetch_add(3, Ordering::Relaxed);
-        if (port..port + 3).all(is_free) {
-            return port;
-        }
-    }
-}
 
 /// A demo with the service `q` on all its hosts.
 struct Database {
@@ -56,7 +41,7 @@ impl Database {
         fs::set_permissions(cluster.path(""), Permissions::from_mode(0o711)).unwrap();
         Self {
             cluster,
-            port: free_ports(),
+            port: free_ports(3),
             password: PASSWORD.to_owned(),
         }
     }

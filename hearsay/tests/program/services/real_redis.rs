@@ -9,7 +9,7 @@ use rustix::process::{Pid, kill_process};
 use serde_json::json;
 use test_support::{need, require, until};
 
-use super::{Demo, ServiceCluster, Signal, is_running, three_free_ports};
+use super::{Demo, ServiceCluster, Signal, free_ports, is_running};
 use crate::support::CommandOutput;
 use crate::updates::backup::restore_backup;
 
@@ -36,7 +36,7 @@ impl Redis {
             cluster.0.run_ok(&["stack", "add", archive]);
         }
 
-        let mut redis = Self { cluster, port: three_free_ports(), password: None };
+        let mut redis = Self { cluster, port: free_ports(3), password: None };
         redis.add(&[], 0);
         redis.read_password();
         assert_eq!(redis.send("h1", &["SET", "key", "kept"]), "OK");
@@ -77,16 +77,41 @@ impl Redis {
         });
     }
 
-    fn kill(&self, host: &str) {
+    fn pid(&self, host: &str) -> String {
         let info = self.send(host, &["INFO", "server"]);
-        let pid = info.lines().find_map(|line| line.strip_prefix("process_id:")).unwrap();
+        let pid = info.lines().find_map(|line| line.strip_prefix("process_id:"));
+        pid.unwrap().to_owned()
+    }
+
+    fn kill(&self, host: &str) {
+        let pid = self.pid(host);
         kill_process(Pid::from_raw(pid.parse().unwrap()).unwrap(), Signal::KILL).unwrap();
-        until("the server has ended", || !is_running(pid));
+        until("the server has ended", || !is_running(&pid));
     }
 
     fn run(&self, arguments: &[&str]) -> CommandOutput {
         self.cluster
             .run_operation(arguments, 0, &format!("{} q SUCCESSFUL", arguments[0]))
+    }
+}
+
+#[test]
+fn a_bad_setting_is_named_before_a_server_stops() {
+    if !require(&[need::REDIS]) {
+        return;
+    }
+    let redis = Redis::up(None);
+    let processes = || HOSTS.map(|host| redis.pid(host));
+    let before = processes();
+
+    for (setting, reason) in [
+        ("maxmemory=2gib", "'maxmemory 2gib': argument must be a memory value"),
+        ("maxmemory_policy=wrong", "'maxmemory-policy wrong'"),
+        ("conf.maxclients=many", "'maxclients many'"),
+    ] {
+        let ended = redis.cluster.run_operation(&["set", "q", setting], 1, "set q FAILED");
+        assert!(ended.stdout.lines().last().unwrap().contains(reason), "{ended:?}");
+        assert_eq!(processes(), before);
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use test_support::{need, require, until};
 
-use super::{Demo, ServiceCluster, three_free_ports};
+use super::{Demo, ServiceCluster, free_ports};
 
 /// Version 3 of the stack, which release 0.1.4 had built in.
 const STACK_3: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/samples/zookeeper-stack-3.tar.gz");
@@ -56,11 +56,11 @@ fn the_data_outlives_the_storage_of_the_leader_and_of_a_majority() {
     let cluster = ServiceCluster(Demo::up("3"));
     cluster.0.run_ok(&["stack", "add", STACK_3]);
 
-    let port = three_free_ports();
+    let port = free_ports(3);
     let settings = [
         format!("client_port={port}"),
-        format!("quorum_port={}", three_free_ports()),
-        format!("election_port={}", three_free_ports()),
+        format!("quorum_port={}", free_ports(3)),
+        format!("election_port={}", free_ports(3)),
         "heap=64m".to_owned(),
         // With these, a small server needs less processor time to start.
         "java_options=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC".to_owned(),
@@ -98,6 +98,10 @@ fn the_data_outlives_the_storage_of_the_leader_and_of_a_majority() {
             cluster.member_values("detail").to_string().matches("leader").count() == 1
         });
     }
+
+    let refused = cluster.run_operation(&["set", "q", "heap=wrong"], 1, "set q FAILED");
+    assert!(refused.stdout.contains("Invalid maximum heap size"), "{refused:?}");
+    assert!(!refused.stdout.contains("starting with"), "{refused:?}");
 
     let client = cluster.0.run_ok(&["service", "client", "q"]);
     let servers = Vec::from_iter((port..port + 3).map(|port| format!("127.0.0.1:{port}")));

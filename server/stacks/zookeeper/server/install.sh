@@ -6,4 +6,5 @@
 [ -n "$HEARSAY_PACKAGE$SOFTWARE" ] || [ -e /usr/share/java/zookeeper.jar ] || install_package zookeeper
 class_path >/dev/null
 need_java
+check_heap java "$HEAP"
 need_user

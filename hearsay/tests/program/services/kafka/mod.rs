@@ -5,15 +5,13 @@
 //! `run_operation` runs `hearsay service`, and checks its exit code and the beginning of its last line.
 
 use std::fs;
-use std::net::TcpListener;
 use std::process::Command;
-use std::sync::atomic::{AtomicU16, Ordering};
 
 use rustix::process::{Pid, kill_process};
 use serde_json::Value;
 use test_support::{need, require, until};
 
-use super::{ServiceCluster, is_running};
+use super::{ServiceCluster, free_ports, is_running};
 use crate::jobs::Demo;
 use crate::support::{CommandOutput, Signal};
 
@@ -58,7 +56,7 @@ impl KafkaCluster {
             .status();
         assert!(setup.unwrap().success());
 
-        let port = free_ports();
+        let port = free_ports(6);
         let flags = [
             format!("--package={}", cluster.path("kafka.tar")),
             format!("--env-file={}", cluster.path("env")),
@@ -135,19 +133,6 @@ impl KafkaCluster {
             until(&file, || self.cluster.read(&file) == MESSAGES);
         }
         assert_eq!(self.run_tool("consume", &["a"]), MESSAGES);
-    }
-}
-
-/// Returns the first of six free ports. They lie below those that Linux gives to other tests.
-fn free_ports() -> u16 {
-    static TRIES: AtomicU16 = AtomicU16::new(0);
-
-    let first = 20_000 + u16::try_from(std::process::id() % 100).unwrap() * 100;
-    loop {
-        let port = first + 6 * TRIES.fetch_add(1, Ordering::Relaxed);
-        if (port..port + 6).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()) {
-            return port;
-        }
     }
 }
 
