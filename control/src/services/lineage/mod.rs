@@ -77,6 +77,8 @@ pub struct Live {
     pub is_logging: bool,
     /// The position that the server has reached in its replication stream.
     pub position: Option<Position>,
+    /// The end of the server's previous stream, if a promotion has begun a new one that is still empty.
+    pub former: Option<Position>,
 }
 
 /// One observation of a member: its files, and the state of its server.
@@ -214,10 +216,11 @@ impl Note {
         // The offset of a replica with an unchanged log stays at its last write, because pings and published messages
         // advance the stream without changing the data.
         let is_idle = !is_primary && self.log == files.log;
-        let live = live.as_ref().and_then(|live| live.position);
+        let [earlier, latest] = note.live_positions(look);
         for (position, is_exact) in [
             (new_snapshot.and_then(|snapshot| snapshot.position), false),
-            (live, true),
+            (earlier, true),
+            (latest, true),
         ] {
             match (position, note.history.last_mut()) {
                 (Some((id, _)), Some(last)) if last.0 == id && is_idle => {}
@@ -228,6 +231,22 @@ impl Note {
 
         note.history.drain(..note.history.len().saturating_sub(STREAMS_MAX));
         note
+    }
+
+    /// Returns the positions that a running server adds to the history, in their order.
+    fn live_positions(&self, look: &Look) -> [Option<Position>; 2] {
+        let Some(Live { position: Some(current), former, .. }) = look.live else {
+            return [None, None];
+        };
+
+        // A replica that was promoted by hand has nothing to lose until its first write.
+        if !look.is_primary {
+            return [None, former.or(Some(current))];
+        }
+
+        // A primary needs both streams, because a replica that copies it anew learns only of the new one.
+        let has_switched = self.history.last().is_some_and(|last| last.0 == current.0);
+        [former.filter(|_| !has_switched), Some(current)]
     }
 
     /// Returns how far the data in the member's files goes now.

@@ -13,7 +13,12 @@ fn observation(is_primary: bool, length: u64, position: Option<Position>) -> Loo
         log: Some(Log { generation: 1, length }),
         ..Files::default()
     };
-    let live = position.map(|_| Live { is_master: is_primary, is_logging: true, position });
+    let live = position.map(|_| Live {
+        is_master: is_primary,
+        is_logging: true,
+        position,
+        former: None,
+    });
     Look {
         is_primary,
         is_running: live.is_some(),
@@ -62,6 +67,29 @@ fn a_primary_covers_only_what_it_has_written() {
     }
 
     assert!(Extent::default().covers(&Extent::default()) && !Extent::default().covers(&replica));
+}
+
+#[test]
+fn a_promoted_primary_covers_its_replicas_before_its_first_write() {
+    // The promotion has ended stream 7 at offset 900, and has begun stream 8.
+    let after_promotion = |is_primary| {
+        let mut look = observation(is_primary, 500, Some((8, 900)));
+        look.live.as_mut().unwrap().former = Some((7, 900));
+        look
+    };
+    let mark = Mark::default();
+    let as_replica = Note::default().after(&observation(false, 450, Some((7, 800))));
+    let note = as_replica.after(&after_promotion(true));
+    let primary = note.extent(&after_promotion(true), &mark);
+    assert_eq!(note.after(&after_promotion(true)), note);
+
+    let follower = as_replica.extent(&after_promotion(false), &mark);
+    let full_copy = extent(false, &[(100, Some((8, 900)))]);
+    let ahead = extent(false, &[(600, Some((7, 1000)))]);
+    assert_eq!(
+        [follower, full_copy, ahead].map(|it| primary.covers(&it)),
+        [true, true, false]
+    );
 }
 
 #[test]

@@ -52,18 +52,19 @@ pub(super) fn query_server(file: &Path) -> Option<Live> {
 
     // A position is the id of a replication stream, and an offset in that stream.
     let current = parse_position(field("master_replid"), field("master_repl_offset"))?;
-    // Until its first write, a promoted replica counts as being at the end of its former primary's stream.
+    // The second offset is that of the first byte that the former stream lacks. A new stream goes on counting from it.
     let former = parse_position(field("master_replid2"), field("second_repl_offset"));
     let former = former
         .filter(|(_, next)| *next > current.1)
         .map(|(id, _)| (id, current.1));
 
     // Without a replication backlog the offset does not advance, so it says nothing about the data.
-    let position = (field("repl_backlog_active") == "1").then_some(former.unwrap_or(current));
+    let position = (field("repl_backlog_active") == "1").then_some(current);
     Some(Live {
         is_master: field("role") == "master",
         is_logging: field("aof_enabled") == "1",
         position,
+        former,
     })
 }
 
