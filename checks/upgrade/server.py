@@ -7,7 +7,9 @@
 import json
 import os
 import signal
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 from lib.demo import Demo
 from lib.harness import Scene, equal, expect, proc_files, run, until
@@ -28,12 +30,13 @@ exec.secret_env.WORD = "a-stored-secret"
 """
 
 
-def replace(demo: Demo, program: Path, *names: str) -> None:
+def replace(demo: Demo, program: Path, *names: str, meanwhile: Callable[[], None] = lambda: None) -> None:
     """Restarts the server or agents with a program, which also becomes the command line."""
     pids = [demo.pid(name) for name in names]
     for pid in pids:
         os.kill(pid, signal.SIGTERM)
     until(lambda: [pid for pid, line in proc_files("cmdline") if pid in pids and line], [], "the stopped processes")
+    meanwhile()
 
     demo.program = program
     demo.up()
@@ -104,17 +107,26 @@ def start(scene: Scene, programs: Programs, *flags: str) -> Demo:
 
 
 def records(demo: Demo, programs: Programs, jobs: int) -> list[object]:
-    """Returns what an upgrade must keep. The previous command line leaves out the fields that it does not know."""
+    """Returns what an upgrade must keep."""
     commands: list[list[object]] = [["account", "ls"], ["update", "ls"]]
     for job in range(1, jobs + 1):
         commands += [["job", "show", job], ["history", "--job", job]]
     hosts = [(host["name"], host["cluster"], host["labels"]) for host in demo.api("GET", "hosts")]
     shown = [run(programs.previous, "--json", *command, env=demo.variables) for command in commands]
-    return [hosts, *shown, *(logs(demo, job) for job in range(1, jobs + 1))]
+    parsed = [[json.loads(line) for line in text.splitlines()] for text in shown]
+    return [hosts, *parsed, *(logs(demo, job) for job in range(1, jobs + 1))]
 
 
-def server_first(scene: Scene, programs: Programs, *flags: str) -> None:
-    demo = start(scene, programs, *flags)
+def without_new_fields(new: Any, old: Any) -> Any:
+    """Returns JSON of today's server without the fields that the previous server's lacks, since an API may grow."""
+    if isinstance(new, dict) and isinstance(old, dict):
+        return {key: without_new_fields(new[key], old[key]) for key in new if key in old}
+    if isinstance(new, list) and isinstance(old, list) and len(new) == len(old):
+        return list(map(without_new_fields, new, old))
+    return new
+
+
+def server_first(scene: Scene, programs: Programs, demo: Demo, restore_database: Callable[[], None]) -> None:
     update = last_job(demo)
     before = records(demo, programs, update)
 
@@ -132,23 +144,40 @@ def server_first(scene: Scene, programs: Programs, *flags: str) -> None:
     equal(logs(demo, update + 1), ["before\nafter\n"] * 2, "the logs of the tasks")
 
     for got, wanted in zip(records(demo, programs, update), before, strict=True):
-        equal(got, wanted, "a record of the previous server")
+        equal(without_new_fields(got, wanted), wanted, "a record of the previous server")
     demo.run("update", "rollback", update)
     equal(installed(demo), ["0.1"] * 2, "the versions after the rollback of the previous server's update")
     works(demo, programs)
 
-    replace(demo, programs.previous, "server", "h1")
+    replace(demo, programs.previous, "server", "h1", meanwhile=restore_database)
     works(demo, programs)
 
 
 def sqlite(scene: Scene, programs: Programs) -> None:
     """Today's server continues from the previous one's data, with hosts of both versions, and can be rolled back."""
-    server_first(scene, programs)
+    demo = start(scene, programs)
+    data = demo.folder / "demo/server"
+
+    def restore_copy() -> None:
+        for name in ("hearsay.db-wal", "hearsay.db-shm"):
+            (data / name).unlink(missing_ok=True)
+        (copy,) = data.glob("hearsay.db.[0-9]*")
+        copy.rename(data / "hearsay.db")
+
+    server_first(scene, programs, demo, restore_copy)
 
 
 def postgresql(scene: Scene, programs: Programs) -> None:
     """The same holds with PostgreSQL."""
-    server_first(scene, programs, "--database", Postgres(scene).url)
+    url, dump = Postgres(scene).url, scene.folder / "dump.sql"
+    demo = start(scene, programs, "--database", url)
+    run("pg_dump", "--file", dump, url)
+
+    def restore_dump() -> None:
+        empty = "DROP SCHEMA public CASCADE; CREATE SCHEMA public"
+        run("psql", "--set", "ON_ERROR_STOP=1", "--command", empty, "--file", dump, url)
+
+    server_first(scene, programs, demo, restore_dump)
 
 
 def hosts_first(scene: Scene, programs: Programs) -> None:
