@@ -194,6 +194,64 @@ fn a_shared_folder_takes_over_the_data_and_outlasts_rollbacks_and_releases() {
 }
 
 #[test]
+fn data_that_a_rollback_has_left_in_the_shared_folder_is_not_dropped() {
+    for has_earlier_version in [true, false] {
+        let host = IntoHost::up();
+        if has_earlier_version {
+            host.update(1, "");
+        }
+        let check = format!(
+            "--check=touch${{IFS}}{};false",
+            host.path("opt/shared/var/db").display()
+        );
+        assert_says(&host.update(2, &format!("--shared var {check}")), "ROLLED_BACK");
+        assert!(host.path("opt/shared/var/db").exists());
+
+        for flags in ["", "--force", "--leave-files", "--no-inherit"] {
+            let refused = host.update(3, flags);
+            assert_says(&refused, " FAILED: 1 untouched");
+            assert_says(&refused, "drops --shared var, so");
+        }
+        assert_says(&host.update(3, "--shared var"), "SUCCESSFUL");
+        assert!(host.path("opt/current/var/db").exists());
+
+        assert_says(&host.update(4, "--no-inherit --force"), "SUCCESSFUL");
+        assert_says(&host.update(5, ""), "SUCCESSFUL");
+        assert!(!host.path("opt/current/var/db").exists() && host.path("opt/shared/var/db").exists());
+    }
+}
+
+#[test]
+fn shared_data_that_is_not_mounted_is_not_created_anew() {
+    let host = IntoHost::up();
+    host.update(1, "--shared var");
+    fs::rename(host.path("opt/shared"), host.path("volume")).unwrap();
+
+    assert_says(&host.update(2, "--force"), "lacks the shared var: restore or mount");
+    assert!(!host.path("opt/shared").exists());
+
+    assert_says(&host.update(2, "--leave-files"), "SUCCESSFUL");
+    assert_eq!(host.read("opt/current/var/seed"), "seed");
+}
+
+#[test]
+fn a_file_in_the_place_of_a_shared_link_is_kept_by_following_the_refusal() {
+    let host = IntoHost::up();
+    host.update(1, "--shared var/seed");
+    fs::remove_file(host.path("opt/current/var/seed")).unwrap();
+    host.write("opt/current/var/seed", "edited");
+
+    for flags in ["", "--shared var"] {
+        let advice = format!("would get var/seed from {}, and not", host.path("opt/shared").display());
+        assert_says(&host.update(2, flags), &advice);
+    }
+
+    fs::rename(host.path("opt/current/var/seed"), host.path("opt/shared/var/seed")).unwrap();
+    assert_says(&host.update(2, ""), "SUCCESSFUL");
+    assert_eq!(host.read("opt/current/var/seed"), "edited");
+}
+
+#[test]
 fn sharing_a_whole_folder_after_a_part_of_it_keeps_the_rest() {
     let host = IntoHost::up();
     host.update(1, "--shared var/log/app");

@@ -1,5 +1,5 @@
 //! Implements updates of the kind `archive`. Three scripts in the archive, its *hooks*, install it, check its health
-//! and roll it back. The module `plain` handles archives without hooks, with the help of `owners` and
+//! and roll it back. The module `plain` handles archives without hooks, with the help of `data`, `owners` and
 //! `shared`. `strays` protects the data that programs write into a release.
 //!
 //! Each version of the *component* (the software that is updated) is unpacked in the component's folder `releases`, and
@@ -9,6 +9,7 @@
 //! are the result of preparing it, and its `Footprint` is the installed files that it replaces. A `Ticket` is the
 //! random name by which hosts know an update, and a `Side` is either the old or the new version.
 
+mod data;
 pub(super) mod hooks;
 mod owners;
 mod plain;

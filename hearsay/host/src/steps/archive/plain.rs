@@ -7,7 +7,6 @@
 //! A *component* is the software that is updated, and a `Record` stores an update's progress on this host. The module
 //! `reserved` stores JSON in files whose disk space is set aside in advance.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -19,6 +18,7 @@ use control::model::release::Release;
 use control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
+use super::data::{PresentRelease, refuse_dropped_shares};
 use super::shared::SharedPaths;
 use super::strays::ReleaseContent;
 use super::{download_and_unpack, require_link, set_link, strays};
@@ -125,7 +125,6 @@ impl UpdateKind for PlainArchive {
         let paths = ReleasePaths::new(new, ticket);
         paths.check_layout()?;
         refuse_shared_folder(context, new)?;
-        refuse_dropped_shares(context, new, current)?;
 
         let link = fs::read_link(&paths.link).ok();
         let displaced = FolderIdentity::from_path(&paths.installed);
@@ -166,7 +165,9 @@ impl UpdateKind for PlainArchive {
             ));
         }
 
-        refuse_left_data(context, new, &paths)?;
+        let present = PresentRelease::read(context, &paths.link);
+        refuse_dropped_shares(context, new, present.as_ref())?;
+        refuse_left_data(context, new, present.as_ref())?;
 
         let missing = Vec::from_iter(paths.releases.ancestors().take_while(|folder| !folder.exists()));
         for folder in missing.into_iter().rev() {
@@ -223,9 +224,10 @@ impl UpdateKind for PlainArchive {
         let paths = ReleasePaths::from_record(record);
         paths.check_layout()?;
         // The program may have written its first data since the update was prepared, or while it stopped.
-        refuse_left_data(context, &record.release, &paths)?;
+        let present = PresentRelease::read(context, &paths.link);
+        refuse_left_data(context, &record.release, present.as_ref())?;
 
-        let old = paths.link.canonicalize().ok();
+        let old = present.map(|present| present.folder);
         SharedPaths::of(&record.release).install(old.as_deref(), &paths.staged)?;
 
         if FolderIdentity::from_path(&paths.installed).is_some() {
@@ -330,67 +332,12 @@ impl UpdateKind for PlainArchive {
     }
 }
 
-/// Fails if programs have written files into the present release that the new one would lack, or if the agent cannot
-/// read data that it is to move into the shared folder.
-fn refuse_left_data(context: &StepContext, new: &Release, paths: &ReleasePaths) -> Result<(), String> {
-    let Ok(folder) = paths.link.canonicalize() else {
-        return Ok(());
-    };
-    let adopted = BTreeSet::from_iter(SharedPaths::of(new).to_adopt(&folder)?);
-
-    // In a release that somebody has made by hand, data cannot be told from the program.
-    let is_own = FolderIdentity::from_path(&folder).is_some_and(|folder| owned_folders(context).contains(&folder));
-    if new.leave_files || !is_own {
-        return Ok(());
-    }
-
-    let content = ReleaseContent::read(context, &folder);
-    let mut left = content
-        .strays()
-        .filter(|file| !file.ancestors().any(|path| adopted.contains(path)))
-        .peekable();
-    if left.peek().is_none() {
-        return Ok(());
-    }
-
-    // The files of one folder are adjacent, and a folder of data is named once.
-    let mut named: Vec<&Path> = Vec::new();
-    for file in left {
-        if named.last().is_none_or(|path| !file.starts_with(path)) {
-            named.push(content.data_path(file));
-        }
-    }
-    Err(format!(
-        "the new version would lack {}, written into {}: keep each path with --shared PATH, or go on without them with \
-         --leave-files",
-        strays::abbreviate(named),
-        paths.link.display()
-    ))
-}
-
-/// Fails if the new release would no longer see data that the present one shares, unless the update is forced.
-fn refuse_dropped_shares(context: &mut StepContext, new: &Release, current: Option<&Record>) -> Result<(), String> {
-    let Some(earlier) = current.map(|record| SharedPaths::of(&record.release)) else {
-        return Ok(());
-    };
-    let dropped = SharedPaths::of(new).dropped(&earlier);
-    if dropped.is_empty() {
-        return Ok(());
-    }
-
-    let flags = Vec::from_iter(dropped.iter().map(|path| format!("--shared {}", path.display())));
-    let problem = format!(
-        "this update drops {}, so the new version does not see that data in {}",
-        flags.join(" "),
-        earlier.folder.display()
-    );
-    if !new.force {
-        return Err(format!(
-            "{problem}: give the option again, leave out --no-inherit, or use --force"
-        ));
-    }
-    context.warn(&problem);
-    Ok(())
+/// Fails if the new release would lack data of the present one.
+fn refuse_left_data(context: &StepContext, new: &Release, present: Option<&PresentRelease>) -> Result<(), String> {
+    let Some(present) = present else { return Ok(()) };
+    let identity = FolderIdentity::from_path(&present.folder);
+    let is_own = identity.is_some_and(|folder| owned_folders(context).contains(&folder));
+    present.refuse_left_data(new, is_own)
 }
 
 /// Returns the folders that this component has created, and may therefore delete.

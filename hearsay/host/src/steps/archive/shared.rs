@@ -26,13 +26,34 @@ impl SharedPaths {
         }
     }
 
-    /// Returns the paths that `earlier` shares and this release does not, unless they are within one that is shared.
-    pub(super) fn dropped<'a>(&self, earlier: &'a Self) -> Vec<&'a PathBuf> {
-        earlier.paths.iter().filter(|path| !self.covers(path)).collect()
+    /// Returns whether a file is one of the paths, or lies within one.
+    pub(super) fn covers(&self, file: &Path) -> bool {
+        self.paths.iter().any(|path| file.starts_with(path))
     }
 
-    fn covers(&self, file: &Path) -> bool {
-        self.paths.iter().any(|path| file.starts_with(path))
+    /// Returns whether the shared folder has something at a path.
+    pub(super) fn has(&self, path: &Path) -> bool {
+        exists(&self.folder.join(path))
+    }
+
+    /// Returns the outermost entries of the shared folder that have nothing to do with the paths.
+    pub(super) fn uncovered_entries(&self) -> Result<Vec<PathBuf>, String> {
+        let mut unvisited = Vec::from_iter(self.folder.is_dir().then(PathBuf::new));
+        let mut uncovered = Vec::new();
+
+        while let Some(folder) = unvisited.pop() {
+            for entry in entries(&self.folder, &folder)? {
+                // A file system of its own has `lost+found` from the start.
+                if self.covers(&entry) || entry == *"lost+found" {
+                    continue;
+                }
+                let is_parent = self.paths.iter().any(|path| path.starts_with(&entry));
+                if is_parent { &mut unvisited } else { &mut uncovered }.push(entry);
+            }
+        }
+
+        uncovered.sort();
+        Ok(uncovered)
     }
 
     /// Returns the paths that the installation will move from the present release into the shared folder.
@@ -42,7 +63,7 @@ impl SharedPaths {
             paths.extend(entries(release, &folder)?);
         }
 
-        paths.retain(|path| !exists(&self.folder.join(path)));
+        paths.retain(|path| !self.has(path));
         for path in &paths {
             require_reachable(&release.join(path))?;
         }
@@ -62,7 +83,7 @@ impl SharedPaths {
             for entry in entries(release, &folder)? {
                 if is_on_both_sides(&entry) {
                     unvisited.push(entry);
-                } else if self.is_linked(release, &entry) {
+                } else if is_linked(release, &entry) {
                     let parents = folder.ancestors().take_while(|parent| self.covers(parent));
                     folders.extend(parents.map(Path::to_path_buf));
                 }
@@ -72,10 +93,6 @@ impl SharedPaths {
         folders.sort();
         folders.dedup();
         Ok(folders)
-    }
-
-    fn is_linked(&self, release: &Path, path: &Path) -> bool {
-        fs::read_link(release.join(path)).is_ok_and(|target| target.ends_with(Path::new("shared").join(path)))
     }
 
     /// Fails if a release has a link or a file where a shared path needs a folder.
@@ -125,9 +142,8 @@ impl SharedPaths {
 
     /// Gives a release the links that it lacks, as it does if an installation was killed just after moving its data.
     pub(super) fn repair(&self, release: &Path) -> Result<(), String> {
-        let is_lacking = |path: &&PathBuf| {
-            exists(&self.folder.join(path)) && has_plain_parents(release, path) && !exists(&release.join(path))
-        };
+        let is_lacking =
+            |path: &&PathBuf| self.has(path) && has_plain_parents(release, path) && !exists(&release.join(path));
 
         let mut paths = self.paths.clone();
         for folder in self.partly_shared_folders(release)? {
@@ -156,6 +172,11 @@ impl SharedPaths {
             .and_then(|()| sync_folder(link.parent().unwrap_or(release)))
             .map_err(cannot("create", &link))
     }
+}
+
+/// Returns whether a path of a release is a link to the same path in the shared folder.
+pub(super) fn is_linked(release: &Path, path: &Path) -> bool {
+    fs::read_link(release.join(path)).is_ok_and(|target| target.ends_with(Path::new("shared").join(path)))
 }
 
 /// Unlike `Path::exists`, this is also true for a link that leads nowhere.

@@ -10,6 +10,7 @@ use std::time::SystemTime;
 
 use base::atomic::sync_folder;
 
+use super::shared::is_linked;
 use crate::steps::cannot;
 use crate::steps::component::{create_folder, delete};
 use crate::steps::kind::StepContext;
@@ -28,6 +29,8 @@ type FileList = BTreeMap<String, (u64, i64)>;
 pub(super) struct ReleaseContent {
     /// The files that are as they were unpacked, and the links into the folder `shared`.
     installed: Vec<PathBuf>,
+    /// Those links alone, unless the archive has brought them.
+    shared_links: Vec<PathBuf>,
     /// The stray files, and the folders that the agent may not examine, with the times of their last changes.
     strays: BTreeMap<PathBuf, Option<SystemTime>>,
     /// The other folders, each before its subfolders.
@@ -45,15 +48,17 @@ impl ReleaseContent {
             // Older agents saved no list. The files of an archive are older than the folder that got them.
             None => file.is_symlink() || file.modified().is_ok_and(|time| Some(time) <= unpacked_at),
         };
-        let is_shared = |path: &Path| {
-            fs::read_link(release.join(path)).is_ok_and(|target| target.ends_with(Path::new("shared").join(path)))
-        };
 
         let FoundEntries { files, folders, unreadable } = FoundEntries::below(release);
         let mut content = Self { folders, ..Self::default() };
         content.strays.extend(unreadable.into_iter().map(|path| (path, None)));
         for (path, file) in files {
-            if is_unchanged(&path, &file) || is_shared(&path) {
+            let is_shared = file.is_symlink() && is_linked(release, &path);
+            if is_shared && (list.is_none() || !is_unchanged(&path, &file)) {
+                content.shared_links.push(path.clone());
+            }
+
+            if is_shared || is_unchanged(&path, &file) {
                 content.installed.push(path);
             } else {
                 content.strays.insert(path, file.modified().ok());
@@ -64,6 +69,10 @@ impl ReleaseContent {
 
     pub(super) fn strays(&self) -> impl Iterator<Item = &Path> {
         self.strays.keys().map(PathBuf::as_path)
+    }
+
+    pub(super) fn shared_links(&self) -> impl Iterator<Item = &Path> {
+        self.shared_links.iter().map(PathBuf::as_path)
     }
 
     /// Returns the outermost folder of a stray file that holds nothing of the archive, or else the file itself.
