@@ -36,6 +36,14 @@ pub(in crate::admin) struct FolderOptions {
 /// message suggests them.
 pub(in crate::admin) fn pack(root: &Path, options: Option<&FolderOptions>) -> Result<UploadSource, Error> {
     let entries = list_entries(root, options)?;
+    // The build that should have filled the folder has probably failed. The first entry is the folder itself.
+    if entries.len() == 1 && options.is_some_and(|options| options.delete) {
+        return Err(Error::Failed(format!(
+            "{} has nothing to copy, so --delete would erase all at the hosts: fill it, or delete with `hearsay exec`",
+            root.display()
+        )));
+    }
+
     // The spool is an unnamed temporary file that hashes what is written to it.
     let spool = Spool::new(root.display().to_string())?;
     let mut archive = Builder::new(BufWriter::with_capacity(64 << 10, spool));

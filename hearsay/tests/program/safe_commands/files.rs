@@ -54,6 +54,16 @@ fn missing_or_unused_input_erases_nothing() {
         ("hearsay put - $PWD/file --on h1 </dev/null", 1, "gave no content"),
         ("false | hearsay artifact add -", 1, "gave no content"),
         (
+            "mkdir build; hearsay put build $PWD --delete --on h1",
+            1,
+            "nothing to copy",
+        ),
+        (
+            "touch build/.keep; hearsay put build $PWD --delete --exclude .keep --on h1",
+            1,
+            "nothing to copy",
+        ),
+        (
             "false | hearsay exec --on h1 --stdin -- tee $PWD/file",
             1,
             "gave no content",
