@@ -169,9 +169,9 @@ guide() {
     section "$repository/docs/control/guide.md" "$1"
     cat section.sh
     printf -- '---\n'
-    if grep -q 'ssh root@' section.sh; then . ./section.sh; else on h1 <section.sh; fi
+    if grep -q 'ssh root@' section.sh; then . ./section.sh; else on h1 "$(<section.sh)"; fi
 }
-on() { docker exec --interactive "$name-$1" bash -eo pipefail; }
+on() { docker exec "$name-$1" bash -eo pipefail -c "$2"; }
 
 start_hosts() {
     [ ! -e "$work/section.sh" ] || return 0

@@ -80,7 +80,9 @@ check_debian() {
     for later in gawk liberror-perl; do
         succeeds "$client" --apt --on h1 --soak 0s
         run h1 "$install $later"
-        roll_back "$id"
+        begin rollback "$id"
+        ends 4 ROLLBACK_INCOMPLETE
+        says "since $later needs"
         run h1 "$audit && gawk 'BEGIN {}'"
         is absent on h1 "installed ${client%=*}"
     done
