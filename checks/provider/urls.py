@@ -100,7 +100,7 @@ def addresses(scene: Scene) -> None:
 
     def restart(servers: str) -> None:
         provider.process.stop()
-        provider.launch([*command, f"--series=eu=postgres://hearsay@{servers}/postgres"], "operator-key")
+        provider.launch([*command, f"--series=eu=postgres://hearsay@{servers}/postgres?sslmode=prefer"], "operator-key")
 
     restart(f"db:{port}")
     Home(provider, "first", "eu").recovers()
