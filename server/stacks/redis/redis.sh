@@ -33,7 +33,8 @@ install() {
 check_settings() {
     local last='port none' output problem
     # Redis 6 creates the log file as soon as it reads that line, and the file would belong to the agent's user.
-    output=$({ grep -vi '^logfile ' "$HEARSAY_CONFIG/redis.conf" && echo "$last"; } | "$(program server)" - 2>&1) || true
+    output=$({ grep -vi '^logfile ' "$HEARSAY_CONFIG/redis.conf" && echo "$last"; } |
+        "$(program server)" - 2>&1) || true
     problem=$(sed -n '/^>>> /{s///;N;s/\n/: /;p}' <<<"$output")
     [[ $problem = "'$last'"* ]] || fail "Redis refuses the setting ${problem:-in redis.conf: $(tail -n 1 <<<"$output")}"
 }
