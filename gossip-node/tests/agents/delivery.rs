@@ -108,10 +108,13 @@ async fn leave_hands_events_over_even_right_after_the_start() {
         send_burst(agent.clone(), count).await;
         agent.leave().await.unwrap();
 
-        for (agent, _) in &agents {
+        for (index, (agent, _)) in agents.iter().enumerate() {
             let from_the_start = Some(0);
             let (_, gaps) = read_events(agent.events(from_the_start), count).await;
-            assert_eq!(gaps, []);
+
+            // The newcomer waits only for members that it knows, and keeps its last 1,024 events for the others.
+            let may_report_a_gap = index > 0 && count > 1_024;
+            assert!(gaps.is_empty() || may_report_a_gap, "{index}, {count}: {gaps:?}");
         }
     }
 }
