@@ -492,7 +492,7 @@ fn an_add_after_a_promotion_does_not_start_empty_beside_the_data() {
     let names_a_role = |role| {
         refused
             .stdout
-            .contains(&format!("give --role {role}, unless another host"))
+            .contains(&format!("service rm q`, and repeat this with --role {role}"))
     };
     assert!(names_a_role("head=h2") || names_a_role("hand=h1"), "{refused:?}");
 
