@@ -228,6 +228,7 @@ fn shared_data_that_is_not_mounted_is_not_created_anew() {
     fs::rename(host.path("opt/shared"), host.path("volume")).unwrap();
 
     assert_says(&host.update(2, "--force"), "lacks the shared var: restore or mount");
+    assert_says(&host.update(2, "--no-inherit"), "drops --shared var, so");
     assert!(!host.path("opt/shared").exists());
 
     assert_says(&host.update(2, "--leave-files"), "SUCCESSFUL");

@@ -91,10 +91,11 @@ impl PresentRelease {
 pub(super) fn refuse_dropped_shares(
     context: &mut StepContext,
     new: &Release,
+    old: Option<&Release>,
     present: Option<&PresentRelease>,
 ) -> Result<(), String> {
     let shared = SharedPaths::of(new);
-    let dropped = match present {
+    let mut dropped = match present {
         Some(present) => {
             let links = present.content.shared_links();
             let dropped = links.filter(|path| !shared.covers(path) && shared.has(path));
@@ -103,6 +104,12 @@ pub(super) fn refuse_dropped_shares(
         // After the rollback of a first installation, no release is left to say what was shared.
         None => shared.uncovered_entries()?,
     };
+
+    // The options of the present version count too, since its link may be deleted, or its volume not mounted.
+    let named = old.iter().flat_map(|old| SharedPaths::of(old).paths);
+    dropped.extend(named.filter(|path| !shared.covers(path)));
+    dropped.sort();
+    dropped.dedup();
     if dropped.is_empty() {
         return Ok(());
     }

@@ -166,7 +166,7 @@ impl UpdateKind for PlainArchive {
         }
 
         let present = PresentRelease::read(context, &paths.link);
-        refuse_dropped_shares(context, new, present.as_ref())?;
+        refuse_dropped_shares(context, new, current.map(|record| &record.release), present.as_ref())?;
         refuse_left_data(context, new, present.as_ref())?;
 
         let missing = Vec::from_iter(paths.releases.ancestors().take_while(|folder| !folder.exists()));

@@ -15,7 +15,7 @@ pub(super) struct SharedPaths {
     /// The folder `DIR/shared`.
     pub(super) folder: PathBuf,
     /// The paths, relative to that folder and to a release.
-    paths: Vec<PathBuf>,
+    pub(super) paths: Vec<PathBuf>,
 }
 
 impl SharedPaths {
