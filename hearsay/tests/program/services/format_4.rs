@@ -1,7 +1,8 @@
 //! Tests what format 4 of `stack.toml` adds, and how members come back, with real processes. The stack `files` has one
 //! `index`, on which the members in the role `store` depend, and an optional `archive` with a copy of the index.
 
-use std::fs;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use serde_json::json;
 use test_support::until;
@@ -25,7 +26,14 @@ const SCRIPTS: [(&str, &str); 9] = [
     ),
     ("scripts/run.sh", r#"echo $$ >"$at/$HEARSAY_ROLE.pid"; exec sleep 1000"#),
     ("store/run.sh", r#"echo $$ >"$at/$HEARSAY_HOST.pid"; exec sleep 1000"#),
-    ("scripts/check.sh", r#"[ ! -e "$at/slow" ] || { sleep 5; echo slow; }"#),
+    (
+        "scripts/check.sh",
+        r#"[ ! -e "$at/slow" ] || { sleep 5; echo slow; }
+           while [ -e "$at/stall" ] && [ -z "$HEARSAY_OPERATION" ]; do
+               echo yes >"$at/$HEARSAY_HOST.stalled"; sleep 0.1
+           done
+           [ ! -e "$at/news" ] || echo news"#,
+    ),
     (
         "index/check.sh",
         r#"[ "$HEARSAY_OPERATION" != restart ] || kill -0 "$(cat "$at/h2.pid")""#,
@@ -188,10 +196,24 @@ fn an_exit_shows_long_before_the_next_check() {
         cluster.member_values("detail")[2] == "slow"
     });
 
-    let killed_at = std::time::Instant::now();
+    let killed_at = Instant::now();
     cluster.kill_member("h3");
     until("the exit shows", || cluster.member_values("state")[2] == "unhealthy");
     assert!(killed_at.elapsed().as_secs() < 30, "{:?}", killed_at.elapsed());
+}
+
+#[test]
+fn a_check_that_an_operation_has_overtaken_does_not_delay_the_next_one() {
+    let cluster = cluster_with_files(&["--without", "archive"]);
+    cluster.0.0.write("stall", "");
+    until("a check stalls", || cluster.read("h3.stalled") == "yes");
+    // If its result counted, a check of this length would earn a pause of 40 s.
+    thread::sleep(Duration::from_secs(4));
+    cluster.run_operation(&["restart", "q"], 0, "restart q SUCCESSFUL");
+
+    cluster.0.0.write("news", "");
+    fs::remove_file(cluster.path("stall")).unwrap();
+    until("the next check", || cluster.member_values("detail")[2] == "news");
 }
 
 #[test]

@@ -18,7 +18,7 @@ use std::fs;
 use serde_json::json;
 use test_support::until;
 
-use super::{Demo, ServiceCluster, stop_process};
+use super::{Demo, ServiceCluster, stop_process, until_checked};
 
 const PAIR_MANIFEST: &str = "format = 2\nname = 'pair'\nversion = '1'\n[settings]\nword = 'one'\n[conf]\n\
     [[role]]\nname = 'head'\nmax = 1\nsuccessor = 'hand'\n\
@@ -311,7 +311,7 @@ fn a_promotion_restarts_nobody_and_an_absent_member_catches_up() {
 
     stop_process(&cluster.0, "server");
     cluster.0.run_ok(&["demo", "up", "4"]);
-    until("h3 follows", || {
+    until_checked("h3 follows", || {
         cluster.member_values("detail") == json!(["head 0 of h1", "hand 1 of h1", "hand 2 of h1"])
     });
     assert_eq!(cluster.read("demo/h3/services/q/hand/storage/set-aside-1/secret"), "A");
@@ -357,7 +357,7 @@ fn a_member_that_is_kept_down_gets_what_it_has_missed_only_at_its_start() {
         cluster.take_calls(&["run", "join", "rotate"]),
         ["h1 join", "h1 rotate begin A B", "h1 run twoB", "h1 rotate end"]
     );
-    until("h1 follows", || cluster.member_values("detail")[0] == "hand 0 of h2");
+    until_checked("h1 follows", || cluster.member_values("detail")[0] == "hand 0 of h2");
     assert_eq!(cluster.read("demo/h1/services/q/head/storage/set-aside-1/secret"), "A");
     assert_eq!(cluster.status()["stale"], false);
 

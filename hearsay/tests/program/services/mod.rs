@@ -21,10 +21,11 @@ mod zookeeper;
 use std::fs;
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::Duration;
 
 use rustix::process::{Pid, kill_process};
 use serde_json::{Value, json};
-use test_support::until;
+use test_support::{until, within};
 
 use crate::following::{spawn_hearsay, stop_process, wait_for_output};
 use crate::jobs::Demo;
@@ -66,6 +67,13 @@ const QUORUM_SCRIPTS: [(&str, &str); 5] = [
 
 /// The flags that keep operations short: a member has 30 s to become healthy, and is not watched afterwards (no soak).
 const QUICK_FLAGS: [&str; 4] = ["--soak", "0s", "--ready", "30s"];
+
+/// Waits for what only the agent's regular health checks bring about. A busy machine makes a check slow, the agent then
+/// pauses for up to a minute, and a failure counts only at the check after that.
+#[track_caller]
+fn until_checked(what: &str, is_so: impl FnMut() -> bool) {
+    within(Duration::from_secs(120), what, is_so, |&is_so| is_so);
+}
 
 /// A demo (a server and its hosts as local processes) on which a test runs services. `cluster.0` is the demo, which
 /// runs commands, and `cluster.0.0` is its temporary folder.

@@ -11,7 +11,7 @@ use std::process::Command;
 use rustix::process::{Pid, kill_process};
 use test_support::{need, require, until};
 
-use super::{ServiceCluster, free_ports};
+use super::{ServiceCluster, free_ports, until_checked};
 use crate::jobs::Demo;
 use crate::support::{CommandOutput, Signal};
 
@@ -98,7 +98,7 @@ impl Database {
 
     /// Waits until the status of the host with this number contains `text`.
     fn await_detail(&self, host: usize, text: &str) {
-        until(text, || {
+        until_checked(text, || {
             self.cluster.member_values("detail")[host - 1]
                 .to_string()
                 .contains(text)
@@ -112,7 +112,7 @@ impl Database {
             .read("demo/h1/services/q/primary/storage/data/postmaster.pid");
         let pid = file.lines().next().unwrap().parse().unwrap();
         kill_process(Pid::from_raw(pid).unwrap(), Signal::QUIT).unwrap();
-        until("h1 is down", || self.cluster.member_values("state")[0] == "unhealthy");
+        until_checked("h1 is down", || self.cluster.member_values("state")[0] == "unhealthy");
     }
 
     /// Returns the standby that has received more than the other, or h2 if they are level.

@@ -2,9 +2,8 @@
 
 use std::fs;
 
-use test_support::until;
-
 use super::format_3::cluster_with_stack;
+use super::until_checked;
 use crate::secrets::{assert_in_no_file, set_secret};
 
 /// The scripts of a careless stack, each of which prints its secret. The member also saves it in the file `started`,
@@ -62,7 +61,7 @@ fn a_member_gets_a_new_value_at_its_next_operation_and_no_output_shows_one() {
         demo.run_ok(&["service", "settings", "q"])
             .contains("secrets PASSWORD=db")
     );
-    until("the member's status", || {
+    until_checked("the member's status", || {
         cluster.member_values("detail")[0] == "accepts ***"
     });
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use test_support::{need, require, until};
 
-use super::{Demo, ServiceCluster, free_ports};
+use super::{Demo, ServiceCluster, free_ports, until_checked};
 
 /// Version 3 of the stack, which release 0.1.4 had built in.
 const STACK_3: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/samples/zookeeper-stack-3.tar.gz");
@@ -94,7 +94,7 @@ fn the_data_outlives_the_storage_of_the_leader_and_of_a_majority() {
         let (_, last_pass) = output.split_once("--- start empty q server").unwrap();
         assert_eq!(last_pass.matches("starting with").count(), 1, "{output}");
         await_node();
-        until("a leader is reported", || {
+        until_checked("a leader is reported", || {
             cluster.member_values("detail").to_string().matches("leader").count() == 1
         });
     }

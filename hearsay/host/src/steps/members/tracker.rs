@@ -97,6 +97,23 @@ impl TrackedMember {
     fn is_watched(&self) -> bool {
         self.check.is_none() && self.report.state == State::Healthy
     }
+
+    /// Schedules the next check if the running one has ended. Returns whether it has.
+    fn collect_check(&mut self, folder: &MemberFolder, now: Duration) -> bool {
+        let Some(status) = self.check.as_mut().and_then(|check| check.try_wait().transpose()) else {
+            return false;
+        };
+        self.check = None;
+
+        // A check gives no verdict if a step has overtaken it. The step may have made it slow, so it earns no pause.
+        let check_duration = if status.is_ok_and(|status| status.success()) {
+            now.saturating_sub(self.check_at)
+        } else {
+            Duration::ZERO
+        };
+        self.check_at = now + folder.verdict().pause_after(check_duration);
+        true
+    }
 }
 
 impl MemberTracker {
@@ -139,14 +156,7 @@ impl MemberTracker {
 
         let mut has_changed = false;
         for (folder, member) in &mut self.members {
-            let has_ended = member
-                .check
-                .take_if(|check| !matches!(check.try_wait(), Ok(None)))
-                .is_some();
-            if has_ended {
-                let check_duration = now.saturating_sub(member.check_at);
-                member.check_at = now + folder.verdict().pause_after(check_duration);
-            }
+            let has_ended = member.collect_check(folder, now);
 
             let new_report = (has_ended || is_reading_all).then(|| read_report(folder));
             if let Some(new) = new_report

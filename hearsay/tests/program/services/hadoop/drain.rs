@@ -9,6 +9,7 @@ use test_support::until;
 use super::HadoopCluster;
 use super::pages::NODE_PATH;
 use crate::following::{spawn_hearsay, wait_for_output};
+use crate::services::until_checked;
 
 /// The id is the one that the node manager reports, which differs from its address.
 const DRAIN: &str = "-updateNodeResource 10.91.0.2:8041 0 0";
@@ -71,8 +72,7 @@ fn a_drain_that_nothing_renews_ends_by_itself() {
     hadoop.pages.set_node_drained();
     assert_eq!(hadoop.run_check("nodemanager"), "0 nodemanager, draining");
 
-    // The agent's regular checks do this.
-    until("the capacity", || hadoop.cluster.read("rmadmin").ends_with(RESUME));
+    until_checked("the capacity", || hadoop.cluster.read("rmadmin").ends_with(RESUME));
 }
 
 #[test]
