@@ -12,8 +12,8 @@ use super::{Demo, ServiceCluster};
 const MANIFEST: &str = "format = 4\nname = 'files'\nversion = '1'\n[settings]\nword = 'one'\n\
     [[unsafe]]\nwhen = 'not roles.archive'\ntext = '{{ service.name }} has no archive'\n\
     [[role]]\nname = 'index'\nmax = 1\nrescue_by = 'archive'\n\
-    [[role]]\nname = 'store'\nshrink = true\n\
-    [[role]]\nname = 'archive'\noptional = true\nmin = 0\nmax = 1\n";
+    [[role]]\nname = 'store'\ngrow = true\nshrink = true\n\
+    [[role]]\nname = 'archive'\noptional = true\ngrow = true\nmin = 0\nmax = 1\n";
 
 const ENV_TEMPLATE: &str = "{% if settings.word == 'never' %}{{ refuse('no such word') }}{% endif %}\n\
     WORD={{ settings.word }}\n";
@@ -185,6 +185,26 @@ fn a_restart_first_starts_the_members_that_another_one_needs() {
     });
 
     cluster.run_operation(&["restart", "q"], 0, "restart q SUCCESSFUL");
+}
+
+#[test]
+fn a_grow_beside_old_data_of_another_role_names_the_command_that_uses_it() {
+    let cluster = cluster_with_files(&["--without", "archive"]);
+    cluster.run_operation(&["rm", "q"], 0, "");
+    let add = [
+        "add",
+        "q",
+        "--stack=files",
+        "--on=h1,h2",
+        "--without=archive",
+        "--old-data=keep",
+    ];
+    cluster.run_operation(&add, 0, "add q SUCCESSFUL");
+
+    let remedy = "grow q --role store=h3 --old-data keep";
+    cluster.assert_fails_with(&["grow", "q", "--role", "archive=h3", "--old-data", "keep"], remedy);
+    cluster.run_operation(&Vec::from_iter(remedy.split(' ')), 0, "grow q SUCCESSFUL");
+    assert_eq!(cluster.read("demo/h3/services/q/store/storage/data"), "new in add");
 }
 
 #[test]

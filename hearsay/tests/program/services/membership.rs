@@ -489,12 +489,13 @@ fn an_add_after_a_promotion_does_not_start_empty_beside_the_data() {
     let refused = cluster.run_operation(&[&add[..], &["--on", "h1,h2,h3"]].concat(), 1, "add q FAILED");
 
     // Both h1 and h2 have the data of the other role. The first that refuses may cancel the other one's step.
-    let names_a_role = |role| {
-        refused
-            .stdout
-            .contains(&format!("service rm q`, and repeat this with --role {role}"))
+    let names_a_role = |output: &str| {
+        let remedy = |role| format!("service rm q`, and add it again with --role {role}");
+        output.contains(&remedy("head=h2")) || output.contains(&remedy("hand=h1"))
     };
-    assert!(names_a_role("head=h2") || names_a_role("hand=h1"), "{refused:?}");
+    assert!(names_a_role(&refused.stdout), "{refused:?}");
+    let refused = cluster.run_operation(&["start", "q", "--old-data", "keep"], 1, "start q FAILED");
+    assert!(names_a_role(&refused.stdout), "{refused:?}");
 
     let refused = cluster.run_operation(&["start", "q"], 1, "start q FAILED");
     assert!(

@@ -48,18 +48,17 @@ pub(super) fn check(
         )),
         // A later step compares the copies of Redis themselves, and finds which has all the data.
         Some(OldData::Keep) if old != *member && !step.manner.accept_loss && !redis::is_redis(member, release) => {
-            // A service that was not added completely cannot shrink.
-            let removal = match &*step.operation {
-                "add" => format!("rm {service}"),
-                _ => format!("shrink {service} --on {host}"),
+            let role = old.role();
+            // A refused `grow` or `replace` drops its new member. The members of a refused `add` stay for a `start`.
+            let remedy = match &*step.operation {
+                "grow" | "replace" => format!("`hearsay service grow {service} --role {role}={host} --old-data keep`"),
+                _ => format!("`hearsay service rm {service}`, and add it again with --role {role}={host}"),
             };
             Err(format!(
-                "{host} would start an empty {}, and has data of {service} as {role}. To use that, run `hearsay \
-                 service {removal}`, and repeat this with --role {role}={host}, unless another host has had that role \
-                 since. --accept-loss starts empty, and leaves {}",
+                "{host} would start an empty {}, and has data of {service} as {role}. To use that, run {remedy}, \
+                 unless another host has had that role since. --accept-loss starts empty, and leaves {}",
                 member.role(),
                 storage.display(),
-                role = old.role()
             ))
         }
         Some(_) => Ok(()),
