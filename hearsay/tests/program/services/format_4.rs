@@ -7,7 +7,7 @@ use std::{fs, thread};
 use serde_json::json;
 use test_support::until;
 
-use super::{Demo, ServiceCluster};
+use super::{Demo, ServiceCluster, until_checked};
 
 const MANIFEST: &str = "format = 4\nname = 'files'\nversion = '1'\n[settings]\nword = 'one'\n\
     [[unsafe]]\nwhen = 'not roles.archive'\ntext = '{{ service.name }} has no archive'\n\
@@ -212,7 +212,7 @@ fn an_exit_shows_long_before_the_next_check() {
     let cluster = cluster_with_files(&["--without", "archive"]);
     // After a check of 5 s, the agent waits 50 s for the next one.
     cluster.0.0.write("slow", "");
-    until("a slow check has passed", || {
+    until_checked("a slow check has passed", || {
         cluster.member_values("detail")[2] == "slow"
     });
 
@@ -226,8 +226,8 @@ fn an_exit_shows_long_before_the_next_check() {
 fn a_check_that_an_operation_has_overtaken_does_not_delay_the_next_one() {
     let cluster = cluster_with_files(&["--without", "archive"]);
     cluster.0.0.write("stall", "");
-    until("a check stalls", || cluster.read("h3.stalled") == "yes");
-    // If its result counted, a check of this length would earn a pause of 40 s.
+    until_checked("a check stalls", || cluster.read("h3.stalled") == "yes");
+    // If its time counted, a check of this length would earn a pause of 40 s.
     thread::sleep(Duration::from_secs(4));
     cluster.run_operation(&["restart", "q"], 0, "restart q SUCCESSFUL");
 

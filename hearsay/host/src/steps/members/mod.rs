@@ -192,10 +192,7 @@ pub(super) fn check_health(path: &Path) -> Result<(), Failure> {
     }
 
     // The verdict is discarded if a step began during the check, because that step may have caused the failure.
-    if lock::is_held(&folder.lock_file()) || folder.record()? != record {
-        return Err(Failure::Later);
-    }
-    if verdict != old_verdict {
+    if verdict != old_verdict && !lock::is_held(&folder.lock_file()) && folder.record()? == record {
         // This saves the verdict, which the agent then reports to the server.
         site.conclude(&verdict);
     }

@@ -4,6 +4,7 @@
 //! A *member* is one role of a service on one host. Its `Verdict` sums up its latest health checks.
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::task::{Context, Poll};
@@ -82,6 +83,8 @@ struct TrackedMember {
     check_at: Duration,
     /// The process of the running check.
     check: Option<Child>,
+    /// True if a step has run during that check. The step may have slowed it down or delayed its collection.
+    is_check_overtaken: bool,
     /// The member's signs when its last check began.
     signs: Signs,
 }
@@ -97,23 +100,6 @@ impl TrackedMember {
     fn is_watched(&self) -> bool {
         self.check.is_none() && self.report.state == State::Healthy
     }
-
-    /// Schedules the next check if the running one has ended. Returns whether it has.
-    fn collect_check(&mut self, folder: &MemberFolder, now: Duration) -> bool {
-        let Some(status) = self.check.as_mut().and_then(|check| check.try_wait().transpose()) else {
-            return false;
-        };
-        self.check = None;
-
-        // A check gives no verdict if a step has overtaken it. The step may have made it slow, so it earns no pause.
-        let check_duration = if status.is_ok_and(|status| status.success()) {
-            now.saturating_sub(self.check_at)
-        } else {
-            Duration::ZERO
-        };
-        self.check_at = now + folder.verdict().pause_after(check_duration);
-        true
-    }
 }
 
 impl MemberTracker {
@@ -127,9 +113,12 @@ impl MemberTracker {
         }
     }
 
-    /// Makes the next call of [`tick`](Self::tick) read all members again.
+    /// Notes that a step has ended. The next call of [`tick`](Self::tick) reads all members again.
     pub(in crate::steps) fn invalidate(&mut self) {
         self.read_at = None;
+        for member in self.members.values_mut() {
+            member.is_check_overtaken = member.check.is_some();
+        }
     }
 
     /// Collects the checks that have ended, and starts the checks that are due. Returns whether the facts have changed.
@@ -144,6 +133,7 @@ impl MemberTracker {
                     report: read_report(folder),
                     check_at: now,
                     check: None,
+                    is_check_overtaken: false,
                     signs: Signs::default(),
                 });
             }
@@ -156,7 +146,19 @@ impl MemberTracker {
 
         let mut has_changed = false;
         for (folder, member) in &mut self.members {
-            let has_ended = member.collect_check(folder, now);
+            let has_ended = member
+                .check
+                .take_if(|check| !matches!(check.try_wait(), Ok(None)))
+                .is_some();
+            if has_ended {
+                // Only a check that is slow by itself earns a long pause.
+                let check_duration = if mem::take(&mut member.is_check_overtaken) {
+                    Duration::ZERO
+                } else {
+                    now.saturating_sub(member.check_at)
+                };
+                member.check_at = now + folder.verdict().pause_after(check_duration);
+            }
 
             let new_report = (has_ended || is_reading_all).then(|| read_report(folder));
             if let Some(new) = new_report
