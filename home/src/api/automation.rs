@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::routing::{get, post, put};
 use gossip_node::http::{Body, Segment};
 use home_core::model;
-use home_core::model::channel::ChannelWithOptions;
+use home_core::model::channel::Channel;
 use home_core::model::command::{Command, DEFAULT_LIFETIME, Order};
 use home_core::model::place::Place;
 use home_core::model::rule::{PointDescriptions, PointTarget, Rule, Scene};
@@ -74,10 +74,9 @@ pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Se
     };
     let scenes = async |caller: A| json_response(caller.read_settings(Role::Member, Settings::list_scenes));
     let channels = async |caller: A| {
-        json_response(caller.read_settings(Role::Owner, |settings| named_entries(&settings.channels())))
+        json_response(caller.read_settings(Role::Owner, |settings| named_entries(&settings.channels)))
     };
-    let place =
-        async |caller: A| json_response(caller.read_settings(Role::Member, |settings| settings.extended.place.clone()));
+    let place = async |caller: A| json_response(caller.read_settings(Role::Member, |settings| settings.place.clone()));
 
     Router::new()
         .route(
@@ -170,7 +169,7 @@ async fn put_scene<A: HomeAccess>(
 async fn put_channel<A: HomeAccess>(
     caller: A,
     Segment(name): Segment,
-    body: DeferredExtraction<Body<ChannelWithOptions>>,
+    body: DeferredExtraction<Body<Channel>>,
 ) -> RestResult {
     let channel = require_owner_body(&caller, body)?;
     let saved = Named { name: name.clone(), entry: channel.clone() };
@@ -201,7 +200,7 @@ async fn run_scene<A: HomeAccess>(
     body: DeferredExtraction<Body<SceneRunRequest>>,
 ) -> RestResult {
     let (name, id) = path.map_err(|error| invalid("name", error))?.0;
-    let scene = caller.read_settings(Role::Member, |settings| settings.extended.scene(&name).cloned())??;
+    let scene = caller.read_settings(Role::Member, |settings| settings.scene(&name).cloned())??;
     check_id("id", &id)?;
     if id.len() > RUN_ID_LENGTH_MAX {
         return Err(invalid("id", format!("use at most {RUN_ID_LENGTH_MAX} characters")).into());

@@ -43,9 +43,8 @@ pub(crate) trait MeterHistory: Send + Sync + 'static {
 
 /// Returns the routes that need only the settings.
 pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
-    let get_setup = async |caller: A| {
-        json_response(caller.read_settings(Role::Member, |settings| settings.level3.energy.setup.clone()))
-    };
+    let get_setup =
+        async |caller: A| json_response(caller.read_settings(Role::Member, |settings| settings.energy.setup.clone()));
     Router::new().route("/api/energy/setup", get(get_setup).put(put_setup::<A>))
 }
 
@@ -53,7 +52,7 @@ pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Se
 pub(crate) fn history_routes<H: MeterHistory + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
     let list_corrections = async |caller: H| {
         let home = caller.home();
-        json_response(home.read_settings(Role::Member, |settings| settings.level3.energy.list_corrections()))
+        json_response(home.read_settings(Role::Member, |settings| settings.energy.list_corrections()))
     };
 
     Router::new()
@@ -91,10 +90,7 @@ async fn put_correction<H: MeterHistory>(
     let point = find_point(&devices, &request.device, &request.point);
 
     let plan = caller.home().read_settings(Role::Owner, |settings| {
-        settings
-            .level3
-            .energy
-            .plan_put(&name, &request, point, clock::now().wall)
+        settings.energy.plan_put(&name, &request, point, clock::now().wall)
     })??;
     if point.is_none() {
         // A meter that has been removed can still be corrected. This fails for one that has never existed.
@@ -108,7 +104,7 @@ async fn put_correction<H: MeterHistory>(
 
 async fn delete_correction<H: MeterHistory>(caller: H, Segment(name): Segment) -> RestResult {
     let plan = caller.home().read_settings(Role::Owner, |settings| {
-        settings.level3.energy.plan_removal(&name, clock::now().wall)
+        settings.energy.plan_removal(&name, clock::now().wall)
     })??;
     carry_out(&caller, plan).await.map(drop).map(no_content_response)
 }
@@ -123,7 +119,7 @@ async fn carry_out(caller: &impl MeterHistory, mut plan: CorrectionPlan) -> Resu
     if plan.has_changes() {
         let change = plan.clone();
         let home = caller.home().clone();
-        home.edit_settings(move |settings, _| Ok(settings.level3.energy.apply(&change)))
+        home.edit_settings(move |settings, _| Ok(settings.energy.apply(&change)))
             .await??;
     }
     Ok(plan)

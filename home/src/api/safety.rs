@@ -71,7 +71,7 @@ async fn acknowledge_alarm<A: HomeAccess>(
 
 /// Responds with the heartbeat, or with an empty object if the home has none.
 async fn get_heartbeat<A: HomeAccess>(caller: A) -> RestResult {
-    let heartbeat = caller.read_settings(Role::Owner, |settings| settings.level3.heartbeat.clone())?;
+    let heartbeat = caller.read_settings(Role::Owner, |settings| settings.heartbeat.clone())?;
     json_response(Ok(heartbeat.map_or_else(|| json!({}), |heartbeat| json!(heartbeat))))
 }
 
@@ -89,7 +89,7 @@ async fn set_heartbeat(caller: impl HomeAccess, heartbeat: Option<Heartbeat>) ->
     caller
         .edit_settings(move |settings, _| {
             heartbeat.iter().try_for_each(Heartbeat::check)?;
-            settings.level3.heartbeat.clone_from(&heartbeat);
+            settings.heartbeat.clone_from(&heartbeat);
             Ok(())
         })
         .await

@@ -126,7 +126,8 @@ impl UplinkSource for SimulatedHome {
     }
 
     fn settings(&self) -> Settings {
-        let mut settings = Settings { version: 1, ..Settings::default() };
+        let mut settings = Settings::default();
+        settings.version = 1;
         settings.set_owner(secret::hash(&self.key));
         settings
     }

@@ -10,8 +10,8 @@ use std::collections::VecDeque;
 use home_core::house::{House, ProviderMirror};
 use home_core::model::Now;
 use home_core::model::command::{Command, RemoteCommand};
-use home_core::model::reconcile::reconcile;
 use home_core::model::settings::Settings;
+use home_core::model::settings::reconcile;
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 

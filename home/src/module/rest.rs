@@ -11,7 +11,7 @@ use axum::routing::{delete, get};
 use gossip_node::http::{Body, Parameters, Segment};
 use home_core::model::command::Order;
 use home_core::model::history::HistoryQuery;
-use home_core::model::reconcile::ReplacedSettings;
+use home_core::model::settings::ReplacedSettings;
 use home_core::model::settings::{DevicePatch, Key, Role};
 use home_core::model::summary::consumption;
 

@@ -16,8 +16,8 @@ use home_core::model;
 use home_core::model::command::{Command, Order};
 use home_core::model::energy::overview::{EnergyOverview, OverviewCount};
 use home_core::model::history::{History, HistoryQuery};
-use home_core::model::reconcile::ReplacedSettings;
 use home_core::model::rule::PointDescriptions;
+use home_core::model::settings::ReplacedSettings;
 use home_core::model::settings::{DevicePatch, Key, NewKey, Role, Settings};
 use home_core::model::status::Inquiry;
 use home_core::model::summary::Sample;
@@ -192,7 +192,7 @@ impl Caller {
                 writable,
                 server: "module",
                 uplink: driver.provider_session.as_ref().map(ProviderSession::has_responded),
-                level: model::extended::SETTINGS_LEVEL,
+                level: model::settings::SETTINGS_LEVEL,
                 suspended: driver
                     .provider_session
                     .as_ref()
@@ -281,11 +281,7 @@ impl Caller {
         let prepare = move |house: &House| {
             let period = query.period(clock::now().wall + 1)?;
             let series = house.series_id(&query.device, &query.point)?;
-            let discarded = house
-                .settings()
-                .level3
-                .energy
-                .discarded_runs(&query.device, &query.point);
+            let discarded = house.settings().energy.discarded_runs(&query.device, &query.point);
             Ok(move |reader: &HistoryReader| reader.history(series, period, discarded))
         };
         self.query_history(prepare).await

@@ -14,8 +14,8 @@ use axum::routing::{delete, get, patch};
 use gossip_node::http::{Body, Segment};
 use home_core::model;
 use home_core::model::no_device;
-use home_core::model::reconcile::{ReplacedSettings, reconcile};
 use home_core::model::settings::{DevicePatch, Key, NewKey, Role, Settings};
+use home_core::model::settings::{ReplacedSettings, reconcile};
 use server_base::secret;
 use tracing::warn;
 

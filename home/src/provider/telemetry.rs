@@ -104,7 +104,7 @@ impl HistoryCaller {
 
     async fn history(&self, query: HistoryQuery) -> Result<History, Problem> {
         let period = query.period(clock::now().wall + 1)?;
-        let energy = &self.caller.settings.level3.energy;
+        let energy = &self.caller.settings.energy;
         let discarded = energy.discarded_runs(&query.device, &query.point);
 
         let name = (query.device, query.point);

@@ -43,11 +43,12 @@ pub(crate) const PROVIDER_FILE: &str = "provider.db";
 const SCHEMA_VERSION: i64 = MIGRATIONS.len() as i64;
 
 /// The statements that upgrade the schema to each version from the previous one.
-const MIGRATIONS: [&str; 4] = [
+const MIGRATIONS: [&str; 5] = [
     include_str!("0001.sql"),
     include_str!("0002.sql"),
     include_str!("0003.sql"),
     include_str!("0004.sql"),
+    include_str!("0005.sql"),
 ];
 
 /// How long a statement waits for a lock that another process holds. The whole home is blocked meanwhile.

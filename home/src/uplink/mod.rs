@@ -17,8 +17,8 @@ pub(crate) mod token;
 
 use bytes::Bytes;
 use home_core::model::command::{Command, CommandState, RemoteCommand};
-use home_core::model::extended::SETTINGS_LEVEL;
 use home_core::model::point::{Description, PointSample, TEXT_BYTES_MAX, Value};
+use home_core::model::settings::OLDEST_PEER_LEVEL;
 use home_core::model::settings::Settings;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -297,7 +297,7 @@ pub(crate) struct OlderRelease {
 
 /// Checks the level that the other `side` of the uplink, `module` or `provider`, has announced.
 pub(crate) const fn check_level(side: &'static str, level: u32) -> Result<(), OlderRelease> {
-    if level < SETTINGS_LEVEL {
+    if level < OLDEST_PEER_LEVEL {
         Err(OlderRelease { side })
     } else {
         Ok(())

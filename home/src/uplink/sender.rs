@@ -14,8 +14,8 @@ use std::mem;
 
 use home_core::house::PointDifference;
 use home_core::model::command::Command;
-use home_core::model::extended::SETTINGS_LEVEL;
 use home_core::model::point::{Description, PointSample, Value};
+use home_core::model::settings::SETTINGS_LEVEL;
 use home_core::model::settings::Settings;
 
 use super::question::Answer;

@@ -148,7 +148,7 @@ fn a_module_of_an_older_release_is_refused_until_it_is_upgraded() {
     }
 
     assert!(send(&live_message(&key, 0)).contains("seen"));
-    assert_eq!(api.get("/api/session")["level"], 3);
+    assert_eq!(api.get("/api/session")["level"], 4);
 }
 
 #[test]

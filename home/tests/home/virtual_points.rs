@@ -55,7 +55,7 @@ fn virtual_points_and_titles_work_through_a_provider() {
     let mut home = provider.add_household("a");
     let api = provider.api(&home.module);
     home.devices.0.publish("a-lamp/power", "OFF");
-    assert_eq!(api.get("/api/session")["level"], 3);
+    assert_eq!(api.get("/api/session")["level"], 4);
 
     // Commands and rules can use a virtual point at once, before the module has described it to the provider.
     api.expect(
@@ -164,7 +164,8 @@ fn a_stored_database_of_version_4_opens_whole() {
 
     let level3 = || {
         let query = "SELECT json ->> 'level3' FROM settings";
-        database.query_row(query, [], |row| row.get::<_, String>(0)).unwrap()
+        let json: String = database.query_row(query, [], |row| row.get(0)).unwrap();
+        serde_json::from_str::<serde_json::Value>(&json).unwrap()
     };
     let stored = level3();
     let module = Module::open(folder, &["--keep=100y"]);

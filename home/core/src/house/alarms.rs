@@ -88,7 +88,7 @@ impl House {
     /// Returns whether a point exists, and its value `true` would be an alarm.
     pub(super) fn is_alarm(&self, device: &str, point: &str) -> bool {
         self.find_point(device, point)
-            .is_ok_and(|(_, found)| found.description.alarm(&self.settings.level3).is_some())
+            .is_ok_and(|(_, found)| found.description.alarm(&self.settings).is_some())
     }
 
     /// Returns whether a point's last value is `true`. While the value is unknown, an alarm is neither on nor over.
@@ -119,9 +119,9 @@ impl House {
             text: format!("All clear. This alarm has ended: {}", alarm.text),
             ..alarm
         };
-        let options = &self.settings.level3.channels;
+        let channels = &self.settings.channels;
         self.channels.enqueue(&all_clear, |name, _| {
-            let wants_all_clear = options.get(name).is_some_and(|options| options.all_clear);
+            let wants_all_clear = channels.get(name).is_some_and(|channel| channel.all_clear);
             wants_all_clear && told_channels.iter().any(|told| told == name)
         });
     }

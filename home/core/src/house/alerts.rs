@@ -43,7 +43,7 @@ impl House {
     }
 
     pub(super) fn is_dead(&self, device: &DeviceState, now: Now) -> bool {
-        is_dead(self.liveness_of(device, now), &self.settings.level3, now.wall)
+        is_dead(self.liveness_of(device, now), &self.settings, now.wall)
     }
 
     fn liveness_of<'a>(&'a self, device: &'a DeviceState, now: Now) -> impl Iterator<Item = PointLiveness<'a>> + Clone {
@@ -57,14 +57,12 @@ impl House {
         let Some(LivePoint { description, series, .. }) = self.point(handle).filter(|point| point.can_alert) else {
             return;
         };
-        let alarm = description.alarm(&self.settings.level3);
+        let alarm = description.alarm(&self.settings);
         if alarm.is_none() && !description.is_battery() {
             return;
         }
 
-        let is_raised = description
-            .alert_for(series.value.as_ref(), &self.settings.level3)
-            .is_some();
+        let is_raised = description.alert_for(series.value.as_ref(), &self.settings).is_some();
         let device = description.device.clone();
         let point = description.point.clone();
         let alert_key = match alarm {
@@ -98,11 +96,11 @@ impl House {
         let (_, LivePoint { description, series, .. }) = self.find_point(device, point).ok()?;
         let title = self.device_title(device);
 
-        let (alert, text) = match (description.alarm(&self.settings.level3), &series.value) {
+        let (alert, text) = match (description.alarm(&self.settings), &series.value) {
             (Some(alarm), _) => {
                 let alike = self
                     .points_of(&self.devices[device])
-                    .filter(|other| other.description.alarm(&self.settings.level3) == Some(alarm));
+                    .filter(|other| other.description.alarm(&self.settings) == Some(alarm));
                 // The word "problem" says too little, so such a notification also names the point.
                 let subject = if alike.count() > 1 || alarm == AlarmClass::Problem {
                     self.point_title(device, point)
@@ -235,7 +233,7 @@ impl House {
         };
         let points = self.liveness_of(device, now);
         let last_report = points.clone().filter_map(|(_, at, _)| at).max();
-        let overdue = Vec::from_iter(points.filter(|&point| is_overdue(point, &self.settings.level3, now.wall)));
+        let overdue = Vec::from_iter(points.filter(|&point| is_overdue(point, &self.settings, now.wall)));
 
         match overdue[..] {
             [(point, at, _)] if at < last_report => self.point_title(id, &point.point),

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::UnsavedChanges;
 use super::quota::{self, DailyCount, QuotaAllowance};
 use crate::model::Now;
-use crate::model::channel::{Alert, Channel, ChannelOptions, ChannelWithOptions, Notification, NotificationCause};
+use crate::model::channel::{Alert, Channel, Notification, NotificationCause};
 use crate::model::status::ChannelStatus;
 
 /// The prefix of the name under which a queue is saved in the database.
@@ -95,7 +95,6 @@ struct StoredQueue {
 #[derive(Default)]
 struct ChannelQueue {
     channel: Channel,
-    options: ChannelOptions,
     stored: StoredQueue,
     is_dirty: bool,
     /// The id of the notification that is being sent.
@@ -280,14 +279,13 @@ impl Channels {
 
     /// Applies new settings for the channels. A changed channel is tried at once, so that a corrected address gets the
     /// waiting notifications without a pause.
-    pub(super) fn update(&mut self, channels: BTreeMap<String, ChannelWithOptions>, unsaved: &mut UnsavedChanges) {
+    pub(super) fn update(&mut self, channels: BTreeMap<String, Channel>, unsaved: &mut UnsavedChanges) {
         for (name, _) in self.queues.extract_if(.., |name, _| !channels.contains_key(name)) {
             unsaved.remove_state(format!("{STATE_PREFIX}{name}"));
         }
 
-        for (name, ChannelWithOptions { channel, options }) in channels {
+        for (name, channel) in channels {
             let queue = self.queues.entry(name).or_default();
-            queue.options = options;
             if queue.channel != channel {
                 queue.failures = 0;
                 queue.retry_at = None;
@@ -395,7 +393,7 @@ impl Channels {
     pub(super) fn repeating_channels(&self) -> Vec<String> {
         self.queues
             .iter()
-            .filter(|(_, queue)| queue.options.repeat.is_some() && queue.channel.wants(Alert::Alarm))
+            .filter(|(_, queue)| queue.channel.repeat.is_some() && queue.channel.wants(Alert::Alarm))
             .map(|(name, _)| name.clone())
             .collect()
     }
@@ -403,7 +401,7 @@ impl Channels {
     /// Returns the milliseconds before a channel's next reminder of an alarm, if it has had `count` reminders of it.
     pub(super) fn reminder_pause(&self, name: &str, count: u32) -> Option<i64> {
         let queue = self.queues.get(name)?;
-        let pause = queue.options.repeat?;
+        let pause = queue.channel.repeat?;
 
         if queue.allowance.is_some() && count >= quota::PROMPT_REMINDERS {
             Some(pause.max(quota::LATE_REMINDER_PAUSE))

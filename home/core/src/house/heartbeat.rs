@@ -26,8 +26,8 @@ impl House {
     /// `HeartbeatCaller::on_result`. `is_writable` says whether the module's database can write.
     pub fn poll_heartbeat(&mut self, is_writable: bool, now: Now) -> Option<Heartbeat> {
         let caller = &mut self.heartbeat;
-        if caller.heartbeat != self.settings.level3.heartbeat {
-            caller.heartbeat.clone_from(&self.settings.level3.heartbeat);
+        if caller.heartbeat != self.settings.heartbeat {
+            caller.heartbeat.clone_from(&self.settings.heartbeat);
             caller.status = HeartbeatStatus::default();
             caller.due = now.ticks;
         }

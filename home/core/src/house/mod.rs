@@ -148,7 +148,9 @@ impl House {
         };
 
         house.channels = Channels::load(&states, boot);
-        house.channels.update(house.settings.channels(), &mut house.unsaved);
+        house
+            .channels
+            .update(house.settings.channels.clone(), &mut house.unsaved);
         house.alarms = alarms::ActiveAlarms::load(&states);
         house.virtual_points = virtual_points::VirtualPoints::load(&states);
         house.load_rules(&states, now);
@@ -345,16 +347,13 @@ impl House {
 
         self.revision += 1;
         for (id, device) in &mut self.devices {
-            if settings.labels.get(id) != self.settings.labels.get(id)
-                || settings.extended.devices.get(id) != self.settings.extended.devices.get(id)
-                || settings.level3.devices.get(id) != self.settings.level3.devices.get(id)
-            {
+            if settings.devices.get(id) != self.settings.devices.get(id) {
                 device.changed_revision = self.revision;
             }
         }
 
         self.settings = Arc::new(settings);
-        self.channels.update(self.settings.channels(), &mut self.unsaved);
+        self.channels.update(self.settings.channels.clone(), &mut self.unsaved);
         self.alerts.scan_due = now.ticks;
 
         self.configure_translator(now);
@@ -367,10 +366,9 @@ impl House {
 
     /// Passes the home's time zone and the owner's overrides of point types to the translator.
     fn configure_translator(&mut self, now: Now) {
-        let extended = &self.settings.extended;
         let mut changes = Vec::new();
-        self.translator.set_zone(extended.place.zone());
-        self.translator.set_types(extended.type_overrides(), &mut changes);
+        self.translator.set_zone(self.settings.place.zone());
+        self.translator.set_types(self.settings.type_overrides(), &mut changes);
         changes.into_iter().for_each(|change| self.apply_change(change, now));
     }
 

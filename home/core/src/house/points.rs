@@ -230,10 +230,7 @@ impl House {
         series.value = series.value.and_then(|value| description.kind.convert(value));
 
         let can_alert = description.kind == PointKind::Bool || description.is_battery();
-        let options = self
-            .settings
-            .level3
-            .point_options(&description.device, &description.point);
+        let options = self.settings.point(&description.device, &description.point);
         self.points[handle.0] = Some(LivePoint {
             silence_max: options.and_then(|options| options.silence_max),
             is_virtual: virtual_name(&description.device, &description.point).is_some(),
@@ -258,7 +255,7 @@ impl House {
     pub(super) fn apply_silence_limits(&mut self) {
         for point in self.points.iter_mut().flatten() {
             let Description { device, point: point_id, .. } = &point.description;
-            let options = self.settings.level3.point_options(device, point_id);
+            let options = self.settings.point(device, point_id);
             point.silence_max = options.and_then(|options| options.silence_max);
         }
     }

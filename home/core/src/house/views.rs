@@ -148,8 +148,7 @@ impl House {
         };
         let custom_name = self
             .settings
-            .extended
-            .point_overrides(device, point)
+            .point(device, point)
             .and_then(|overrides| overrides.name.as_ref());
         let is_alone =
             self.devices[device].points.len() == 1 && found.description.group.is_none() && custom_name.is_none();

@@ -5,8 +5,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::channel::Alert;
-use super::level3::Level3Settings;
 use super::point::{Description, PointKind, Value};
+use super::settings::Settings;
 use super::virtual_point::virtual_name;
 
 /// The percentage at or below which a battery is low.
@@ -56,15 +56,15 @@ impl AlarmClass {
 
 impl Description {
     /// Returns the alarm that the value `true` signals, or `None` if the point is not an alarm. The owner's choice in
-    /// `options` takes precedence over the point's class.
-    pub(crate) fn alarm(&self, options: &Level3Settings) -> Option<AlarmClass> {
+    /// `settings` takes precedence over the point's class.
+    pub(crate) fn alarm(&self, settings: &Settings) -> Option<AlarmClass> {
         if self.kind != PointKind::Bool {
             return None;
         }
 
-        let chosen = options
-            .point_options(&self.device, &self.point)
-            .and_then(|options| options.alarm);
+        let chosen = settings
+            .point(&self.device, &self.point)
+            .and_then(|custom| custom.alarm);
         chosen
             .or_else(|| self.described_alarm())
             .filter(|&alarm| alarm != AlarmClass::NoAlarm)
@@ -94,9 +94,9 @@ impl Description {
     }
 
     /// Returns the alert that the point raises when it has the given value, if any.
-    pub(crate) fn alert_for(&self, value: Option<&Value>, options: &Level3Settings) -> Option<Alert> {
+    pub(crate) fn alert_for(&self, value: Option<&Value>, settings: &Settings) -> Option<Alert> {
         match value? {
-            Value::Bool(true) if self.alarm(options).is_some() => Some(Alert::Alarm),
+            Value::Bool(true) if self.alarm(settings).is_some() => Some(Alert::Alarm),
             Value::Bool(true) if self.is_battery() => Some(Alert::Battery),
             Value::Number(level) if *level <= BATTERY_LOW_PERCENT && self.is_battery() => Some(Alert::Battery),
             _ => None,
@@ -108,15 +108,15 @@ impl Description {
 pub(crate) type PointLiveness<'a> = (&'a Description, Option<i64>, bool);
 
 /// Returns whether a point has been silent for longer than the owner allows.
-pub(crate) fn is_overdue((point, at, available): PointLiveness<'_>, options: &Level3Settings, now: i64) -> bool {
+pub(crate) fn is_overdue((point, at, available): PointLiveness<'_>, settings: &Settings, now: i64) -> bool {
     // A provider's copy of the time is out of date while the module is cut off, so the module's verdict counts too.
     if available {
         return false;
     }
 
-    let limit = options
-        .point_options(&point.device, &point.point)
-        .and_then(|options| options.silence_max);
+    let limit = settings
+        .point(&point.device, &point.point)
+        .and_then(|custom| custom.silence_max);
     limit.is_some_and(|limit| at.is_none_or(|at| now.saturating_sub(at) >= limit))
 }
 
@@ -124,7 +124,7 @@ pub(crate) fn is_overdue((point, at, available): PointLiveness<'_>, options: &Le
 /// than the owner allows, or it is a measuring sensor with a battery that has been silent for too long.
 pub(crate) fn is_dead<'a>(
     points: impl Iterator<Item = PointLiveness<'a>> + Clone,
-    options: &Level3Settings,
+    settings: &Settings,
     now: i64,
 ) -> bool {
     // A virtual point is unavailable because of its inputs, whose own devices are reported.
@@ -134,7 +134,7 @@ pub(crate) fn is_dead<'a>(
     {
         return false;
     }
-    if points.clone().any(|point| is_overdue(point, options, now)) {
+    if points.clone().any(|point| is_overdue(point, settings, now)) {
         return true;
     }
 

@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use http::Uri;
 use serde::{Deserialize, Serialize};
 
-use super::extended::CHANNELS_MAX;
 use super::place::Calendar;
 use super::point::Value;
 use super::settings::Settings;
 use super::{DAY, Error, check_name, invalid};
+
+pub(super) const CHANNELS_MAX: usize = 10;
 
 /// The maximum length of a channel's URL, and also of its token, in bytes.
 const URL_BYTES_MAX: usize = 1024;
@@ -36,67 +37,15 @@ pub struct Channel {
     /// The kinds of alert that the channel gets. `None` means all kinds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alerts: Option<BTreeSet<Alert>>,
-}
-
-/// The options of a channel that need level 3 of the settings, and are therefore stored apart from it.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ChannelOptions {
     /// The milliseconds after which an alarm is sent again, for as long as it lasts and nobody has acknowledged it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) repeat: Option<i64>,
+    pub repeat: Option<i64>,
     /// True if the channel is told when an alarm has ended.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) all_clear: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all_clear: bool,
     /// True if the home's provider shall tell the channel when the module goes offline and when it returns.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) offline: bool,
-}
-
-/// A channel with its options, as the API takes and shows it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "ChannelFields")]
-pub struct ChannelWithOptions {
-    #[serde(flatten)]
-    pub channel: Channel,
-    #[serde(flatten)]
-    pub options: ChannelOptions,
-}
-
-/// The fields of a [`ChannelWithOptions`]. They are spelled out because serde cannot refuse the unknown fields of a
-/// flattened type.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ChannelFields {
-    name: Option<String>,
-    webhook: Option<String>,
-    ntfy: Option<String>,
-    token: Option<String>,
-    alerts: Option<BTreeSet<Alert>>,
-    repeat: Option<i64>,
-    #[serde(default)]
-    all_clear: bool,
-    #[serde(default)]
-    offline: bool,
-}
-
-impl From<ChannelFields> for ChannelWithOptions {
-    fn from(fields: ChannelFields) -> Self {
-        Self {
-            channel: Channel {
-                name: fields.name,
-                webhook: fields.webhook,
-                ntfy: fields.ntfy,
-                token: fields.token,
-                alerts: fields.alerts,
-            },
-            options: ChannelOptions {
-                repeat: fields.repeat,
-                all_clear: fields.all_clear,
-                offline: fields.offline,
-            },
-        }
-    }
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub offline: bool,
 }
 
 /// A state that needs attention.
@@ -176,6 +125,12 @@ impl Notification {
 }
 
 impl Channel {
+    /// Returns the channel's options alone: it has no address and no choice of alerts.
+    pub fn options(&self) -> Self {
+        let &Self { repeat, all_clear, offline, .. } = self;
+        Self { repeat, all_clear, offline, ..Self::default() }
+    }
+
     pub(crate) fn wants(&self, alert: Alert) -> bool {
         self.alerts.as_ref().is_none_or(|alerts| alerts.contains(&alert))
     }
@@ -203,6 +158,7 @@ impl Channel {
 
     /// Validates the channel. `name` comes from the request's path, and a name in the body must equal it.
     pub(crate) fn check(&self, name: &str) -> Result<(), Error> {
+        self.check_alarm_options()?;
         check_name(name, self.name.as_ref())?;
         let has_login = self
             .url()?
@@ -222,68 +178,56 @@ impl Channel {
             _ => Ok(()),
         }
     }
-}
 
-impl ChannelOptions {
-    pub(super) fn check(&self) -> Result<(), Error> {
+    fn check_alarm_options(&self) -> Result<(), Error> {
         if self.repeat.is_some_and(|time| !(REPEAT_MIN..=DAY).contains(&time)) {
             let remedy = format!("use milliseconds, from {REPEAT_MIN} (a minute) to {DAY} (a day)");
             return Err(invalid("repeat", remedy));
         }
-        Ok(())
-    }
-}
 
-impl Settings {
-    /// Returns the channels with their options, by name.
-    pub fn channels(&self) -> BTreeMap<String, ChannelWithOptions> {
-        let with_options = |(name, channel): (&String, &Channel)| {
-            let options = self.level3.channels.get(name).copied().unwrap_or_default();
-            (name.clone(), ChannelWithOptions { channel: channel.clone(), options })
-        };
-        self.extended.channels.iter().map(with_options).collect()
-    }
-
-    /// Returns the channels that want to be told when the module goes offline, by name.
-    pub fn offline_channels(&self) -> BTreeMap<String, Channel> {
-        let wanting = self.channels().into_iter().filter(|(_, entry)| entry.options.offline);
-        // A provider takes settings from modules, which it does not trust to keep the limit.
-        wanting
-            .take(CHANNELS_MAX)
-            .map(|(name, entry)| (name, entry.channel))
-            .collect()
-    }
-
-    /// Formats a Unix time for a notification, in the home's time zone if it has one.
-    pub fn format_time(&self, time: i64) -> String {
-        match self.extended.place.calendar() {
-            Some(calendar) => calendar.format_time(time),
-            None => Calendar::UTC.format_time(time) + " UTC",
-        }
-    }
-
-    /// Adds or replaces a channel and its options. Returns whether the name is new.
-    pub fn put_channel(&mut self, name: &str, entry: ChannelWithOptions) -> Result<bool, Error> {
-        let ChannelWithOptions { channel, options } = entry;
-        options.check()?;
-
-        let alarm_options = [("repeat", options.repeat.is_some()), ("all_clear", options.all_clear)];
-        for (field, is_used) in alarm_options {
-            if is_used && !channel.wants(Alert::Alarm) {
+        for (field, is_used) in [("repeat", self.repeat.is_some()), ("all_clear", self.all_clear)] {
+            if is_used && !self.wants(Alert::Alarm) {
                 return Err(invalid(
                     field,
                     "the channel gets no alarms: omit it, or add `alarm` to `alerts`",
                 ));
             }
         }
+        Ok(())
+    }
+}
 
-        let is_new = self.extended.put_channel(name, channel)?;
-        if options == ChannelOptions::default() {
-            self.level3.channels.remove(name);
-        } else {
-            self.level3.channels.insert(name.to_owned(), options);
+impl Settings {
+    /// Returns the channels that want to be told when the module goes offline, by name.
+    pub fn offline_channels(&self) -> BTreeMap<String, Channel> {
+        let wanting = self.channels.clone().into_iter().filter(|(_, channel)| channel.offline);
+        // A provider takes settings from modules, which it does not trust to keep the limit.
+        wanting.take(CHANNELS_MAX).collect()
+    }
+
+    /// Formats a Unix time for a notification, in the home's time zone if it has one.
+    pub fn format_time(&self, time: i64) -> String {
+        match self.place.calendar() {
+            Some(calendar) => calendar.format_time(time),
+            None => Calendar::UTC.format_time(time) + " UTC",
         }
-        Ok(is_new)
+    }
+
+    /// Adds or replaces a channel. Returns whether the name is new.
+    pub fn put_channel(&mut self, name: &str, channel: Channel) -> Result<bool, Error> {
+        channel.check(name)?;
+        let former = self.channels.insert(name.to_owned(), Channel { name: None, ..channel });
+        if former.is_none() {
+            self.check_channel_count()?;
+        }
+        Ok(former.is_none())
+    }
+
+    pub(super) fn check_channel_count(&self) -> Result<(), Error> {
+        if self.channels.len() > CHANNELS_MAX {
+            return Err(Error::TooManyChannels);
+        }
+        Ok(())
     }
 }
 

@@ -4,8 +4,8 @@
 //! gives many homes access from outside. A *channel* is a destination for notifications, and a *stream* sends a home's
 //! changes to a client as they happen.
 
+use super::channel::CHANNELS_MAX;
 use super::command::OPEN_COMMANDS_MAX;
-use super::extended::CHANNELS_MAX;
 use super::settings::SETTINGS_BYTES_MAX;
 use super::view::STREAMS_MAX;
 

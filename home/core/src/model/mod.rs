@@ -2,8 +2,7 @@
 //! of keys. The module (the process in a household) and the provider (the service for many homes) share it.
 //!
 //! `alert` recognises alarms, low batteries and dead devices, and `channel` defines notifications and where they go.
-//! `extended` and `level3` have the settings that later releases have added, such as scenes, and `place` has a home's
-//! time zone and coordinates. `reconcile` decides between the module's and the provider's copy of the settings.
+//! `place` has a home's time zone and coordinates.
 //! `summary` condenses readings by the hour. `heartbeat` is the address at which a module shows that it works, and
 //! `naming` tells the similar points of a device apart.
 //! `history`, `status` and `view` have the API's types for past readings, for rules and channels, and for devices.
@@ -15,14 +14,11 @@ pub mod channel;
 pub mod command;
 pub mod energy;
 mod error;
-pub mod extended;
 pub mod heartbeat;
 pub mod history;
-pub mod level3;
 pub(crate) mod naming;
 pub mod place;
 pub mod point;
-pub mod reconcile;
 pub mod rule;
 pub mod settings;
 pub mod status;
@@ -83,6 +79,20 @@ pub fn named_entries<T: Clone>(entries: &BTreeMap<String, T>) -> Vec<Named<T>> {
         .into_iter()
         .map(|(name, entry)| Named { name, entry })
         .collect()
+}
+
+/// Returns the entries of `present` that `next` lacks or has changed.
+fn entries_lost_to<T: Clone + PartialEq>(
+    present: &BTreeMap<String, T>,
+    next: &BTreeMap<String, T>,
+) -> BTreeMap<String, T> {
+    let mut lost = present.clone();
+    lost.retain(|name, entry| next.get(name) != Some(entry));
+    lost
+}
+
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// Returns the error for an invalid field.

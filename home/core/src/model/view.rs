@@ -11,10 +11,9 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::alert::{AlarmClass, is_dead};
 use super::channel::Alert;
 use super::command::Command;
-use super::extended::PointOverrides;
-use super::level3::PointOptions;
 use super::naming::{PointNames, same_function_as};
 use super::point::{Description, DeviceGroup, PointKind, PointTraits, Value};
+use super::settings::PointSettings;
 use super::settings::{Role, Settings};
 
 /// The maximum number of open event streams of one home at one server.
@@ -123,32 +122,23 @@ pub struct PointView {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reports: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) custom: Option<CustomPointSettings>,
-}
-
-/// The owner's settings for a point: the overrides of its name, type and unit, and its options.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct CustomPointSettings {
-    #[serde(flatten)]
-    overrides: PointOverrides,
-    #[serde(flatten)]
-    options: PointOptions,
+    pub(crate) custom: Option<PointSettings>,
 }
 
 impl DeviceView {
     /// Returns a device without points. `name` is the name that the device gives itself, which is used unless the owner
     /// has set another.
     pub fn new(id: &str, name: Option<&String>, settings: &Settings) -> Self {
-        let label = settings.labels.get(id).cloned().unwrap_or_default();
-        let name = label.name.or_else(|| name.cloned()).unwrap_or_else(|| id.to_owned());
+        let custom = settings.devices.get(id);
+        let name = custom.and_then(|custom| custom.name.as_ref()).or(name);
         Self {
             id: id.to_owned(),
-            name,
-            room: label.room,
+            name: name.map_or(id, String::as_str).to_owned(),
+            room: custom.and_then(|custom| custom.room.clone()),
             group: None,
             dead: false,
-            favourite: settings.level3.is_favourite(id),
-            confirm_within: settings.extended.confirm_within(id),
+            favourite: custom.is_some_and(|custom| custom.favourite),
+            confirm_within: settings.confirm_within(id),
             points: BTreeMap::new(),
         }
     }
@@ -172,7 +162,7 @@ impl DeviceView {
 
         Self {
             group: states.iter().find_map(|(description, ..)| description.group.clone()),
-            dead: is_dead(liveness, &settings.level3, now),
+            dead: is_dead(liveness, &settings, now),
             points: states.iter().map(point_view).collect(),
             ..self
         }
@@ -185,15 +175,8 @@ pub type PointState<'a> = (&'a Description, Option<&'a Value>, Option<i64>, bool
 impl PointView {
     fn new((description, value, at, available): PointState<'_>, names: &PointNames<'_>, settings: &Settings) -> Self {
         let &Description { kind, writable, min, max, step, .. } = description;
-        let overrides = settings
-            .extended
-            .point_overrides(&description.device, &description.point);
-        let options = settings.level3.point_options(&description.device, &description.point);
-        let custom = CustomPointSettings {
-            overrides: overrides.cloned().unwrap_or_default(),
-            options: options.cloned().unwrap_or_default(),
-        };
-        let PointOverrides { name, unit, .. } = custom.overrides.clone();
+        let custom = settings.point(&description.device, &description.point).cloned();
+        let PointSettings { name, unit, .. } = custom.clone().unwrap_or_default();
 
         Self {
             name: name.unwrap_or_else(|| names.name_of(description)),
@@ -208,11 +191,11 @@ impl PointView {
             step,
             options: description.options.clone(),
             traits: description.traits.clone(),
-            alarm: description.alarm(&settings.level3),
-            alert: description.alert_for(value, &settings.level3),
+            alarm: description.alarm(&settings),
+            alert: description.alert_for(value, &settings),
             same_as: None,
             reports: (!description.reports).then_some(false),
-            custom: (custom != CustomPointSettings::default()).then_some(custom),
+            custom,
         }
     }
 }

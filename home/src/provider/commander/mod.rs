@@ -193,7 +193,7 @@ async fn get_session(caller: Caller) -> RestResult {
         writable,
         server: "provider",
         uplink,
-        level: model::extended::SETTINGS_LEVEL,
+        level: model::settings::SETTINGS_LEVEL,
         // A suspended home gets no session at its provider.
         suspended: false,
     }))

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use home_core::model::command::{Command, CommandState, ID_LIFETIME, LIFETIME_MAX};
-use home_core::model::extended::CONFIRM_WITHIN_MAX;
+use home_core::model::settings::CONFIRM_WITHIN_MAX;
 
 use super::Database;
 use crate::problem::Problem;

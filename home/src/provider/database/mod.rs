@@ -11,8 +11,8 @@ mod commands;
 mod deletion;
 pub(super) mod notes;
 
-use home_core::model::reconcile::{REPLACED_MAX, ReplacedSettings};
 use home_core::model::settings::Settings;
+use home_core::model::settings::{REPLACED_MAX, ReplacedSettings};
 use serde::de::DeserializeOwned;
 
 use super::catalog::{Catalog, LiveMarker};

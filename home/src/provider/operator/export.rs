@@ -12,7 +12,6 @@ use axum::body::Body;
 use axum::http::header;
 use axum::response::IntoResponse as _;
 use futures_util::stream;
-use home_core::model::channel::ChannelWithOptions;
 use home_core::model::history::PAGE_ITEMS_MAX;
 use home_core::model::settings::Settings;
 use serde_json::{Value, json};
@@ -170,37 +169,26 @@ impl Export {
 /// Returns the line with the home's settings. It omits the hashes of keys, and the addresses and tokens of notification
 /// channels.
 fn settings_line(settings: &Settings) -> Value {
-    let channels = settings
-        .channels()
-        .into_iter()
-        .map(|(name, ChannelWithOptions { channel, options })| {
-            let mut fields = json!(options);
-            fields["kind"] = json!(if channel.ntfy.is_some() { "ntfy" } else { "webhook" });
-            fields["alerts"] = json!(channel.alerts);
-            (name, fields)
-        });
-    let rules = settings
-        .list_rules()
-        .into_iter()
-        .map(|rule| (rule.name, json!(rule.entry)));
-    let scenes = settings
-        .list_scenes()
-        .into_iter()
-        .map(|scene| (scene.name, json!(scene.entry)));
-    let heartbeat = settings.level3.heartbeat.as_ref();
-    let level3 = json!(settings.level3);
+    let channels = settings.channels.iter().map(|(name, channel)| {
+        let mut fields = json!(channel.options());
+        fields["kind"] = json!(if channel.ntfy.is_some() { "ntfy" } else { "webhook" });
+        fields["alerts"] = json!(channel.alerts);
+        (name, fields)
+    });
+    let heartbeat = settings.heartbeat.as_ref();
+    let stored = json!(settings);
 
     // `labels` are the names and rooms of devices.
     json!({
         "type": "settings",
-        "labels": settings.labels,
-        "devices": settings.extended.devices,
-        "device_options": level3["devices"],
-        "rules": Value::from_iter(rules),
-        "scenes": Value::from_iter(scenes),
-        "virtual_points": level3["virtual_points"],
-        "energy": level3["energy"],
-        "place": settings.extended.place,
+        "labels": stored["labels"],
+        "devices": stored.pointer("/extended/devices").unwrap_or(&json!({})),
+        "device_options": stored["level3"]["devices"],
+        "rules": settings.rules,
+        "scenes": settings.scenes,
+        "virtual_points": settings.virtual_points,
+        "energy": settings.energy,
+        "place": settings.place,
         "channels": Value::from_iter(channels),
         "heartbeat": heartbeat.map(|heartbeat| json!({ "interval": heartbeat.interval })),
         "keys": Vec::from_iter(settings.keys.values()),

@@ -63,7 +63,7 @@ impl RuleEntry {
 
         Self {
             name: name.to_owned(),
-            rule: rule.clone(),
+            rule: rule.behaviour(),
             steps: Vec::new(),
             progress,
             is_dirty: false,
@@ -83,7 +83,8 @@ impl RuleEntry {
 
     /// Applies the version of the rule in new settings. Returns whether the rule has changed.
     pub(super) fn update(&mut self, house: &House, rule: &Rule) -> bool {
-        let steps = rule.expanded_actions(&house.settings.extended);
+        let rule = &rule.behaviour();
+        let steps = rule.expanded_actions(&house.settings);
         self.progress
             .triggers_mut()
             .for_each(|trigger| trigger.is_scheduled = false);

@@ -321,14 +321,14 @@ impl House {
     /// Starts the rules of the settings with their saved progress.
     pub(super) fn load_rules(&mut self, states: &BTreeMap<String, String>, now: Now) {
         let settings = std::sync::Arc::clone(&self.settings);
-        let rules = settings.all_rules();
+        let rules = &settings.rules;
         self.holds = HoldLedger::load(states);
 
         for (key, json) in states {
             let Some(name) = key.strip_prefix(STATE_PREFIX) else {
                 continue;
             };
-            let Some((&rule, progress)) = rules.get(&name.to_owned()).zip(serde_json::from_str(json).ok()) else {
+            let Some((rule, progress)) = rules.get(name).zip(serde_json::from_str(json).ok()) else {
                 self.unsaved.remove_state(key.clone());
                 continue;
             };
@@ -357,19 +357,19 @@ impl House {
 
     /// Applies new settings to the rules. Rules that still exist keep their progress.
     pub(super) fn update_rules(&mut self, now: Now) {
-        self.calendar = self.settings.extended.place.calendar();
+        self.calendar = self.settings.place.calendar();
         self.rules.save(&mut self.unsaved);
         self.holds.wake();
 
         let formerly_regulated = self.rules.regulated_points();
-        let rules = self.settings.all_rules();
+        let rules = &self.settings.rules;
         let mut entries = mem::take(&mut self.rules.entries);
         for RuleEntry { name, .. } in entries.extract_if(.., |entry| !rules.contains_key(&entry.name)) {
             self.unsaved.remove_state(format!("{STATE_PREFIX}{name}"));
         }
 
         let mut unchanged = BTreeSet::new();
-        for (index, (name, rule)) in rules.into_iter().enumerate() {
+        for (index, (name, rule)) in rules.iter().enumerate() {
             if entries.get(index).is_none_or(|entry| entry.name != *name) {
                 entries.insert(index, RuleEntry::new(name, rule, Default::default(), now));
             }

@@ -272,7 +272,7 @@ fn a_device_is_dead_when_one_point_exceeds_its_longest_silence_but_its_virtual_p
 fn the_heartbeat_keeps_its_interval_retries_sooner_and_stops_while_the_module_is_unwell() {
     let mut home = Household::new();
     let heartbeat = json!({"url": "http://127.0.0.1/", "interval": 5 * MINUTE});
-    home.disk.settings.level3.heartbeat = serde_json::from_value(heartbeat).unwrap();
+    home.disk.settings.heartbeat = serde_json::from_value(heartbeat).unwrap();
     home.install_settings();
 
     let mut seconds_of_calls = Vec::new();

@@ -99,8 +99,9 @@ impl Household {
     pub(super) fn new() -> Self {
         let mut disk = SavedHouse::default();
         let place = json!({"zone": "Europe/Berlin", "latitude": 52.52, "longitude": 13.4});
-        let extended = json!({"place": place, "channels": {"phone": {"webhook": "http://127.0.0.1/"}}});
-        disk.settings.extended = serde_json::from_value(extended).unwrap();
+        let channels = json!({"phone": {"webhook": "http://127.0.0.1/"}});
+        disk.settings.place = serde_json::from_value(place).unwrap();
+        disk.settings.channels = serde_json::from_value(channels).unwrap();
 
         // The devices describe themselves in Home Assistant's MQTT discovery format, with its abbreviated keys.
         let plugs = PLUGS.map(|id| (id, "switch", json!({"avty_t": format!("{id}/online")})));

@@ -110,7 +110,7 @@ impl SimulatedHouse {
         rule["when"] = when;
         let rule: Rule = serde_json::from_value(rule).unwrap();
 
-        rule.check("r", &self.disk.settings.extended, &self.house).unwrap();
+        rule.check("r", &self.disk.settings, &self.house).unwrap();
         self.disk.settings.rules.insert("r".to_owned(), rule);
         self.house.set_settings(self.disk.settings.clone(), self.now);
     }

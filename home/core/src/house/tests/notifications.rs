@@ -48,7 +48,7 @@ fn a_new_channel_gets_the_present_alerts_that_it_wants() {
     home.take_notifications();
 
     let channel = serde_json::from_value(json!({"webhook": "http://127.0.0.1/", "alerts": ["battery"]})).unwrap();
-    home.disk.settings.extended.put_channel("other", channel).unwrap();
+    home.disk.settings.put_channel("other", channel).unwrap();
     home.install_settings();
     home.run_for(MINUTE);
     assert_eq!(home.take_notifications(), ["0 Low battery (3 %): battery"]);
@@ -158,7 +158,7 @@ fn a_busy_door_leaves_a_reserve_of_the_daily_quota_for_alarms() {
     let mut home = Household::new();
     for topic in ["phone", "tablet"] {
         let channel = serde_json::from_value(json!({"ntfy": format!("https://ntfy.sh/{topic}")})).unwrap();
-        home.disk.settings.extended.put_channel(topic, channel).unwrap();
+        home.disk.settings.put_channel(topic, channel).unwrap();
     }
     home.put_rule(
         "door",

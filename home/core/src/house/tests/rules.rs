@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::household::{HOUR, Household, MINUTE, condition, set_plug};
 use crate::model::DAY;
-use crate::model::extended::DeviceOverrides;
+use crate::model::settings::DeviceSettings;
 
 const NONE: [&str; 0] = [];
 
@@ -81,7 +81,7 @@ fn a_change_after_the_goal_stands_through_restarts_absence_and_a_repeated_put() 
     home.restart(MINUTE);
     home.set_offline("heater", true);
     home.set_offline("heater", false);
-    home.put_rule("cold", json!(home.disk.settings.extended.rules["cold"]));
+    home.put_rule("cold", json!(home.disk.settings.rules["cold"]));
     ["nan", "17"].iter().for_each(|value| home.report("temperature", value));
     home.run_for(MINUTE);
 
@@ -187,11 +187,11 @@ fn the_later_of_two_waiting_rules_gets_the_device() {
 fn a_slow_device_gets_its_time_to_confirm() {
     let mut home = thermostat();
     home.plug("heater").delay = 40_000;
-    let slow = DeviceOverrides {
+    let slow = DeviceSettings {
         confirm_within: Some(45_000),
-        ..DeviceOverrides::default()
+        ..DeviceSettings::default()
     };
-    home.disk.settings.extended.devices.insert("heater".to_owned(), slow);
+    home.disk.settings.devices.insert("heater".to_owned(), slow);
     home.install_settings();
 
     home.report("temperature", "18");
@@ -433,7 +433,7 @@ fn a_rule_whose_sensor_is_gone_fails_until_it_is_paused() {
         ["60 it cannot test binary_sensor.p of motion: it does not exist"]
     );
 
-    let mut rule = json!(home.disk.settings.extended.rules["off"]);
+    let mut rule = json!(home.disk.settings.rules["off"]);
     rule["paused"] = json!(true);
     home.put_rule("off", rule);
     assert_eq!((home.take_commands().len(), &*home.run_results("off")), (0, "paused: "));

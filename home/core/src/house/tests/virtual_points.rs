@@ -425,8 +425,8 @@ fn a_point_that_is_in_use_can_neither_go_nor_change_its_type() {
 fn a_cycle_in_merged_settings_leaves_its_points_unavailable() {
     let mut home = Household::new();
     let sum_of = |name: &str| json!({"compute": "sum", "inputs": [on_virtual(name, json!({}))]});
-    let level3 = json!({"virtual_points": {"x": sum_of("y"), "y": sum_of("x")}});
-    home.disk.settings.level3 = serde_json::from_value(level3).unwrap();
+    let cycle = json!({"x": sum_of("y"), "y": sum_of("x")});
+    home.disk.settings.virtual_points = serde_json::from_value(cycle).unwrap();
 
     home.install_settings();
     home.run_for(1000);

@@ -155,7 +155,7 @@ impl House {
     /// Adds, changes and removes virtual points, so that they match the settings. `is_edit` is false at a start.
     pub(super) fn define_virtual_points(&mut self, is_edit: bool, now: Now) {
         let settings = Arc::clone(&self.settings);
-        let definitions = &settings.level3.virtual_points;
+        let definitions = &settings.virtual_points;
 
         let handles = &mut self.virtual_points.handles;
         let removed = Vec::from_iter(handles.extract_if(.., |name, _| !definitions.contains_key(name)));

@@ -19,8 +19,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::level3::entries_lost_to;
-use super::{Error, check_id};
+use super::{Error, check_id, entries_lost_to};
 use corrections::Correction;
 use roles::EnergySetup;
 
@@ -35,10 +34,6 @@ pub struct EnergySettings {
 }
 
 impl EnergySettings {
-    pub(crate) fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-
     /// Returns the number of entries. The setup counts as one.
     pub(crate) fn len(&self) -> usize {
         self.corrections.len() + usize::from(!self.setup.is_empty())

@@ -83,9 +83,9 @@ struct MeterTotal {
 impl OverviewCount {
     /// Validates a query. `devices` are all devices of the home.
     pub fn new(query: &PeriodQuery, settings: &Settings, devices: &[DeviceView], now: i64) -> Result<Self, Error> {
-        let periods = query.lay_out(settings.extended.place.zone(), now, PERIODS_MAX)?;
+        let periods = query.lay_out(settings.place.zone(), now, PERIODS_MAX)?;
 
-        let energy = &settings.level3.energy;
+        let energy = &settings.energy;
         let mut meters = energy.setup.assign_roles(devices);
         for meter in meters.iter_mut().skip(METERS_MAX) {
             meter.role = MeterRole::Ignored;

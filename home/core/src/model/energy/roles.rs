@@ -154,7 +154,7 @@ impl Settings {
             let description = match points.description(&meter.device, &meter.point) {
                 Ok(description) => description,
                 Err(error) => {
-                    let former = self.level3.energy.setup.chosen(&meter.device, &meter.point);
+                    let former = self.energy.setup.chosen(&meter.device, &meter.point);
                     meter
                         .unit
                         .clone_from(&former.ok_or_else(|| invalid(&field, error))?.unit);
@@ -168,7 +168,7 @@ impl Settings {
             }
         }
 
-        self.level3.energy.setup = setup.clone();
+        self.energy.setup = setup.clone();
         Ok(setup)
     }
 }

@@ -46,16 +46,12 @@ impl Meter {
         request["point"] = json!("p");
         let request = serde_json::from_value(request).unwrap();
 
-        let plan = self
-            .settings
-            .level3
-            .energy
-            .plan_put(name, &request, None, self.now - 1)?;
+        let plan = self.settings.energy.plan_put(name, &request, None, self.now - 1)?;
         self.carry_out(plan)
     }
 
     fn undo(&mut self, name: &str) {
-        let plan = self.settings.level3.energy.plan_removal(name, self.now - 1);
+        let plan = self.settings.energy.plan_removal(name, self.now - 1);
         self.carry_out(plan.unwrap()).unwrap();
     }
 
@@ -64,11 +60,11 @@ impl Meter {
             let readings = self.readings.iter().filter(|(at, _)| times.contains(at));
             plan.handle_readings(&Vec::from_iter(readings.cloned()))?;
         }
-        self.settings.level3.energy.apply(&plan)?;
+        self.settings.energy.apply(&plan)?;
 
         // The other side gets the settings as they are stored.
         self.settings = serde_json::from_str(&self.settings.to_json().unwrap()).unwrap();
-        self.settings.level3.energy.check_form().unwrap();
+        self.settings.energy.check_form().unwrap();
         Ok(())
     }
 
@@ -180,7 +176,7 @@ fn a_corrected_amount_cuts_the_outlier_or_raises_all_hours() {
     assert_eq!([later_hours[0], later_hours[6]], [3.0, 2.0]);
 
     meter.put("higher", day(10_006.0)).unwrap();
-    assert_eq!(meter.settings.level3.energy.len(), 1);
+    assert_eq!(meter.settings.energy.len(), 1);
     assert_eq!(meter.amounts_from(18 * HOUR, "hour", "checked")[0], 4.0);
 
     meter.undo("higher");
@@ -277,7 +273,7 @@ fn the_first_reading_of_a_lasting_jump_cannot_be_discarded() {
             let mut meter = Meter::with_readings(readings, interval);
             let result = meter.put("jump", json!({ "discard": 2 * interval }));
             assert_eq!(result, Err(CorrectionError::CountedOn), "{readings}");
-            assert!(meter.settings.level3.energy.is_empty());
+            assert_eq!(meter.settings.energy.len(), 0);
         }
     }
 }
@@ -295,7 +291,7 @@ fn a_false_reading_of_a_net_counter_spoils_neither_day() {
 /// Returns the overview of a day. Each meter is its device, point, unit, kind and readings, which are an hour apart.
 fn overview(setup: Value, meters: &[[&str; 5]]) -> Value {
     let mut settings = Settings::default();
-    settings.level3.energy.setup = serde_json::from_value(setup).unwrap();
+    settings.energy.setup = serde_json::from_value(setup).unwrap();
 
     let mut devices = Vec::new();
     for points in meters.chunk_by(|one, next| one[0] == next[0]) {
@@ -373,7 +369,7 @@ fn a_forged_correction_beyond_the_limits_does_not_count() {
         let forged = json!({
             "device": "d", "point": "p", "made_at": end, "from": 0, "to": end, "kind": { "amount": { "amount": 1 } },
         });
-        meter.settings.level3.energy = serde_json::from_value(json!({ "corrections": { "x": forged } })).unwrap();
+        meter.settings.energy = serde_json::from_value(json!({ "corrections": { "x": forged } })).unwrap();
 
         meter.assert_amounts("day", &[1.0, 2.0]);
     }

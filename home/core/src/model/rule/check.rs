@@ -4,9 +4,9 @@
 //! only for points whose description has `reports`.
 
 use super::{Action, AnyCondition, Comparison, Condition, PointDescriptions, PointTarget, PointTest, Rule, Scene};
-use crate::model::extended::ExtendedSettings;
 use crate::model::place::{Moment, TimeOfDay, Window};
 use crate::model::point::{PointKind, Value};
+use crate::model::settings::Settings;
 use crate::model::{DAY, Error, check_name, check_text, invalid};
 
 /// The maximum number of triggers in a rule's `when`, and also of conditions in its `if`.
@@ -175,7 +175,7 @@ impl Rule {
 
     /// Checks that the place (the home's time zone and coordinates), the scenes and the notification channels that the
     /// rule needs exist.
-    pub(crate) fn check_references(&self, settings: &ExtendedSettings) -> Result<(), Error> {
+    pub(crate) fn check_references(&self, settings: &Settings) -> Result<(), Error> {
         let check_place = |is_solar: bool| match settings.place.calendar() {
             None => Err(unworkable(
                 None,
@@ -222,12 +222,7 @@ impl Rule {
     }
 
     /// Checks that the rule can become true and that its commands are valid.
-    pub(crate) fn check(
-        &self,
-        name: &str,
-        settings: &ExtendedSettings,
-        points: &dyn PointDescriptions,
-    ) -> Result<(), Error> {
+    pub(crate) fn check(&self, name: &str, settings: &Settings, points: &dyn PointDescriptions) -> Result<(), Error> {
         self.check_form(name)?;
         self.check_references(settings)?;
         self.check_points_where(|_| true, points)?;
@@ -278,7 +273,7 @@ impl Rule {
     }
 
     /// Checks that `keep` is possible with the points that exist.
-    pub(crate) fn check_keep(&self, settings: &ExtendedSettings, points: &dyn PointDescriptions) -> Result<(), Error> {
+    pub(crate) fn check_keep(&self, settings: &Settings, points: &dyn PointDescriptions) -> Result<(), Error> {
         if !self.keep {
             return Ok(());
         }
@@ -306,7 +301,7 @@ impl Rule {
 
     /// Returns the actions, with each scene replaced by the values that it sets. If the rule has `keep`, only the last
     /// value for each point remains.
-    pub(crate) fn expanded_actions(&self, settings: &ExtendedSettings) -> Vec<Action> {
+    pub(crate) fn expanded_actions(&self, settings: &Settings) -> Vec<Action> {
         let mut steps = Vec::new();
         for action in &self.then {
             let scene = if let Action::Scene(name) = action {

@@ -6,7 +6,6 @@ mod json;
 
 use serde::{Deserialize, Serialize};
 
-use super::extended::{EXTENDED_LEVEL, SETTINGS_LEVEL};
 use super::place::{Moment, Window};
 use super::point::{Description, Value};
 use crate::model::Error;
@@ -19,7 +18,7 @@ pub struct Rule {
     /// the name.
     #[serde(default, skip_serializing)]
     pub(crate) name: Option<String>,
-    /// A name for people, in any language. The settings keep it apart from the rule, so that it needs no higher level.
+    /// A name for people, in any language.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) title: Option<String>,
     /// The triggers. A rule with `keep` has exactly one.
@@ -199,7 +198,7 @@ pub struct Scene {
     /// The scene's name, which a request may repeat from its path. It is not stored.
     #[serde(default, skip_serializing)]
     pub(crate) name: Option<String>,
-    /// A name for people, in any language. The settings keep it apart from the scene.
+    /// A name for people, in any language.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) title: Option<String>,
     pub set: Vec<PointTarget>,
@@ -232,26 +231,8 @@ impl Rule {
         matches!(self.when.get(position), Some(Condition::Point(test)) if !test.is_loss())
     }
 
-    /// Returns the lowest level of the settings format that can express the rule, apart from its title.
-    ///
-    /// Level 1 has the *basic* rules, with one comparison, one command and no options.
-    pub(crate) fn level(&self) -> u32 {
-        let needs_level3 = self.when.len() != 1
-            || self.conditions().any(Condition::is_derived)
-            || self.then.iter().any(|action| matches!(action, Action::Step { .. }))
-            || self.restore
-            || self.linger.is_some()
-            || self.priority
-            || self.min_interval.is_some();
-        if needs_level3 {
-            return SETTINGS_LEVEL;
-        }
-
-        let is_basic = matches!(
-            (&*self.when, &*self.then),
-            ([Condition::Point(PointTest { duration: None, .. })], [Action::Set(_)])
-        ) && self.only_if.is_empty()
-            && !(self.keep || self.paused);
-        if is_basic { 1 } else { EXTENDED_LEVEL }
+    /// Returns the rule without its name and title, which do not affect what it does.
+    pub(crate) fn behaviour(&self) -> Self {
+        Self { name: None, title: None, ..self.clone() }
     }
 }

@@ -69,12 +69,12 @@ impl ConsumptionQuery {
 
         let Self { device, point, by, from, to, zone, counting } = self;
         let periods = PeriodQuery { by, from, to, zone }.lay_out(
-            settings.extended.place.zone(),
+            settings.place.zone(),
             now,
             crate::model::history::PAGE_ITEMS_MAX,
         )?;
         let counter = description.and_then(|point| point.traits.counter);
-        let meter = MeterCount::new(device, point, counter, &settings.level3.energy, &periods);
+        let meter = MeterCount::new(device, point, counter, &settings.energy, &periods);
         Ok(PreparedConsumption { meter, periods, counting })
     }
 }

@@ -27,7 +27,7 @@ pub(crate) struct WithVirtualPoints<'a> {
 
 impl<'a> WithVirtualPoints<'a> {
     pub(crate) fn new(settings: &Settings, others: &'a dyn PointDescriptions) -> Self {
-        let definitions = settings.level3.virtual_points.iter();
+        let definitions = settings.virtual_points.iter();
         let virtual_points = definitions
             .map(|(name, definition)| (name.clone(), definition.description(name)))
             .collect();
@@ -62,7 +62,7 @@ impl Settings {
     }
 
     pub fn list_virtual_points(&self) -> Vec<Named<VirtualPoint>> {
-        named_entries(&self.level3.virtual_points)
+        named_entries(&self.virtual_points)
     }
 
     /// Validates a virtual point, and adds or replaces it. Returns the point as it is saved, and whether its name is
@@ -83,8 +83,8 @@ impl Settings {
         self.check_for_cycle(name, &definition)?;
         self.complete_from_inputs(&mut definition, &WithVirtualPoints::new(self, points))?;
 
-        let former = self.level3.virtual_points.insert(name.to_owned(), definition.clone());
-        self.level3.check_virtual_point_count()?;
+        let former = self.virtual_points.insert(name.to_owned(), definition.clone());
+        self.check_virtual_point_count()?;
         self.check_users_of(name, &WithVirtualPoints::new(self, points))?;
 
         Ok((Named { name: name.to_owned(), entry: definition }, former.is_none()))
@@ -92,7 +92,7 @@ impl Settings {
 
     /// Removes a virtual point with its room and options. Fails if something still uses it.
     pub fn remove_virtual_point(&mut self, name: &str, points: &dyn PointDescriptions) -> Result<(), Error> {
-        self.level3.virtual_points.remove(name).ok_or(Error::NoVirtualPoint)?;
+        self.virtual_points.remove(name).ok_or(Error::NoVirtualPoint)?;
         self.forget_device(&device_id(name));
 
         self.check_users_of(name, &WithVirtualPoints::new(self, points))
@@ -114,7 +114,7 @@ impl Settings {
                 }
 
                 if visited.insert(source)
-                    && let Some(source) = self.level3.virtual_points.get(source)
+                    && let Some(source) = self.virtual_points.get(source)
                 {
                     let inputs = source.inputs.iter();
                     pending.extend(inputs.filter_map(|input| virtual_name(&input.device, &input.point)));
@@ -172,7 +172,7 @@ impl Settings {
 
     /// Returns the unit of a point: the one that the owner has given it, or else its own.
     pub(crate) fn unit_of<'a>(&'a self, description: &'a Description) -> Option<&'a str> {
-        let overrides = self.extended.point_overrides(&description.device, &description.point);
+        let overrides = self.point(&description.device, &description.point);
         let custom_unit = overrides.and_then(|overrides| overrides.unit.as_deref());
         custom_unit.or(description.unit.as_deref())
     }
@@ -220,21 +220,21 @@ impl Settings {
             Error::VirtualPointInUse { user, reason }
         };
 
-        for (rule_name, rule) in self.all_rules() {
+        for (rule_name, rule) in &self.rules {
             rule.check_use_of(&device, points)
                 .map_err(|error| conflict(format!("rule {}", self.rule_title(rule_name)), error.to_string()))?;
         }
 
-        for (scene_name, scene) in &self.extended.scenes {
+        for (scene_name, scene) in &self.scenes {
             for target in scene.set.iter().filter(|target| target.device == device) {
-                let title = self.level3.scene_titles.get(scene_name).unwrap_or(scene_name);
+                let title = scene.title.as_ref().unwrap_or(scene_name);
                 points
                     .check_command(&target.device, &target.point, &target.value)
                     .map_err(|error| conflict(format!("scene {title}"), error.to_string()))?;
             }
         }
 
-        for (user_name, user) in &self.level3.virtual_points {
+        for (user_name, user) in &self.virtual_points {
             let inputs = user.inputs.iter().enumerate();
             for (index, input) in inputs.filter(|(_, input)| input.device == device) {
                 let title = user.title.as_ref().unwrap_or(user_name);
@@ -247,9 +247,7 @@ impl Settings {
         }
         Ok(())
     }
-}
 
-impl crate::model::level3::Level3Settings {
     pub(crate) fn check_virtual_point_count(&self) -> Result<(), Error> {
         if self.virtual_points.len() > VIRTUAL_POINTS_MAX {
             return Err(Error::TooManyVirtualPoints { limit: VIRTUAL_POINTS_MAX });

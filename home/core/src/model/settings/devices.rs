@@ -1,0 +1,246 @@
+//! What the owner has set for devices and for their points.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::Settings;
+use crate::model::alert::AlarmClass;
+use crate::model::point::{Description, PointKind};
+use crate::model::rule::PointDescriptions;
+use crate::model::virtual_point::virtual_name;
+use crate::model::{DAY, Error, check_text, invalid};
+
+/// Longest time that a device may take to confirm a command, in milliseconds.
+pub const CONFIRM_WITHIN_MAX: i64 = 600_000;
+
+/// The shortest time that the owner may give a point as its longest silence, in milliseconds.
+const SILENCE_LIMIT_MIN: i64 = 10_000;
+
+/// The longest time that the owner may give a point as its longest silence, in milliseconds.
+const SILENCE_LIMIT_MAX: i64 = 30 * DAY;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeviceSettings {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) room: Option<String>,
+    /// The time that the device has to confirm a command, in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) confirm_within: Option<i64>,
+    /// True if the overview shows the device first.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) favourite: bool,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) points: BTreeMap<String, PointSettings>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PointSettings {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    pub(crate) kind: Option<PointKind>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unit: Option<String>,
+    /// The milliseconds without a fresh report after which the point is unavailable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) silence_max: Option<i64>,
+    /// The alarm that a binary point's value `true` signals, whatever the point's class.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) alarm: Option<AlarmClass>,
+}
+
+/// A request to change [`DeviceSettings`]. A missing field keeps its value, and an empty or null field is cleared.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DevicePatch {
+    #[serde(default, deserialize_with = "null_as_empty")]
+    name: Option<String>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    room: Option<String>,
+    /// The time that the device has to confirm a command, in milliseconds.
+    #[serde(default)]
+    confirm_within: FieldPatch<i64>,
+    /// True if the overview shall show the device first.
+    #[serde(default)]
+    favourite: Option<bool>,
+    #[serde(default)]
+    points: BTreeMap<String, PointPatch>,
+}
+
+/// Deserialises `null` as an empty string, so that it can be told apart from a missing field.
+fn null_as_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    Option::deserialize(deserializer).map(|text| Some(text.unwrap_or_default()))
+}
+
+/// A change of [`PointSettings`]. A missing field keeps its value, and an empty field is cleared.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PointPatch {
+    #[serde(default, deserialize_with = "null_as_empty")]
+    name: Option<String>,
+    #[serde(rename = "type", default)]
+    kind: FieldPatch<PointKind>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    unit: Option<String>,
+    #[serde(default)]
+    silence_max: FieldPatch<i64>,
+    #[serde(default)]
+    alarm: FieldPatch<AlarmClass>,
+}
+
+/// A field of a change request, which distinguishes a missing field (`Unchanged`) from one that is null (`Set(None)`).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum FieldPatch<T> {
+    #[default]
+    Unchanged,
+    Set(Option<T>),
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for FieldPatch<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Option::deserialize(deserializer).map(Self::Set)
+    }
+}
+
+impl<T> FieldPatch<T> {
+    fn apply(self, field: &mut Option<T>) {
+        if let Self::Set(value) = self {
+            *field = value;
+        }
+    }
+}
+
+/// Applies a change to an optional text. `None` keeps the old text, and a blank text clears it.
+fn patch_text(old: &mut Option<String>, new: Option<String>) {
+    if let Some(new) = new {
+        *old = Some(new.trim().to_owned()).filter(|text| !text.is_empty());
+    }
+}
+
+impl DeviceSettings {
+    pub(super) fn check(&self, device: &str) -> Result<(), Error> {
+        check_text("device", device)?;
+        check_text("name", self.name.as_deref().unwrap_or_default())?;
+        check_text("room", self.room.as_deref().unwrap_or_default())?;
+
+        let allowed_time = 1000..=CONFIRM_WITHIN_MAX;
+        if self.confirm_within.is_some_and(|time| !allowed_time.contains(&time)) {
+            let remedy = format!("use milliseconds, from 1000 to {CONFIRM_WITHIN_MAX}");
+            return Err(invalid("confirm_within", remedy));
+        }
+        self.points.iter().try_for_each(|(id, point)| point.check(id))
+    }
+}
+
+impl PointSettings {
+    fn check(&self, point: &str) -> Result<(), Error> {
+        let field = |name: &str| format!("points.{point}.{name}");
+        check_text("points", point)?;
+        check_text(&field("name"), self.name.as_deref().unwrap_or_default())?;
+        check_text(&field("unit"), self.unit.as_deref().unwrap_or_default())?;
+
+        if !matches!(self.kind, None | Some(PointKind::Number | PointKind::Text)) {
+            return Err(invalid(&field("type"), "use `number` or `text`"));
+        }
+        let allowed_silence = SILENCE_LIMIT_MIN..=SILENCE_LIMIT_MAX;
+        if self.silence_max.is_some_and(|time| !allowed_silence.contains(&time)) {
+            let remedy = format!("use milliseconds, from {SILENCE_LIMIT_MIN} (10 seconds) to 30 days");
+            return Err(invalid(&field("silence_max"), remedy));
+        }
+        Ok(())
+    }
+}
+
+impl Settings {
+    pub(crate) fn confirm_within(&self, device: &str) -> Option<i64> {
+        self.devices.get(device)?.confirm_within
+    }
+
+    pub(crate) fn point(&self, device: &str, point: &str) -> Option<&PointSettings> {
+        self.devices.get(device)?.points.get(point)
+    }
+
+    /// Returns the types that the owner has chosen for points, by device id and point id.
+    pub(crate) fn type_overrides(&self) -> BTreeMap<(String, String), PointKind> {
+        let points = self
+            .devices
+            .iter()
+            .flat_map(|(device, settings)| settings.points.iter().map(move |point| (device, point)));
+        points
+            .filter_map(|(device, (point, custom))| Some(((device.clone(), point.clone()), custom.kind?)))
+            .collect()
+    }
+
+    /// Changes the settings of `device`. `known` gives the points that exist.
+    pub fn patch_device(
+        &mut self,
+        device: &str,
+        change: DevicePatch,
+        known: &dyn PointDescriptions,
+    ) -> Result<(), Error> {
+        let mut settings = self.devices.remove(device).unwrap_or_default();
+        patch_text(&mut settings.name, change.name);
+        patch_text(&mut settings.room, change.room);
+        change.confirm_within.apply(&mut settings.confirm_within);
+        settings.favourite = change.favourite.unwrap_or(settings.favourite);
+
+        for (point, patch) in change.points {
+            let description = known.description(device, &point);
+            if let (Err(error), false) = (&description, settings.points.contains_key(&point)) {
+                return Err(invalid("points", error));
+            }
+            patch.check_against(&point, description.ok())?;
+
+            let custom = settings.points.entry(point).or_default();
+            patch_text(&mut custom.name, patch.name);
+            patch_text(&mut custom.unit, patch.unit);
+            patch.kind.apply(&mut custom.kind);
+            patch.silence_max.apply(&mut custom.silence_max);
+            patch.alarm.apply(&mut custom.alarm);
+        }
+
+        settings.points.retain(|_, custom| *custom != PointSettings::default());
+        settings.check(device)?;
+        if settings != DeviceSettings::default() {
+            self.devices.insert(device.to_owned(), settings);
+        }
+        Ok(())
+    }
+
+    pub fn forget_device(&mut self, device: &str) {
+        self.devices.remove(device);
+    }
+}
+
+impl PointPatch {
+    /// Checks that the change suits the point with the id `point`. The description is `None` if the point is gone.
+    fn check_against(&self, point: &str, description: Option<&Description>) -> Result<(), Error> {
+        let can_change_type = description.is_some_and(|description| {
+            let is_virtual = virtual_name(&description.device, &description.point).is_some();
+            !description.writable && !is_virtual && matches!(description.kind, PointKind::Number | PointKind::Text)
+        });
+        if matches!(self.kind, FieldPatch::Set(Some(_))) && !can_change_type {
+            let detail = "only a device's read-only number or text can change its type: omit it";
+            return Err(invalid(&format!("points.{point}.type"), detail));
+        }
+
+        let never_reports =
+            description.is_some_and(|description| !description.reports || description.kind == PointKind::Action);
+        if matches!(self.silence_max, FieldPatch::Set(Some(_))) && never_reports {
+            let detail = "this point never reports a value: omit it";
+            return Err(invalid(&format!("points.{point}.silence_max"), detail));
+        }
+
+        let can_be_alarm =
+            description.is_some_and(|description| description.kind == PointKind::Bool && description.reports);
+        if matches!(self.alarm, FieldPatch::Set(Some(_))) && !can_be_alarm {
+            let detail = "only a point that reports true or false can be an alarm: omit it";
+            return Err(invalid(&format!("points.{point}.alarm"), detail));
+        }
+        Ok(())
+    }
+}

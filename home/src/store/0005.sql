@@ -1,0 +1,1 @@
+-- Version 5. The settings can have level 4, with guards and thermostats, which an earlier release would ignore.
