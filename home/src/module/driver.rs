@@ -374,7 +374,7 @@ impl Driver {
             self.publish_changes();
             self.commands_announced = 0;
             self.readings_committed += self.house.on_saved(clock::now()).readings.len() as u64;
-            self.publish_changes();
+            self.publish_outbox();
         }
 
         self.committed_at = clock::now().ticks;
@@ -384,13 +384,18 @@ impl Driver {
         Ok(())
     }
 
-    /// Publishes the house's queued messages to devices, and notifies event streams and the provider of changes.
-    fn publish_changes(&mut self) {
+    /// Publishes the house's queued messages to devices.
+    fn publish_outbox(&mut self) {
         for outgoing in self.house.take_outbox() {
             if let Some(link) = &self.broker_link {
                 let _ = link.send(outgoing);
             }
         }
+    }
+
+    /// Publishes the house's queued messages to devices, and notifies event streams and the provider of changes.
+    fn publish_changes(&mut self) {
+        self.publish_outbox();
 
         let commands = &self.house.unsaved_mut().commands;
         let first_new = std::mem::replace(&mut self.commands_announced, commands.len());
@@ -425,6 +430,13 @@ impl Driver {
             .map_or(Ok(()), |failure| Err(Problem::new(503, "database failure", failure)))
     }
 
+    /// Fails unless a write succeeds now. It comes before a change that cannot be taken back if its commit fails.
+    pub(super) fn prove_writable(&mut self) -> Result<(), Problem> {
+        self.require_writable()?;
+        let probed = self.store.probe_write();
+        self.check_write(probed)
+    }
+
     /// Returns the latest state of the command with `id`, whether or not that state is committed.
     pub(crate) fn find_command(&self, id: &str) -> Result<Option<Command>, Problem> {
         if let Some(command) = self.house.unsaved_command(id) {
@@ -454,10 +466,8 @@ impl Driver {
             .find_command(id)?
             .ok_or_else(|| read_failure(rusqlite::Error::QueryReturnedNoRows))?;
         // A command that could not be saved is refused. If only a later transaction failed, the command has been
-        // published, and the error is not reported. A virtual point's command is confirmed before its commit, but must
-        // not be shown as such while a crash would lose it.
-        let is_confirmed_at_once = is_new && command.state == CommandState::Confirmed;
-        if command.state == CommandState::Refused || is_confirmed_at_once {
+        // published, and the error is not reported.
+        if command.state == CommandState::Refused {
             committed?;
         }
         Ok((command, is_new))

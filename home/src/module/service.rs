@@ -230,7 +230,7 @@ impl Caller {
     /// Deletes a device.
     pub(crate) async fn delete_device(&self, id: String) -> Result<(), Problem> {
         self.run_with_role(Role::Owner, move |driver, _| {
-            driver.require_writable()?;
+            driver.prove_writable()?;
             driver.house.forget_device(&id, clock::now())?;
             driver.commit()?;
 

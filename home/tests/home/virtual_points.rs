@@ -50,6 +50,43 @@ fn a_virtual_switch_and_the_value_to_restore_outlast_a_kill() {
 }
 
 #[test]
+fn a_command_that_cannot_be_saved_leaves_its_virtual_point_alone() {
+    let (mut module, mut devices) = start_house();
+    let api = module.api.clone();
+    devices.0.publish("lamp/power", "OFF");
+    api.expect(201, "PUT", "/api/virtual/away", &json!({ "type": "bool" }));
+    api.expect(201, "PUT", "/api/rules/away", &while_away("lamp"));
+
+    let database = rusqlite::Connection::open(module.file("home.db")).unwrap();
+    let fail_on = |event: &str| {
+        let trigger = format!("CREATE TRIGGER full BEFORE {event} BEGIN SELECT RAISE(ABORT, 'disk full'); END");
+        database.execute_batch(&trigger).unwrap();
+    };
+    let order = json!({ "device": "virtual:away", "point": "value", "value": true });
+
+    fail_on("INSERT ON commands");
+    api.expect(503, "PUT", "/api/commands/first", &order);
+    assert_eq!(api.point("virtual:away", "value")["value"], false);
+    assert_eq!(api.command("first")["state"], "refused");
+
+    database.execute_batch("DROP TRIGGER full").unwrap();
+    await_match(&json!(200), || json!(api.status("GET", "/health")));
+    assert_eq!(devices.await_commands(0), [""; 0]);
+    module.kill();
+    module.start_again();
+    assert_eq!(module.api.history("virtual:away", "value"), json!([false]));
+
+    // The disk has room for the command, and for nothing after it.
+    fail_on("INSERT ON readings");
+    let second = module.api.expect(201, "PUT", "/api/commands/second", &order);
+    assert_eq!(second["state"], "confirmed");
+    module.kill();
+    database.execute_batch("DROP TRIGGER full").unwrap();
+    module.start_again();
+    assert_eq!(module.api.history("virtual:away", "value"), json!([false, true]));
+}
+
+#[test]
 fn virtual_points_and_titles_work_through_a_provider() {
     let provider = Provider::start();
     let mut home = provider.add_household("a");

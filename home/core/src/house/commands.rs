@@ -61,6 +61,8 @@ pub(super) struct OpenCommand {
     encoded: EncodedCommand,
     /// True if the point reports its value.
     point_reports: bool,
+    /// True if the command is for a virtual point, which takes its value in place of a message.
+    is_virtual: bool,
     /// The monotonic time (`Now::ticks`) at which the command was moved to the outbox.
     published_at: Option<i64>,
     /// True if the point's last report since the command was published had the wanted value.
@@ -218,7 +220,7 @@ impl House {
     ) -> Result<(), Error> {
         self.translator.set_time(now.wall);
         let encoded = self.encode_command(&command.device, &command.point, &command.value)?;
-        let (handle, point) = self.find_point(&command.device, &command.point)?;
+        let (_, point) = self.find_point(&command.device, &command.point)?;
         let point_reports = point.description.reports;
         let is_virtual = point.is_virtual;
 
@@ -274,17 +276,14 @@ impl House {
             turns_on,
             origin: origin.clone(),
         });
-        if is_virtual {
-            self.virtual_points.queue_command(handle, command.value.clone());
-        }
         self.open_commands.push(OpenCommand {
             command,
             origin,
             deadline,
             encoded,
             point_reports,
-            // A command for a virtual point has no messages that would have to wait for the commit.
-            published_at: is_virtual.then_some(now.ticks),
+            is_virtual,
+            published_at: None,
             is_reached: false,
             is_lamp_off,
         });
@@ -329,6 +328,47 @@ impl House {
         }
     }
 
+    /// Returns the points and values of the commands for virtual points that wait for their commit, oldest first.
+    fn uncommitted_virtual_values(&self) -> Vec<(PointHandle, Value)> {
+        let waiting = self
+            .open_commands
+            .iter()
+            .filter(|open| open.is_virtual && open.published_at.is_none());
+        let target = |OpenCommand { command, .. }: &OpenCommand| {
+            // The owner may have changed the point's definition since the command was accepted.
+            let (handle, point) = self.find_point(&command.device, &command.point).ok()?;
+            point.description.check_command(&command.value).ok()?;
+            Some((handle, command.value.clone()))
+        };
+        waiting.filter_map(target).collect()
+    }
+
+    /// Adds the commanded values of virtual points to the next transaction, although the points do not have them yet.
+    /// Once that is committed, no crash can take a value back.
+    pub(super) fn save_virtual_commands(&mut self) {
+        for (handle, value) in self.uncommitted_virtual_values() {
+            self.save_series(handle);
+            let id = self.point(handle).and_then(|point| point.series.id);
+            if let Some(saved) = id.and_then(|id| self.unsaved.points.get_mut(&id)) {
+                saved.series.value = Some(value);
+            }
+        }
+    }
+
+    /// Queues the values of the commands for virtual points that have just been committed. Returns false without any.
+    pub(super) fn release_virtual_commands(&mut self, now: Now) -> bool {
+        let values = self.uncommitted_virtual_values();
+        for open in self.open_commands.iter_mut().filter(|open| open.is_virtual) {
+            open.published_at.get_or_insert(now.ticks);
+        }
+
+        let has_values = !values.is_empty();
+        for (handle, value) in values {
+            self.virtual_points.queue_command(handle, value);
+        }
+        has_values
+    }
+
     /// Moves the commands that have just been committed to the outbox, unless they have expired or the broker is
     /// disconnected.
     pub(super) fn release_commands(&mut self, now: Now) {
@@ -357,6 +397,11 @@ impl House {
     /// Records that the transaction failed. Its changes stay for the next transaction, but its commands are never
     /// published.
     pub fn on_save_failed(&mut self) {
+        // The refused values must not be saved by the next transaction.
+        for (handle, _) in self.uncommitted_virtual_values() {
+            self.save_series(handle);
+        }
+
         self.finish_commands_where(|open| {
             open.published_at
                 .is_none()

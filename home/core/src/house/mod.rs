@@ -396,17 +396,24 @@ impl House {
         for handle in mem::take(&mut self.dirty_points) {
             self.save_series(handle);
         }
+        self.save_virtual_commands();
         self.rules.save(&mut self.unsaved);
         self.channels.save(&mut self.unsaved);
         self.alarms.save(&mut self.unsaved);
         &self.unsaved
     }
 
-    /// Records that the transaction was committed, and moves its commands to the outbox. Returns the changes that it
-    /// saved.
+    /// Records that the transaction was committed, and lets its commands take effect. Returns the changes that it
+    /// saved. The effects may need a further transaction.
     pub fn on_saved(&mut self, now: Now) -> UnsavedChanges {
         let saved = mem::take(&mut self.unsaved);
+        let has_virtual_values = self.release_virtual_commands(now);
         self.release_commands(now);
+
+        // The rules come last, because the commands that they issue are not committed.
+        if has_virtual_values {
+            self.run_rules(now);
+        }
         saved
     }
 

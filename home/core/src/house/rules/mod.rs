@@ -438,7 +438,7 @@ impl House {
 
     /// Evaluates the rules that have been woken, and lets them act.
     ///
-    /// Virtual points take effect at once, so a rule that sets one may wake further rules. Rules that wake each other
+    /// Virtual points are computed between the rounds, and may wake further rules. Rules that wake each other
     /// for ever are stopped as a loop, and `ROUNDS_MAX` only keeps a long cascade from delaying everything else.
     pub(super) fn run_rules(&mut self, now: Now) {
         self.holds.broker_returned_at.get_or_insert(now.ticks);

@@ -389,6 +389,11 @@ impl Household {
             return self.restart(2000);
         }
 
+        // A committed command for a virtual point has effects, which the driver commits at once.
+        if !self.house.unsaved_mut().commands.is_empty() {
+            return self.commit();
+        }
+
         for delivery in self.house.channels.poll(self.now) {
             let result = match self.receiver_status {
                 200 => Ok(()),

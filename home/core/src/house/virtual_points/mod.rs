@@ -37,7 +37,7 @@ pub(super) struct VirtualPoints {
     is_index_stale: bool,
     /// The computed points whose inputs have changed, each with the input that last had a fresh report, if one had.
     outdated: BTreeMap<usize, Option<PointHandle>>,
-    /// The values of accepted commands that the stored points do not have yet, oldest first.
+    /// The values of committed commands that the stored points do not have yet, oldest first.
     commanded: Vec<(PointHandle, Value)>,
     /// The states of the sums of meters, by name.
     meter_sums: BTreeMap<String, MeterSum>,
@@ -98,8 +98,7 @@ impl VirtualPoints {
         }
     }
 
-    /// Queues the value of a command for a stored point. It cannot be applied at once, because the command may come
-    /// from a rule, and the rules cannot take a report while they are running.
+    /// Queues the value of a committed command for a stored point.
     pub(super) fn queue_command(&mut self, handle: PointHandle, value: Value) {
         self.commanded.push((handle, value));
     }
@@ -227,6 +226,10 @@ impl House {
         let value = point.series.value.as_ref();
         if value.is_none_or(|value| point.description.check(value).is_err()) {
             self.on_report(handle, Some(definition.initial_value()), now);
+        } else if value != point.series.stored_value.as_ref() {
+            // The module has crashed between the commit of a command and that of its reading.
+            let value = value.cloned();
+            self.on_report(handle, value, now);
         }
     }
 
@@ -275,8 +278,6 @@ impl House {
     }
 
     /// Applies the queued commands to the stored points, and computes the points whose inputs have changed.
-    ///
-    /// A command is confirmed here, before any commit, so that its result and the new value are saved together.
     pub(super) fn update_virtual_values(&mut self, now: Now) {
         if self.virtual_points.is_index_stale {
             self.index_virtual_points();
