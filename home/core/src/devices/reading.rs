@@ -317,12 +317,12 @@ impl Extractor {
         }
     }
 
-    /// Explains an empty part. Returns true if the payload or a field is really empty, and false if a template found
-    /// nothing.
+    /// Explains an empty part. Returns true if the payload or a field is really empty, or the template asks for an empty
+    /// text. Returns false if a template found nothing.
     ///
     /// A template prints both cases alike, so it runs again on a copy of the message in which nothing is empty or null.
     pub(super) fn finds_empty(&self, message: &DeviceMessage<'_>, meter: &mut FuelMeter) -> bool {
-        if !self.has_template(|template| template.path().is_none()) {
+        if !self.has_template(|template| template.path().is_none()) || self.has_template(Template::names_empty_text) {
             return true;
         }
         self.apply_filled(message, meter).is_some_and(|part| !part.is_empty())

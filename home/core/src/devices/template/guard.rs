@@ -36,6 +36,8 @@ type RewriteResult = Result<String, String>;
 pub(super) struct UsedFeatures {
     pub(super) dates: bool,
     pub(super) collections: bool,
+    /// True if the template has the literal of an empty text.
+    pub(super) empty_text: bool,
 }
 
 /// Adds the filters that rewritten templates use.
@@ -107,7 +109,9 @@ pub(super) fn rewrite(source: &str, tags: &[TemplateTag<'_>]) -> Result<(String,
         return Err("the template has more than 256 operators".to_owned());
     }
 
-    let mut uses = UsedFeatures::default();
+    let mut tokens = tags.iter().flat_map(|tag| &tag.tokens);
+    let empty_text = tokens.any(|token| matches!(token, Token::Quoted("''" | "\"\"")));
+    let mut uses = UsedFeatures { empty_text, ..UsedFeatures::default() };
     let mut output = rewrite_tags(source, tags, &mut uses)?;
     // A second pass is needed, because the first did not rewrite the sums that precede the first use of a date.
     if uses.dates {

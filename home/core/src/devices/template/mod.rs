@@ -111,6 +111,11 @@ impl Template {
         matches!(&*self.compiled, CompiledTemplate::Program(_, uses) if uses.dates || uses.collections)
     }
 
+    /// Returns whether the template names an empty text, as `value_json.x or ''` does. Its empty output is then meant.
+    pub(super) fn names_empty_text(&self) -> bool {
+        matches!(&*self.compiled, CompiledTemplate::Program(_, uses) if uses.empty_text)
+    }
+
     /// Returns the names that the template reads although neither it nor the environment defines them.
     pub(super) fn free_variables(&self) -> BTreeSet<String> {
         let CompiledTemplate::Program(environment, _) = &*self.compiled else {

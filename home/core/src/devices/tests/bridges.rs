@@ -77,7 +77,7 @@ fn a_gang_of_a_zigbee_switch_reads_only_its_own_state() {
 }
 
 #[test]
-fn a_zigbee_text_is_shortened_and_may_be_missing() {
+fn a_zigbee_text_is_shortened_and_cleared() {
     let template = "{{ value_json.plan | default('',True) | string | truncate(254, True, '', 0) }}";
     let mut home = zigbee_home("sensor", json!({"value_template": template}));
     assert_eq!(
@@ -86,10 +86,6 @@ fn a_zigbee_text_is_shortened_and_may_be_missing() {
     );
     assert_eq!(
         home.value_after("z/shed", json!({"plan": {"days": [1]}}), "sensor.x"),
-        "{'days': [1]}"
-    );
-    assert_eq!(
-        home.value_after("z/shed", json!({"other": null}), "sensor.x"),
         "{'days': [1]}"
     );
     assert_eq!(home.value_after("z/shed", json!({"plan": null}), "sensor.x"), "");

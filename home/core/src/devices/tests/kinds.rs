@@ -310,12 +310,7 @@ fn a_sensor_is_listed_as_skipped_while_its_reports_are_not_numbers() {
 
 #[test]
 fn an_empty_field_clears_a_text_and_a_missing_one_does_not() {
-    let reads = [
-        "value_json.e",
-        "value_json.e | upper",
-        "value_json.e | default('')",
-        "value_json.get('e', '')",
-    ];
+    let reads = ["value_json.e", "value_json.e | upper"];
     for read in reads {
         let mut home = TestHome::with_entity("sensor", json!({"stat_t": "s", "val_tpl": format!("{{{{ {read} }}}}")}));
         for payload in [json!({"e": "E4"}), json!({"other": ""}), json!("")] {
@@ -337,15 +332,30 @@ fn an_empty_field_clears_a_text_and_a_missing_one_does_not() {
 }
 
 #[test]
-fn an_empty_list_or_a_null_clears_a_fault() {
-    let template = "{{ value_json.faults | default('', true) }}";
-    let mut home = TestHome::with_entity("sensor", json!({"stat_t": "s", "val_tpl": template}));
+fn a_template_that_yields_an_empty_text_clears_a_fault() {
+    for read in [
+        "value_json.faults or ''",
+        "value_json.faults | default('', true)",
+        r#"value_json.faults if value_json.faults else """#,
+    ] {
+        let mut home = TestHome::with_entity("sensor", json!({"stat_t": "s", "val_tpl": format!("{{{{ {read} }}}}")}));
+        let empty_fields = [json!([]), json!(""), json!(0), json!(false), Json::Null];
 
-    for cleared in [json!([]), Json::Null] {
-        let fault = home.value_after("s", json!({"faults": ["overload"]}), "sensor.x");
-        assert_eq!(fault, "['overload']");
-        assert_eq!(home.value_after("s", json!({"other": cleared}), "sensor.x"), fault);
-        assert_eq!(home.value_after("s", json!({"faults": cleared}), "sensor.x"), "");
+        for cleared in empty_fields
+            .map(|empty| json!({"faults": empty}))
+            .into_iter()
+            .chain([json!({})])
+        {
+            assert_eq!(
+                home.value_after("s", json!({"faults": ["overload"]}), "sensor.x"),
+                "['overload']"
+            );
+            assert_eq!(
+                home.value_after("s", cleared.clone(), "sensor.x"),
+                "",
+                "{read} of {cleared}"
+            );
+        }
     }
 }
 
