@@ -83,8 +83,10 @@ def use_all_methods(module: Module, caller: Caller) -> None:
     readings = caller.call("History", point)["readings"]
     equal([reading["value"]["number"] for reading in readings], [10, 30], "the readings")
     start = readings[0]["at"]
-    buckets = caller.call("History", {**point, "from": start, "to": int(start) + HOUR, "step": HOUR})["buckets"]
-    equal(buckets, [{"at": start, "min": 10, "mean": 20, "max": 30}], "the buckets")
+    end = int(readings[1]["at"]) + 1
+    buckets = caller.call("History", {**point, "from": start, "to": end, "step": HOUR})["buckets"]
+    length = end - int(start)
+    equal(buckets, [{"at": start, "min": 10, "mean": (10 * (length - 1) + 30) / length, "max": 30}], "the buckets")
 
     module.call("DELETE", "/api/devices/plug", status=204)
     until(lambda: receive(watch)["points"], {}, "the points of the removed device")

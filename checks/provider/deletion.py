@@ -148,7 +148,7 @@ def guest(scene: Scene) -> None:
     theirs = Home(Single(scene, "--series", f"eu={postgres.url}", name="guest"), "theirs", "eu")
     theirs.equal_history(POWER)
     theirs.module.process.stop()
-    host = Single(scene, "--database", postgres.url, "--keep", "5s", name="host")
+    host = Single(scene, "--database", postgres.url, "--keep=5s", "--keep-summaries=5s", name="host")
     ours = Home(host, "ours", "default")
     ours.equal_history(POWER)
     until(partial(readings, ours), 0, "the readings of the host", PATIENCE)
@@ -215,7 +215,7 @@ def one_store(scene: Scene) -> None:
     for home in homes:
         home.equal_history(POWER)
     name = run("psql", postgres.url, "-Atc", "SELECT home FROM home_cursors").strip()
-    staging = Single(scene, *series, "--keep", "5s", name="staging")
+    staging = Single(scene, *series, "--keep=5s", "--keep-summaries=5s", name="staging")
     for region in ("us", "eu"):
         home = Home(staging, f"test-{region}", region)
         home.equal_history(POWER)

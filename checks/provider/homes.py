@@ -150,7 +150,7 @@ def old_history(scene: Scene) -> None:
         await_pruning(home)
         homes(stores.provider, "move", home.name, region)
         compare(home, stores.start, has_readings=False)
-    stores.restart("--keep=1s")
+    stores.restart("--keep=1s", "--keep-summaries=1s")
     for home in stores.homes:
         until(partial(amounts, home), (0, 0), f"the history of {home.name}", PATIENCE)
 
@@ -218,7 +218,8 @@ def plans(scene: Scene) -> None:
                 INSERT INTO home_summaries SELECT id, day, hours FROM new, home_summaries WHERE series = {original}
             ) INSERT INTO home_readings SELECT id, at, flag, number FROM new, home_readings WHERE series = {original}"""
         psql(url, f"{clone}; ANALYZE; SELECT pg_stat_statements_reset()")
-        home.equal_page(home.history_path(POWER, **{"from": home.start // HOUR * HOUR}, step=2 * HOUR))
+        times = {"from": home.start // HOUR * HOUR, "to": home.module.now()}
+        home.equal_page(home.history_path(POWER, **times, step=2 * HOUR))
         used = "SELECT sum(shared_blks_hit + shared_blks_read) FROM pg_stat_statements WHERE query LIKE '%point = $3%'"
         pages.append(int(psql(url, used)))
     print(f"pages with 30 and 300 homes: {pages}")

@@ -152,7 +152,7 @@ class Home:
 
     def equal_buckets(self, point: str) -> None:
         for step in STEPS:
-            path = self.history_path(point, to=self.start + 2 * HOUR, step=step)
+            path = self.history_path(point, to=min(self.start + 2 * HOUR, self.module.now()), step=step)
             wanted, got = self.module.get(path)["buckets"], self.gateway.call("GET", path, key=self.module.key)
             expect(wanted, f"{path} of {self.name} is empty")
             equal([it[0] for it in got["buckets"]], [it[0] for it in wanted], f"the times in {path} of {self.name}")

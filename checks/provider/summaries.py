@@ -81,10 +81,10 @@ def consumption_path(start: int, zone: str) -> str:
 
 def compare(home: Home, start: int, has_readings: bool, has_checked_counting: bool = True) -> None:
     for zone in ("UTC", "Asia/Kathmandu"):
-        periods = home.equal_page(consumption_path(start, zone))["periods"]
+        periods = home.equal_page(consumption_path(start, zone) + "&counting=plain")["periods"]
         expect(any(period["amount"] for period in periods), f"{home.name} has no consumption")
         if has_checked_counting:
-            home.equal_page(consumption_path(start, zone) + "&counting=checked")
+            home.equal_page(consumption_path(start, zone))
     unaligned = [(7, HOUR), (HOUR // 3, DAY), (0, HOUR // 6)]
     for offset, step in [(0, HOUR), (HOUR, 7 * HOUR), *(unaligned if has_readings else [])]:
         home.equal_page(home.history_path(POWER, **{"from": start + offset}, to=start + DAYS * DAY, step=step))
@@ -95,7 +95,7 @@ def await_pruning(home: Home) -> None:
 
 
 def lifetime(scene: Scene) -> None:
-    """summaries outlive their readings, take late and repeated batches once, and go with an explicit --keep"""
+    """summaries outlive their readings, take late and repeated batches once, and go with --keep-summaries"""
     stores = Stores(scene)
     readings = counter(range(stores.start, stores.start + DAYS * DAY, 60_000), steps_back=True)
     for home in stores.homes:
@@ -108,7 +108,7 @@ def lifetime(scene: Scene) -> None:
             upload(home, more, statement)
             await_pruning(home)
             compare(home, stores.start, has_readings=False)
-    stores.restart("--keep=1s")
+    stores.restart("--keep=1s", "--keep-summaries=1s")
     for home in stores.homes:
         until(partial(history, home, stores.start - DAY, step=DAY), {"buckets": []}, f"the summaries of {home.name}")
         stores.provider.call("DELETE", f"/api/homes/{home.name}", status=204)

@@ -2,42 +2,47 @@
 //! and by a provider (the service for many homes).
 
 use home_core::model::DAY;
-use tracing::warn;
 
 use crate::flags::{parse_period, usage_error};
+
+const DEFAULT_READING_AGE_MAX: i64 = 90 * DAY;
+const DEFAULT_SUMMARY_AGE_MAX: i64 = 3653 * DAY;
 
 #[derive(Clone, Copy, clap::Args)]
 pub(crate) struct RetentionOptions {
     /// Age at which readings are deleted [default: 90d]
-    #[arg(long, env = "HEARSAY_HOME_KEEP", value_name = "TIME", value_parser = parse_period)]
+    #[arg(long, env = "HEARSAY_HOME_KEEP", value_name = "TIME", value_parser = parse_age)]
     keep: Option<i64>,
-    /// Age at which hourly summaries are deleted [default: that of --keep if it is given, or else 10y]
-    #[arg(long, env = "HEARSAY_HOME_KEEP_SUMMARIES", value_name = "TIME", value_parser = parse_period)]
+    /// Age at which hourly summaries are deleted [default: 10y, or --keep if that is longer]
+    #[arg(long, env = "HEARSAY_HOME_KEEP_SUMMARIES", value_name = "TIME", value_parser = parse_age)]
     keep_summaries: Option<i64>,
 }
 
 impl RetentionOptions {
     /// Returns the age at which a reading is deleted, in milliseconds.
     pub(crate) fn reading_age_max(self) -> i64 {
-        self.keep.unwrap_or(90 * DAY)
+        self.keep.unwrap_or(DEFAULT_READING_AGE_MAX)
     }
 
-    /// Returns the age at which an hourly summary is deleted, in milliseconds. The default is ten years.
+    /// Returns the age at which an hourly summary is deleted, in milliseconds.
     pub(crate) fn summary_age_max(self) -> i64 {
-        self.keep_summaries.or(self.keep).unwrap_or(3653 * DAY)
+        self.keep_summaries
+            .unwrap_or(DEFAULT_SUMMARY_AGE_MAX.max(self.reading_age_max()))
     }
 
-    /// Exits if the flags contradict each other. Warns about a period of minutes, since `6m` may have been meant as
-    /// months.
+    /// Exits if the flags contradict each other.
     pub(crate) fn check(self) {
-        if (60_000..3_600_000).contains(&self.reading_age_max()) {
-            warn!(
-                "--keep deletes readings after {} minutes. For months, write 6months",
-                self.reading_age_max() / 60_000
-            );
-        }
         if self.summary_age_max() < self.reading_age_max() {
             usage_error("--keep-summaries is shorter than --keep, which is 90d by default: raise it, or lower --keep");
         }
     }
+}
+
+/// Reads an age as milliseconds. The unit `m` is refused: whoever means months by it would lose all history.
+fn parse_age(text: &str) -> Result<i64, String> {
+    let mut units = text.split(|character: char| !character.is_alphabetic());
+    if units.any(|unit| unit == "m") {
+        return Err("m could mean months or minutes: write 6months or 6min".to_owned());
+    }
+    parse_period(text)
 }

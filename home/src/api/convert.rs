@@ -139,7 +139,7 @@ impl From<History> for proto::Readings {
                     next,
                 }
             }
-            History::Buckets { buckets } => {
+            History::Buckets { buckets, .. } => {
                 let buckets = buckets
                     .into_iter()
                     .map(|(at, min, mean, max)| proto::Bucket { at, min, mean, max });

@@ -47,14 +47,19 @@ pub(crate) fn simulate_past(wall: i64) -> UnsavedChanges {
     house.on_saved(now_at(end))
 }
 
-/// Marks two favourites, and sets a price for energy.
+/// Marks two favourites, and sets the meters and prices of energy.
 pub(crate) fn add_first_settings(settings: &mut Settings, points: &dyn PointDescriptions) -> Result<(), Error> {
     for device in ["demo-lamp", "demo-leak"] {
         settings.patch_device(device, parse(json!({ "favourite": true }))?, points)?;
     }
 
-    let prices = parse(json!({ "price": 0.3, "export_price": 0.08, "currency": "EUR" }))?;
-    settings.set_energy_setup(prices, points).map(drop)
+    let meters = json!([
+        { "device": "demo-grid", "point": "sensor.import", "role": "import" },
+        { "device": "demo-grid", "point": "sensor.export", "role": "export" },
+        { "device": "demo-solar", "point": "sensor.energy", "role": "solar" },
+    ]);
+    let setup = parse(json!({ "meters": meters, "price": 0.3, "export_price": 0.08, "currency": "EUR" }))?;
+    settings.set_energy_setup(setup, points).map(drop)
 }
 
 /// Reads a setting from the JSON that the API would take for it.

@@ -61,6 +61,7 @@ pub(super) fn sensor_ids(index: i64) -> (String, String) {
 fn description_item((device, point): (String, String), kind: PointKind) -> LiveItem {
     LiveItem::Described(Box::new(Description {
         device_name: Some(device.clone()),
+        device_room: None,
         name: point.clone(),
         device,
         point,

@@ -14,6 +14,7 @@ use gossip_node::reply::wait_for_reply;
 use home_core::house::House;
 use home_core::model;
 use home_core::model::command::{Command, Order};
+use home_core::model::energy::counting::MeterCount;
 use home_core::model::energy::overview::{EnergyOverview, OverviewCount};
 use home_core::model::history::{History, HistoryQuery};
 use home_core::model::rule::PointDescriptions;
@@ -229,7 +230,8 @@ impl Caller {
 
     /// Deletes a device.
     pub(crate) async fn delete_device(&self, id: String) -> Result<(), Problem> {
-        self.run_with_role(Role::Owner, move |driver, _| {
+        self.run_with_role(Role::Owner, move |driver, key| {
+            let device = driver.house.device(&id, key, clock::now())?;
             driver.prove_writable()?;
             driver.house.forget_device(&id, clock::now())?;
             driver.commit()?;
@@ -239,6 +241,7 @@ impl Caller {
                 return Ok(());
             }
             driver.edit_settings(|settings, _| {
+                settings.energy.keep_consumers_of(&device);
                 settings.forget_device(&id);
                 Ok(())
             })
@@ -291,8 +294,9 @@ impl Caller {
         let prepare = move |house: &House| {
             let description = house.description(&query.device, &query.point).ok();
             let query = query.prepare(description, house.settings(), clock::now().wall)?;
-            let series = house.series_id(&query.meter.device, &query.meter.point)?;
-            Ok(move |reader: &HistoryReader| reader.consumption(series, query))
+            house.series_id(&query.meter().device, &query.meter().point)?;
+            let series = series_ids(house, query.meters());
+            Ok(move |reader: &HistoryReader| reader.consumption(&series, query))
         };
         self.query_history(prepare).await
     }
@@ -385,6 +389,12 @@ impl HomeAccess for Caller {
     }
 }
 
+/// Returns the database id of each meter. One that the owner chose at the provider may never have existed here.
+fn series_ids(house: &House, meters: &[MeterCount]) -> Vec<Option<i64>> {
+    let series_id = |meter: &MeterCount| house.series_id(&meter.device, &meter.point).ok()?;
+    meters.iter().map(series_id).collect()
+}
+
 impl MeterHistory for Caller {
     fn home(&self) -> &impl HomeAccess {
         self
@@ -397,9 +407,7 @@ impl MeterHistory for Caller {
 
     async fn count_house(&self, count: OverviewCount) -> Result<EnergyOverview, Problem> {
         let prepare = move |house: &House| {
-            // A meter that the owner chose at the provider may never have existed in this database.
-            let meters = count.meters().iter();
-            let series = Vec::from_iter(meters.map(|meter| house.series_id(&meter.device, &meter.point).ok()?));
+            let series = series_ids(house, count.meters());
             Ok(move |reader: &HistoryReader| reader.count_house(&series, count))
         };
         self.query_history(prepare).await

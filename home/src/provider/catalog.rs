@@ -90,6 +90,12 @@ impl Catalog {
             })
             .collect();
 
+        let suggested_rooms = self
+            .0
+            .iter()
+            .filter_map(|(id, points)| Some((id, points.values().find_map(|it| it.device_room.as_ref())?)));
+        let suggested_rooms = BTreeMap::from_iter(suggested_rooms);
+
         // In a sample, `at` is the time of the point's last fresh report.
         let device = |(id, points): (&String, &BTreeMap<String, Description>)| {
             let states = points.values().map(|it| match samples.get(&(&it.device, &it.point)) {
@@ -98,8 +104,13 @@ impl Catalog {
             });
             let device = DeviceView::new(id, points.values().find_map(|it| it.device_name.as_ref()), settings);
             let device = device.with_points(&Vec::from_iter(states), settings, now);
+            let room = settings.room_of(id, suggested_rooms.get(id).copied(), suggested_rooms.values().copied());
             // Without any samples the cache is empty, which is no evidence that a device is dead.
-            DeviceView { dead: device.dead && !samples.is_empty(), ..device }
+            DeviceView {
+                room,
+                dead: device.dead && !samples.is_empty(),
+                ..device
+            }
         };
 
         self.0.iter().filter(|(id, _)| key.can_see(id)).map(device).collect()

@@ -131,7 +131,11 @@ impl HistoryCaller {
             return Err(unknown.into());
         }
 
-        let summaries = reader.current_summaries(query.meter.days.clone()).await?;
+        let mut summaries = Vec::new();
+        for meter in query.meters() {
+            let name = (meter.device.clone(), meter.point.clone());
+            summaries.push(self.reader(&name)?.current_summaries(meter.days.clone()).await?);
+        }
         Ok(query.answer(&summaries))
     }
 }

@@ -11,11 +11,12 @@ use home_core::model::energy::overview::{EnergyOverview, OverviewCount};
 use home_core::model::energy::plan::CorrectionPlan;
 use home_core::model::history::{DiscardedRun, History, HistoryPeriod, PAGE_ITEMS_MAX};
 use home_core::model::summary::consumption::{Consumption, PreparedConsumption};
-use home_core::model::summary::{Chart, Sample, Summaries, Totals};
+use home_core::model::summary::{Chart, Sample, Summaries};
 use rusqlite::{Connection, Params, Result};
 
 use super::column;
 use super::{MODULE_FILE, Store, open_reader, summaries};
+use crate::clock;
 
 const SELECT_READINGS: &str = "SELECT at, value FROM readings WHERE point = ?1 AND at >= ?2 AND at < ?3 ORDER BY at";
 
@@ -68,39 +69,34 @@ impl HistoryReader {
         };
 
         let mut chart = Chart::new(from..to, step).without(discarded);
-        let mut ranges_to_read = vec![chart.range.clone()];
-        // There are no days to load if the step is shorter than an hour.
-        if let Some(days) = chart.days() {
-            let mut summaries = summaries::load(&connection, point, Some(days), usize::MAX)?;
-            // The readings that are not summarised yet are added in memory.
-            let backlog = "SELECT at, value FROM readings
-                WHERE point = ?1 AND at >= ?2 AND at < ?3 AND +n > (SELECT n FROM summarised)";
-            for_each_number(
-                &connection,
-                backlog,
-                (point, from.max(self.summarised_until), to),
-                |at, number| summaries.add(at, number),
-            )?;
-            let oldest = connection.query_row("SELECT min(at) FROM readings WHERE point = ?1", [point], |row| {
-                row.get(0)
-            });
-            // This returns the ranges of time that the summaries do not cover.
-            ranges_to_read = chart.add_summaries(&summaries, oldest?);
-        }
+        let days = chart.days();
+        let mut summaries = summaries::load(&connection, point, Some(days.clone()), usize::MAX)?;
 
-        for range in chart.readable_parts(ranges_to_read) {
-            for_each_number(
-                &connection,
-                SELECT_READINGS,
-                (point, range.start, range.end),
-                |at, number| chart.add(at, Totals::from_reading(number)),
-            )?;
+        // The readings that are not summarised yet are added in memory.
+        let backlog = "SELECT at, value FROM readings
+            WHERE point = ?1 AND at >= ?2 AND at < ?3 AND +n > (SELECT n FROM summarised) ORDER BY +n";
+        let parameters = (point, days.start.max(self.summarised_until), days.end);
+        for_each_number(&connection, backlog, parameters, |at, number| summaries.add(at, number))?;
+
+        let oldest = connection.query_row("SELECT min(at) FROM readings WHERE point = ?1", [point], |row| {
+            row.get(0)
+        });
+        let unsummarised = chart.add_summaries(&summaries, oldest?);
+        for range in chart.readable_parts(unsummarised) {
+            let parameters = (point, range.start, range.end);
+            for_each_number(&connection, SELECT_READINGS, parameters, |at, number| {
+                chart.add_reading(at, number)
+            })?;
         }
-        Ok(chart.finish())
+        Ok(chart.finish(clock::now().wall + 1))
     }
 
-    pub(crate) fn consumption(&self, point: Option<i64>, query: PreparedConsumption) -> Result<Consumption> {
-        let summaries = self.current_summaries(&self.open_snapshot()?, point, query.meter.days.clone())?;
+    /// Returns the consumption of a meter. `points` has the id of each meter of `query`.
+    pub(crate) fn consumption(&self, points: &[Option<i64>], query: PreparedConsumption) -> Result<Consumption> {
+        let connection = self.open_snapshot()?;
+        let meters = points.iter().zip(query.meters());
+        let summaries = meters.map(|(&point, meter)| self.current_summaries(&connection, point, meter.days.clone()));
+        let summaries = summaries.collect::<Result<Vec<_>>>()?;
         Ok(query.answer(&summaries))
     }
 
@@ -162,7 +158,7 @@ fn for_each_number(
     })
 }
 
-/// Works like `for_each_number`, but also passes the marks of new units.
+/// Works like `for_each_number`, but also passes marks.
 pub(super) fn for_each_sample(
     connection: &Connection,
     sql: &str,

@@ -3,8 +3,9 @@
 
 use serde_json::{Value, json};
 
-use crate::support::house::{FakeDevices, LEVEL_POINT};
+use crate::support::house::{FakeDevices, LEVEL_POINT, start_house};
 use crate::support::http::{ApiClient, history_path};
+use crate::support::module::Module;
 use crate::support::provider::Provider;
 use crate::support::{assert_json_matches, await_match, column, items};
 
@@ -30,6 +31,190 @@ fn consumption(api: &ApiClient, device: &str, parameters: &str) -> Value {
         .iter()
         .filter_map(|period| period["amount"].as_f64());
     json!((amounts.sum::<f64>() * 1e6).round() / 1e6)
+}
+
+/// Returns the energy of the house in the last two days, which the test's readings cannot leave.
+fn house(api: &ApiClient) -> Value {
+    api.get(&format!("/api/energy?from={}", api.now() - 24 * HOUR))
+}
+
+/// Saves the roles that the module suggests, as the page does when the owner agrees.
+fn accept_suggestions(api: &ApiClient) {
+    let shown = house(api);
+    let meters = items(&shown["meters"]).iter().filter_map(|meter| {
+        Some(json!({ "device": meter["device"], "point": meter["point"], "role": meter.get("suggested")? }))
+    });
+    api.expect(
+        200,
+        "PUT",
+        "/api/energy/setup",
+        &json!({ "meters": Value::from_iter(meters), "price": 0.5 }),
+    );
+}
+
+fn rename(api: &ApiClient, device: &str, name: &str) {
+    api.expect(
+        200,
+        "PATCH",
+        &format!("/api/devices/{device}"),
+        &json!({ "name": name }),
+    );
+}
+
+#[test]
+fn a_name_only_suggests_a_role_of_the_house_and_a_plug_in_the_utility_room_suggests_none() {
+    let (module, mut devices) = start_house();
+    let api = &module.api;
+    for (device, name, readings) in [
+        ("lamp", "Utility room dryer", "10 19.4"),
+        ("m", "Electricity meter", "50 78.2"),
+    ] {
+        describe_meter(&mut devices, device, "kWh");
+        report(&mut devices, device, readings);
+        rename(api, device, name);
+    }
+
+    let meters = json!([{ "device": "lamp", "role": "consumer" }, { "role": "ignored", "suggested": "import" }]);
+    let total = json!({ "use": null, "import": null, "consumers": 9.4 });
+    assert_json_matches(
+        &house(api),
+        &json!({ "missing": "import", "total": total, "meters": meters }),
+    );
+
+    accept_suggestions(api);
+    assert_json_matches(&house(api)["total"], &json!({ "use": 28.2, "consumers": 9.4 }));
+}
+
+#[test]
+fn no_rename_or_deletion_changes_what_was_counted() {
+    let (mut module, mut devices) = start_house();
+    let net_meter = json!({ "unit_of_meas": "kWh", "dev_cla": "energy", "stat_cla": "total" });
+    for device in ["grid", "battery"] {
+        devices.describe(device, LEVEL_POINT, net_meter.clone());
+    }
+    report(&mut devices, "grid", "10 16");
+    report(&mut devices, "battery", "10 16 12");
+    accept_suggestions(&module.api);
+
+    let total = json!({ "import": 6, "use": 6, "consumers": 2, "cost": 3 });
+    rename(&module.api, "grid", "Cellar");
+    assert_json_matches(&house(&module.api)["total"], &total);
+
+    for device in ["grid", "battery"] {
+        assert_eq!(module.api.status("DELETE", &format!("/api/devices/{device}")), 204);
+    }
+    module.restart();
+    assert_json_matches(&house(&module.api)["total"], &total);
+}
+
+#[test]
+fn the_use_of_a_house_that_exports_is_unknown_without_a_meter_for_solar_energy() {
+    let (module, mut devices) = start_house();
+    let mut add_meter = |device: &str, object: &str, readings: [&str; 2]| {
+        let description = json!({ "unit_of_meas": "kWh", "dev_cla": "energy", "stat_cla": "total_increasing" });
+        devices.describe(device, &format!("sensor.{object}"), description);
+        for reading in readings {
+            devices.0.publish(&format!("{device}/{object}"), reading);
+        }
+    };
+    add_meter("grid", "import", ["10", "11"]);
+    add_meter("grid", "export", ["10", "14"]);
+    accept_suggestions(&module.api);
+    assert_json_matches(
+        &house(&module.api),
+        &json!({ "missing": "solar", "total": { "use": null, "cost": 0.5 } }),
+    );
+
+    // Zigbee2MQTT's `energy` is what the inverter itself consumes.
+    add_meter("solar", "energy", ["1", "1.01"]);
+    add_meter("solar", "produced_energy", ["20", "25"]);
+    module.api.expect(200, "PUT", "/api/energy/setup", &json!({}));
+    accept_suggestions(&module.api);
+    assert_json_matches(&house(&module.api)["total"], &json!({ "solar": 5, "use": 2 }));
+}
+
+#[test]
+fn a_new_meter_begins_at_its_lifetime_total_and_may_count_in_calories() {
+    let (module, mut devices) = start_house();
+    describe_meter(&mut devices, "new", "kWh");
+    report(&mut devices, "new", "0 8123.4 8123.5");
+    describe_meter(&mut devices, "heat", "Gcal");
+    report(&mut devices, "heat", "3 3.009");
+
+    assert_json_matches(&column(&house(&module.api)["meters"], "total"), &json!([10.46, 0.1]));
+}
+
+#[test]
+fn two_way_meters_count_as_their_makers_define() {
+    let provider = Provider::start();
+    let mut home = provider.add_household("a");
+    let mqtt = &mut home.devices.0;
+
+    // The Tasmota imports 12 kWh and exports 6, which lower its total.
+    let energy = |total: i32, export: i32| json!({ "ENERGY": { "Total": total, "ExportActive": export } });
+    let config = json!({ "dn": "Grid", "t": "em", "ft": "%prefix%/%topic%/" });
+    mqtt.retain("tasmota/discovery/02BB00000001/config", &config.to_string());
+    mqtt.retain(
+        "tasmota/discovery/02BB00000001/sensors",
+        &json!({ "sn": energy(500, 80) }).to_string(),
+    );
+    for (total, export) in [(500, 80), (504, 80), (501, 83), (498, 86), (506, 86)] {
+        mqtt.publish("tele/em/SENSOR", &energy(total, export).to_string());
+    }
+
+    // The Shelly takes 4 kWh and returns 6, and its `aenergy` has both.
+    for (both, returned) in [(50_000, 20_000), (54_000, 20_000), (60_000, 26_000)] {
+        let meter = json!({ "aenergy": { "total": both }, "ret_aenergy": { "total": returned } });
+        let answer = json!({ "id": 1, "src": "shellypmmini-02bb", "result": { "pm1:0": meter } });
+        mqtt.publish("hearsay/shelly/battery/rpc", &answer.to_string());
+    }
+
+    let remote = &provider.api(&home.module);
+    remote.await_point("shellypmmini-02bb", "pm1.0.aenergy", &json!({ "value": 60_000 }));
+    accept_suggestions(remote);
+    for api in [&home.module.api, remote] {
+        await_match(&json!({ "import": 12, "export": 6, "consumers": 4 }), || {
+            house(api)["total"].take()
+        });
+
+        let shown = api.get("/api/consumption?device=shellypmmini-02bb&point=pm1.0.aenergy");
+        let amounts = items(&shown["periods"])
+            .iter()
+            .filter_map(|period| period["amount"].as_f64());
+        assert_eq!(amounts.sum::<f64>(), 4000.0);
+    }
+}
+
+#[test]
+fn a_new_last_reset_begins_a_cycle_whatever_the_value_does() {
+    let provider = Provider::start();
+    let mut home = provider.add_household("a");
+    let description = json!({
+        "unit_of_meas": "kWh", "stat_cla": "total",
+        "val_tpl": "{{ value_json.used }}", "lrst_val_tpl": "{{ value_json.since }}",
+    });
+    home.devices.describe("pump", LEVEL_POINT, description);
+    let report = |module: &Module, readings: &[(u32, f64)]| {
+        let mut client = module.connect();
+        for (hour, used) in readings {
+            let since = format!("2026-01-01T{hour:02}:00:00Z");
+            client.publish("pump/level", &json!({ "used": used, "since": since }).to_string());
+        }
+    };
+
+    // The first reading is the baseline, as for every counter.
+    report(&home.module, &[(1, 0.5), (2, 0.5), (2, 0.501), (3, 0.49)]);
+    home.module.restart();
+    report(&home.module, &[(4, 0.52), (4, 0.54)]);
+
+    for api in [&home.module.api, &provider.api(&home.module)] {
+        await_match(&json!(1.531), || consumption(api, "pump", ""));
+        assert_eq!(consumption(api, "pump", "&counting=plain"), 1.531);
+        assert_eq!(
+            api.history("pump", LEVEL_POINT),
+            json!([0.5, 0.5, 0.501, 0.49, 0.52, 0.54])
+        );
+    }
 }
 
 #[test]
@@ -61,10 +246,16 @@ fn false_readings_and_new_units_count_the_same_on_both_sides_and_outlive_the_rea
         api.await_point("oven", LEVEL_POINT, &json!({ "unit": "Wh" }));
     }
 
+    let meter = |device: &str, role: &str| json!({ "device": device, "point": LEVEL_POINT, "role": role });
+    let setup = json!({ "meters": [meter("grid", "import"), meter("solar", "solar")] });
+    provider
+        .api(&home.module)
+        .expect(200, "PUT", "/api/energy/setup", &setup);
+
     let assert_amounts = |api: &ApiClient| {
         let amounts = |parameters| json!(["grid", "solar", "plug", "oven"].map(|it| consumption(api, it, parameters)));
-        await_match(&json!([0.07, 0.07, 0.4, 1700]), || amounts("&counting=checked"));
-        assert_json_matches(&amounts(""), &json!([549.8, 65_535.07, -1.6, 1700]));
+        await_match(&json!([0.07, 0.07, 0.4, 1700]), || amounts(""));
+        assert_json_matches(&amounts("&counting=plain"), &json!([549.8, 65_535.07, -1.6, 1700]));
 
         let total = json!({ "import": 0.07, "solar": 0.07, "use": 0.14, "consumers": 2.1 });
         await_match(&json!({ "unit": "kWh", "total": total }), || {

@@ -142,20 +142,28 @@ fn ranges_and_buckets_include_their_start_and_exclude_their_end() {
     assert_eq!(levels("&from=0&to=1"), json!([]));
 
     let hourly = format!("&from={start}&to={}&step={HOUR}", start + 4 * HOUR);
-    let buckets = json!([
-        [start, 1, 3, 6],
-        [start + HOUR, 10, 10, 10],
-        [start + 3 * HOUR, -4, -4, -4]
-    ]);
-    assert_json_matches(&get("meter", LEVEL_POINT, &hourly)["buckets"], &buckets);
+    let buckets = |device, point, parameters: &str| get(device, point, parameters)["buckets"].take();
+    let millisecond = 1.0 / HOUR as f64;
+    let first_mean = (2 * HOUR + 3) as f64 / HOUR as f64;
+    let last_mean = (70 - 4 * HOUR) as f64 / HOUR as f64;
     assert_json_matches(
-        &get("lamp", POWER_POINT, &hourly)["buckets"],
-        &json!([[start, 0, 0.5, 1], [start + 2 * HOUR, 1, 1, 1]]),
+        &buckets("meter", LEVEL_POINT, &hourly),
+        &json!([
+            [start, 1, first_mean, 6],
+            [start + HOUR, 10, 10, 10],
+            [start + 3 * HOUR, -4, last_mean, 10]
+        ]),
     );
-    let cut = format!("&from={}&to={}&step={}", start + 1, start + HOUR, 2 * HOUR);
     assert_json_matches(
-        &get("meter", LEVEL_POINT, &cut)["buckets"],
-        &json!([[start + 1, 2, 4, 6]]),
+        &buckets("lamp", POWER_POINT, &hourly),
+        &json!([[start, 0, millisecond, 1], [start + 2 * HOUR, 1, 1, 1]]),
+    );
+
+    let cut = format!("&from={}&to={}&step={}", start + 1, start + HOUR, 2 * HOUR);
+    let cut_mean = (2 * HOUR + 2) as f64 / (HOUR - 1) as f64;
+    assert_json_matches(
+        &buckets("meter", LEVEL_POINT, &cut),
+        &json!([[start + 1, 2, cut_mean, 6]]),
     );
 }
 

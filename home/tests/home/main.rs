@@ -21,6 +21,7 @@ mod mqtt5;
 mod provider;
 mod registry;
 mod rights;
+mod rooms;
 mod rules;
 mod safety;
 mod samples;

@@ -31,10 +31,11 @@ fn await_history(provider: &Provider, home: &Household, count: usize) {
     let expected = home.module.api.readings("a-meter", LEVEL_POINT);
     assert_eq!(expected.as_array().unwrap().len(), count);
     await_match(&expected, || api.readings("a-meter", LEVEL_POINT));
+    let now = api.now();
     let buckets = history_path(
         "a-meter",
         LEVEL_POINT,
-        &format!("&from={}&step=60000", api.now() - 3_600_000),
+        &format!("&from={}&to={now}&step=60000", now - 3_600_000),
     );
     assert_eq!(api.get(&buckets), home.module.api.get(&buckets));
 }

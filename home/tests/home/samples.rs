@@ -163,7 +163,7 @@ fn stored_summaries_and_properties_restore_whole() {
             &json!([[start, 100, 303.5 / 3.0, 102], [start + 3_600_000, 2, 37, 104]]),
         );
         let consumption = api.get(&format!(
-            "/api/consumption?device=former&point={LEVEL_POINT}&zone=UTC{range}"
+            "/api/consumption?device=former&point={LEVEL_POINT}&counting=plain&zone=UTC{range}"
         ));
         assert_eq!(column(&consumption["periods"], "amount"), json!([1.5, 7.5]));
     }

@@ -1,7 +1,7 @@
 //! Tests the hourly summaries of readings, and the charts and consumption that are computed from them, at a *module*
 //! (one household's process) and at its *provider*.
 //!
-//! The results are compared with those of `plain_buckets` and `plain_consumption`, which compute them directly from the
+//! The results are compared with what `assert_chart` and `plain_consumption` compute directly from the
 //! readings. A *bucket* is one step of a chart, as `[start, minimum, mean, maximum]`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +33,7 @@ const ZONES: [&str; 4] = ["UTC", "America/St_Johns", "America/Havana", "Asia/Kat
 const KEEP_ALL: [&str; 1] = ["--keep=100y"];
 /// The flags that delete readings almost at once, but keep their summaries.
 const KEEP_SUMMARIES: [&str; 2] = ["--keep=1s", "--keep-summaries=100y"];
+const KEEP_NOTHING: [&str; 2] = ["--keep=1s", "--keep-summaries=1s"];
 
 /// Pairs of a time in Unix milliseconds and a value, in the order of their arrival.
 type Readings = Vec<(i64, f64)>;
@@ -129,22 +130,72 @@ fn query_buckets(api: &ApiClient, meter: &str, (from, to, step): (i64, i64, i64)
         .take()
 }
 
-fn plain_buckets(readings: &Readings, (from, to, step): (i64, i64, i64)) -> Value {
-    let mut groups: BTreeMap<i64, Vec<f64>> = BTreeMap::new();
-    for &(at, number) in readings.iter().filter(|(at, _)| (from..to).contains(at)) {
-        groups.entry(at - (at - from) % step).or_default().push(number);
+/// Asserts that a chart has a bucket for each step with readings, and the statistics of the numbers that held in it.
+#[track_caller]
+fn assert_chart(api: &ApiClient, meter: &str, readings: &Readings, query @ (from, to, step): (i64, i64, i64)) {
+    let chart = api.get(&history_path(
+        meter,
+        LEVEL_POINT,
+        &format!("&from={from}&to={to}&step={step}"),
+    ));
+    let buckets: Vec<(i64, f64, f64, f64)> = serde_json::from_value(chart["buckets"].clone()).unwrap();
+    let gaps: Vec<(i64, i64)> = serde_json::from_value(chart["gaps"].clone()).unwrap_or_default();
+    assert_eq!(
+        column(&chart["buckets"], 0),
+        bucket_starts(readings, query),
+        "{query:?}"
+    );
+
+    // The summary of an hour whose readings came out of order does not know their course.
+    let mut latest_of_hour = BTreeMap::new();
+    let mut disordered_hours = BTreeSet::new();
+    for &(at, _) in readings {
+        if latest_of_hour.insert(at / HOUR, at).is_some_and(|latest| at < latest) {
+            disordered_hours.insert(at / HOUR);
+        }
     }
 
-    let bucket = |(start, mut numbers): (i64, Vec<f64>)| {
-        numbers.sort_by(f64::total_cmp);
-        json!([
-            start,
-            numbers[0],
-            numbers.iter().sum::<f64>() / numbers.len() as f64,
-            numbers.last()
-        ])
-    };
-    groups.into_iter().map(bucket).collect()
+    let mut sorted = readings.clone();
+    sorted.sort_by_key(|&(at, _)| at);
+    for (start, min, mean, max) in buckets {
+        let end = to.min(start + step);
+        let first = sorted.partition_point(|&(at, _)| at <= start).saturating_sub(1);
+        let mut numbers = Vec::new();
+        let mut area = 0.0;
+        let mut duration = 0;
+        let mut is_ordered = true;
+
+        for (index, &(at, number)) in sorted.iter().enumerate().skip(first).take_while(|(_, it)| it.0 < end) {
+            let held_from = at.max(start);
+            let is_gap = gaps.iter().any(|gap| (gap.0..gap.1).contains(&held_from));
+            let next_at = sorted.get(index + 1).map_or(end, |next| next.0.min(end));
+            let held = if is_gap { 0 } else { next_at - held_from };
+
+            assert!(at < start || (min..=max).contains(&number), "{query:?} at {start}");
+            numbers.extend((held > 0 || at >= start).then_some(number));
+            area += number * held as f64;
+            duration += held;
+            is_ordered &= !disordered_hours.contains(&(at / HOUR));
+        }
+
+        if is_ordered && duration > 0 {
+            numbers.sort_by(f64::total_cmp);
+            assert_eq!(
+                [min, max],
+                [numbers[0], numbers[numbers.len() - 1]],
+                "{query:?} at {start}"
+            );
+            assert!(
+                (mean - area / duration as f64).abs() < 1e-6,
+                "{query:?} at {start}: {mean}"
+            );
+        }
+    }
+}
+
+fn bucket_starts(readings: &Readings, (from, to, step): (i64, i64, i64)) -> Value {
+    let times = readings.iter().map(|&(at, _)| at).filter(|at| (from..to).contains(at));
+    json!(BTreeSet::from_iter(times.map(|at| at - (at - from) % step)))
 }
 
 /// Returns the consumption in each period of `zone`, by its date in `format`. A negative value is ignored, and a fall
@@ -179,7 +230,7 @@ fn assert_summaries(api: &ApiClient, meter: &str, readings: &Readings) {
         for (by, format) in [("day", "%Y-%m-%d"), ("month", "%Y-%m")] {
             let shown = api.get(&consumption_path(
                 meter,
-                &format!("&by={by}&zone={zone}&from={START}&to={END}"),
+                &format!("&counting=plain&by={by}&zone={zone}&from={START}&to={END}"),
             ));
             let amount = |period: &Value| Some((period["date"].as_str()?.to_owned(), period["amount"].as_f64()?));
             let amounts: BTreeMap<_, _> = items(&shown["periods"]).iter().filter_map(amount).collect();
@@ -192,18 +243,14 @@ fn assert_summaries(api: &ApiClient, meter: &str, readings: &Readings) {
         (START + 5 * HOUR, END - HOUR, 7 * HOUR),
         (START - 7, END + 7, 9 * DAY + 1),
     ] {
-        assert_eq!(
-            query_buckets(api, meter, query),
-            plain_buckets(readings, query),
-            "{query:?}"
-        );
+        assert_chart(api, meter, readings, query);
     }
 
     // These buckets cut through hours, which summaries cannot split, so only their start times are compared.
     let unaligned = (START - 20 * MINUTE, END - HOUR, DAY + 1);
     assert_eq!(
         column(&query_buckets(api, meter, unaligned), 0),
-        column(&plain_buckets(readings, unaligned), 0)
+        bucket_starts(readings, unaligned)
     );
 }
 
@@ -216,11 +263,7 @@ fn assert_buckets(api: &ApiClient, meter: &str, readings: &Readings, from: i64) 
             (from + 1_234_567, END - 7_654_321, step),
             (from, from + MINUTE, step),
         ] {
-            assert_eq!(
-                query_buckets(api, meter, query),
-                plain_buckets(readings, query),
-                "{query:?}"
-            );
+            assert_chart(api, meter, readings, query);
         }
     }
 }
@@ -310,11 +353,10 @@ fn many_old_readings_are_summarised_before_they_are_deleted() {
 
     let day = consumption_path("meter", &format!("&from={START}&to={}", START + 1));
     let query = (START, END, HOUR);
-    let expected = plain_buckets(&readings, query);
     let observe = || {
         let remaining = count_rows(&module.file("home.db"), "readings");
         assert_eq!(module.api.get(&day)["periods"][0]["amount"], 119_999.0);
-        assert_eq!(query_buckets(&module.api, "meter", query), expected);
+        assert_chart(&module.api, "meter", &readings, query);
         remaining
     };
 
@@ -322,8 +364,8 @@ fn many_old_readings_are_summarised_before_they_are_deleted() {
 }
 
 #[test]
-fn an_explicit_keep_deletes_summaries_too() {
-    let mut provider = Provider::open_with_flags(tempfile::tempdir().unwrap(), &KEEP_SUMMARIES);
+fn only_their_own_flag_deletes_summaries() {
+    let mut provider = Provider::open_with_flags(tempfile::tempdir().unwrap(), &["--keep=1s"]);
     let mut home = provider.add_household("a");
     let database = provider.folder.path().join("provider.db");
 
@@ -335,16 +377,16 @@ fn an_explicit_keep_deletes_summaries_too() {
         |&total| total == 5.0,
     );
 
-    set_keep_flags(&mut home.module, &KEEP_SUMMARIES);
+    set_keep_flags(&mut home.module, &["--keep=1s"]);
     home.module.restart();
     for api in [&home.module.api, &provider.api(&home.module)] {
         await_match(&json!([]), || api.history("a-meter", LEVEL_POINT));
         assert_eq!(total_consumption(api, "a-meter"), 5.0);
     }
 
-    set_keep_flags(&mut home.module, &["--keep=1s"]);
+    set_keep_flags(&mut home.module, &KEEP_NOTHING);
     home.module.restart();
-    provider.restart(&["--keep=1s"]);
+    provider.restart(&KEEP_NOTHING);
     let rows = || count_rows(&database, "home_summaries") + count_rows(&home.module.file("home.db"), "summaries");
     until_seen("no summaries", rows, |&rows| rows == 0);
     assert_eq!(
@@ -355,24 +397,24 @@ fn an_explicit_keep_deletes_summaries_too() {
     let folder = tempfile::tempdir().unwrap();
     run(&mut module_command(folder.path(), &["--keep-summaries=30d".to_owned()]))
         .assert_failure(2, "shorter than --keep");
+    for flag in ["--keep=6m", "--keep-summaries=1y 6m"] {
+        run(&mut module_command(folder.path(), &[flag.to_owned()])).assert_failure(2, "write 6months");
+    }
 }
 
 #[test]
-fn with_an_explicit_keep_buckets_have_exactly_the_remaining_readings() {
+fn without_older_summaries_buckets_have_exactly_the_remaining_readings() {
     let (mut module, _) = start_house();
     let now = module.api.now();
     let inserted: Readings = (0..600).map(|n| (now - 10 * HOUR + n * MINUTE, n as f64)).collect();
-    set_keep_flags(&mut module, &["--keep=5h"]);
+    set_keep_flags(&mut module, &["--keep=5h", "--keep-summaries=5h"]);
     insert_readings(&mut module, "meter", &inserted);
 
     let remaining: Readings = serde_json::from_value(module.api.readings("meter", LEVEL_POINT)).unwrap();
     assert!((200..=300).contains(&remaining.len()));
 
     let query = (now / HOUR * HOUR - DAY, now, HOUR);
-    assert_eq!(
-        query_buckets(&module.api, "meter", query),
-        plain_buckets(&remaining, query)
-    );
+    assert_chart(&module.api, "meter", &remaining, query);
 }
 
 #[test]
@@ -453,8 +495,8 @@ fn periods_are_whole_and_bad_queries_name_their_parameter() {
 #[test]
 fn by_default_summaries_stay_for_years() {
     let (mut module, _) = start_house();
-    let then = module.api.now() - 3000 * DAY;
-    insert_readings(&mut module, "meter", &[(then, 1.0), (then + 1, 3.0)]);
+    let then = (module.api.now() / HOUR - 3000 * 24) * HOUR;
+    insert_readings(&mut module, "meter", &[(then, 1.0), (then + DAY / 2, 3.0)]);
     await_match(&json!([]), || module.api.history("meter", LEVEL_POINT));
     assert_json_matches(
         &query_buckets(&module.api, "meter", (then, then + DAY, DAY)),
@@ -526,11 +568,74 @@ fn restart_both(module: &mut Module, provider: &mut Provider, flags: &[&str]) {
 }
 
 #[test]
+fn a_mean_is_weighted_by_time_and_outlives_its_readings() {
+    // A kettle draws 2 kW for three minutes of an hour, and reports only then.
+    let boiling = (0..18).map(|n| (START + 80 * MINUTE + n * 10_000, 2000.0));
+    let readings = Vec::from_iter(
+        [(START, 0.0)]
+            .into_iter()
+            .chain(boiling)
+            .chain([(START + 83 * MINUTE, 0.0)]),
+    );
+    let (mut provider, mut module) = start_with_readings(&readings);
+
+    let assert_mean = |api: &ApiClient, from: i64, step: i64, mean: f64| {
+        let shown = query_buckets(api, "meter", (from, from + step, step));
+        assert_json_matches(&shown, &json!([[from, 0, mean, 2000]]));
+    };
+    for api in [&module.api, &provider.api(&module)] {
+        assert_mean(api, START + HOUR, HOUR, 100.0);
+        assert_mean(api, START + HOUR, 30 * MINUTE, 200.0);
+    }
+
+    restart_both(&mut module, &mut provider, &["--keep=1s", "--keep-summaries=100y"]);
+    await_rows(&module, &provider, [0, 1]);
+    for api in [&module.api, &provider.api(&module)] {
+        assert_mean(api, START + HOUR, HOUR, 100.0);
+        assert_mean(api, START, 10 * HOUR, 10.0);
+    }
+}
+
+#[test]
+fn an_outage_is_a_gap_and_counts_in_no_mean() {
+    let every_ten_minutes = |from: i64, number: f64| (0..=12).map(move |n| (from + n * 10 * MINUTE, number));
+    let readings = Vec::from_iter(every_ten_minutes(START, 10.0).chain(every_ten_minutes(START + 8 * HOUR, 20.0)));
+    let (provider, module) = start_with_readings(&readings);
+
+    let query = format!("&from={START}&to={}&step={}", START + 10 * HOUR, 10 * HOUR);
+    let expected = json!({ "buckets": [[START, 10, 15, 20]], "gaps": [[START + 2 * HOUR, START + 8 * HOUR]] });
+    for api in [&module.api, &provider.api(&module)] {
+        assert_json_matches(&api.get(&history_path("meter", LEVEL_POINT, &query)), &expected);
+    }
+}
+
+#[test]
+fn stored_summaries_of_version_3_open_whole() {
+    let (mut module, _) = start_house();
+    set_keep_flags(&mut module, &["--keep-summaries=100y"]);
+    edit_database(&mut module, |database| {
+        database
+            .execute_batch(include_str!("../samples/summaries-3.sql"))
+            .unwrap();
+    });
+
+    // The readings were 100, 1.2, 101 and 104, at the minutes 0, 6, 12 and 30.
+    let mean = (100.0 * 6.0 + 1.2 * 6.0 + 101.0 * 18.0 + 104.0 * 30.0) / 60.0;
+    let shown = query_buckets(&module.api, "meter", (START, START + HOUR, HOUR));
+    assert!((shown[0][2].as_f64().unwrap() - mean).abs() < 1e-9, "{shown}");
+
+    let day = module
+        .api
+        .get(&consumption_path("meter", &format!("&from={START}&to={}", START + 1)));
+    assert_eq!(day["periods"][0]["amount"], 4.0);
+}
+
+#[test]
 fn history_that_is_dated_far_ahead_expires_too() {
     let (mut provider, mut module) = start_with_readings(&[(START, 1.0), (4 * START, 2.0), (5 * START, 3.0)]);
     restart_both(&mut module, &mut provider, &KEEP_SUMMARIES);
     await_rows(&module, &provider, [0, 3]);
-    restart_both(&mut module, &mut provider, &["--keep=1s"]);
+    restart_both(&mut module, &mut provider, &KEEP_NOTHING);
     await_rows(&module, &provider, [0, 0]);
 }
 
@@ -568,10 +673,7 @@ fn damaged_summaries_are_set_aside_and_stop_no_deletion() {
         );
         assert!(module.file("summary.replaced-1").exists());
         for api in [&module.api, &provider.api(&module)] {
-            assert_json_matches(
-                &query_buckets(api, "meter", (START, END, HOUR)),
-                &plain_buckets(&readings, (START, END, HOUR)),
-            );
+            assert_chart(api, "meter", &readings, (START, END, HOUR));
         }
     }
 }

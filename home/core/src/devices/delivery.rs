@@ -15,7 +15,7 @@ use super::absence::{self, MISSED_REPORTS_MAX};
 use super::decode::{NumberScale, ValueDecoder, is_newer};
 use super::limits::FuelMeter;
 use super::reading::{DeviceMessage, ExtractError, payloads_match};
-use super::spec::{AvailabilityMode, PointSpec, truncate};
+use super::spec::{AvailabilityMode, PointSpec, bounded_text, truncate};
 use super::template::Template;
 use super::topics::Listener;
 use super::{DeviceChange, PointHandle, Publish};
@@ -348,6 +348,13 @@ impl<'a, 'm> MessageDelivery<'a, 'm> {
 
         if let Some(Value::Number(number)) = value {
             memory.last_number = Some(number);
+
+            let last_reset = spec.last_reset.as_ref().filter(|_| self.fresh);
+            let time = last_reset.and_then(|extract| extract.apply(self.message, meter).ok());
+            if let Some(time) = time.filter(|time| !matches!(time.trim(), "" | "None")) {
+                self.changes
+                    .push(DeviceChange::LastReset(handle, bounded_text(time.trim())));
+            }
         } else if matches!(spec.decode, ValueDecoder::Versions) {
             let versions = memory.versions.get_or_insert_default();
             // The first input gives the installed version, and all others give the latest one.

@@ -116,6 +116,8 @@ pub enum DeviceChange {
         value: Option<Value>,
         fresh: bool,
     },
+    /// A counter has named the time at which it last began to count from 0. Its fresh `Report` follows.
+    LastReset(PointHandle, String),
     Available(PointHandle, bool),
     /// A device has answered a command with an error.
     Refused {

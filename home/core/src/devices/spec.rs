@@ -81,6 +81,8 @@ pub(super) struct PointSpec {
     /// True if the point's first input is a periodic report that includes the point for as long as its sensor is
     /// present.
     pub(super) is_in_periodic_report: bool,
+    /// Extracts from the messages of a counter the time at which it last began to count from 0.
+    pub(super) last_reset: Option<Box<Extractor>>,
     pub(super) availability: Arc<Availability>,
     pub(super) command: Option<Box<CommandSpec>>,
 }
@@ -202,6 +204,7 @@ impl PointSpec {
         let Description {
             device,
             device_name,
+            device_room,
             point,
             name,
             options,
@@ -212,6 +215,7 @@ impl PointSpec {
         let texts = [device, point, name]
             .into_iter()
             .chain(device_name)
+            .chain(device_room)
             .chain(options)
             .chain(&traits.class);
         let texts = texts
@@ -242,6 +246,8 @@ impl PointSpec {
 pub(super) struct DeviceSpec {
     pub(super) id: String,
     pub(super) name: Option<String>,
+    /// The room that the device suggests for itself.
+    pub(super) room: Option<String>,
     /// An address that other ids of the same physical device share.
     pub(super) connection: Option<String>,
     pub(super) availability: Arc<Availability>,
@@ -270,6 +276,7 @@ impl DeviceSpec {
         let description = Description {
             device: self.id.clone(),
             device_name,
+            device_room: self.room.clone(),
             point,
             name: bounded_text(name),
             kind,
@@ -294,6 +301,7 @@ impl DeviceSpec {
             origin: None,
             is_newly_supported: false,
             is_in_periodic_report: false,
+            last_reset: None,
             availability: self.availability.clone(),
             command: None,
         }

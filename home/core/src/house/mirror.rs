@@ -60,6 +60,7 @@ impl House {
             for point in points() {
                 let description = Description {
                     device_name: device.name.clone(),
+                    device_room: device.suggested_room.clone(),
                     ..point.description.clone()
                 };
                 let point_id = description.point.clone();

@@ -20,6 +20,7 @@ mod causes;
 mod channels;
 mod commands;
 mod heartbeat;
+mod marks;
 mod mirror;
 mod points;
 mod precedence;
@@ -27,7 +28,6 @@ mod quota;
 mod rules;
 #[cfg(test)]
 mod tests;
-mod unit_marks;
 mod unsaved;
 mod views;
 mod virtual_points;
@@ -63,6 +63,8 @@ struct DeviceState {
     points: BTreeMap<String, PointHandle>,
     /// The name in the latest description that gave the device a name.
     name: Option<String>,
+    /// The room in the latest description that suggested one.
+    suggested_room: Option<String>,
     /// The house's `revision` at the last change of the device's name, room or set of points.
     changed_revision: u64,
 }
@@ -79,6 +81,7 @@ pub struct House {
     dormant_series: HashMap<(String, String), Series>,
     /// The highest id that has been given to a series, which is a point's row in the database.
     last_series_id: i64,
+    cycle_starts: marks::CycleStarts,
     settings: Arc<Settings>,
     /// Commands in the state `sent`, oldest first.
     open_commands: Vec<OpenCommand>,
@@ -141,6 +144,7 @@ impl House {
                 .into_iter()
                 .map(|saved| ((saved.device, saved.point), saved.series))
                 .collect(),
+            cycle_starts: marks::CycleStarts::load(&states),
             settings: Arc::new(settings),
             boot,
             started_at: now.ticks,
@@ -258,6 +262,7 @@ impl House {
             DeviceChange::Removed(handle) => self.remove_point(handle),
             DeviceChange::Report { point, value, fresh: true } => self.on_report(point, value, now),
             DeviceChange::Report { point, value, fresh: false } => self.on_replay(point, value),
+            DeviceChange::LastReset(handle, start) => self.mark_new_cycle(handle, start, now),
             DeviceChange::Available(handle, available) => self.set_online(handle, available, now),
             DeviceChange::Refused { device, call, reason } => self.refuse_call(&device, call, &reason),
             DeviceChange::RequestState(message) => self.request_state(message),

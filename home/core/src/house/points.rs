@@ -117,7 +117,7 @@ impl House {
     }
 
     /// Works like `point_mut`, and also marks the point's series as unsaved. A series without a row id gets one.
-    fn point_mut_unsaved(&mut self, handle: PointHandle) -> Option<&mut LivePoint> {
+    pub(super) fn point_mut_unsaved(&mut self, handle: PointHandle) -> Option<&mut LivePoint> {
         if self.point(handle)?.series.id.is_none() {
             self.last_series_id += 1;
         }
@@ -210,6 +210,7 @@ impl House {
         let device = self.devices.entry(description.device.clone()).or_default();
         device.points.insert(description.point.clone(), handle);
         device.name = description.device_name.clone().or(device.name.take());
+        device.suggested_room = description.device_room.clone().or(device.suggested_room.take());
 
         let former_unit = self.point(handle).and_then(|old| old.description.unit.as_ref());
         let has_other_unit = former_unit

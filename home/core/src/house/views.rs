@@ -84,8 +84,21 @@ impl House {
                 point.is_available(now),
             )
         });
-        let view = view::DeviceView::new(id, device.name.as_ref(), &self.settings);
+        let view = view::DeviceView {
+            room: self.device_room(id),
+            ..view::DeviceView::new(id, device.name.as_ref(), &self.settings)
+        };
         view.with_points(&Vec::from_iter(states), &self.settings, now.wall)
+    }
+
+    /// Returns the room of a device: the owner's choice, or else the one that the device suggests.
+    pub fn device_room(&self, id: &str) -> Option<String> {
+        let suggested = self.devices.get(id).and_then(|device| device.suggested_room.as_ref());
+        let all_suggested = self
+            .devices
+            .values()
+            .filter_map(|device| device.suggested_room.as_ref());
+        self.settings.room_of(id, suggested, all_suggested)
     }
 
     /// Returns the topics whose messages were ignored, each with the reason.
@@ -136,8 +149,10 @@ impl House {
                 .find_map(|point| point.description.group.as_ref());
             group.map(|group| &group.name).or(device.name.as_ref())
         });
-        let view::DeviceView { name, room, .. } = view::DeviceView::new(id, reported_name, &self.settings);
-        room.map(|room| format!("{name} ({room})")).unwrap_or(name)
+        let name = view::DeviceView::new(id, reported_name, &self.settings).name;
+        self.device_room(id)
+            .map(|room| format!("{name} ({room})"))
+            .unwrap_or(name)
     }
 
     /// Returns "POINT of DEVICE" for messages to people, or only the device's title if the device has no other point.

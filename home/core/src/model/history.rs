@@ -52,20 +52,25 @@ pub enum History {
         /// The value of `from` that requests the next page, if there is one.
         next: Option<i64>,
     },
-    /// Start, minimum, mean and maximum of each bucket that has numbers.
-    Buckets { buckets: Vec<(i64, f64, f64, f64)> },
+    Buckets {
+        /// Start, minimum, mean and maximum of each bucket that has numbers.
+        buckets: Vec<(i64, f64, f64, f64)>,
+        /// The start and the end of each outage.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        gaps: Vec<(i64, i64)>,
+    },
 }
 
 impl History {
     pub fn is_empty(&self) -> bool {
         match self {
             Self::Readings { readings, .. } => readings.is_empty(),
-            Self::Buckets { buckets } => buckets.is_empty(),
+            Self::Buckets { buckets, .. } => buckets.is_empty(),
         }
     }
 
     /// Builds a page of readings. The caller passes up to `PAGE_ITEMS_MAX + 1`, and the extra one gives `next`.
-    /// The page lacks the `discarded` readings, and the marks of new units.
+    /// The page lacks the `discarded` readings, and the marks of new units and cycles.
     pub fn page(mut readings: Vec<(i64, Value)>, discarded: &[DiscardedRun]) -> Self {
         let next = readings.get(PAGE_ITEMS_MAX).map(|(at, _)| *at);
         readings.truncate(PAGE_ITEMS_MAX);

@@ -68,6 +68,9 @@ pub struct Description {
     /// Name of the device, if this description has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub device_name: Option<String>,
+    /// The room that the device suggests for itself, if this description has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub device_room: Option<String>,
     /// Id of the point within its device.
     pub point: String,
     pub name: String,

@@ -3,17 +3,22 @@
 /// The units of one quantity, each with its size in a unit that is common to them.
 type Units = &'static [(&'static str, f64)];
 
-/// The units of energy, each with its size in Wh.
+/// The units of energy, each with its size in Wh. The calorie is the thermochemical one, as in Home Assistant.
 pub(super) const ENERGY_UNITS: Units = &[
     ("mWh", 1e-3),
     ("Wh", 1.0),
     ("kWh", 1e3),
     ("MWh", 1e6),
     ("GWh", 1e9),
+    ("TWh", 1e12),
     ("J", 1.0 / 3600.0),
     ("kJ", 1e3 / 3600.0),
     ("MJ", 1e6 / 3600.0),
     ("GJ", 1e9 / 3600.0),
+    ("cal", 4.184 / 3600.0),
+    ("kcal", 4.184e3 / 3600.0),
+    ("Mcal", 4.184e6 / 3600.0),
+    ("Gcal", 4.184e9 / 3600.0),
 ];
 
 /// The units of volume, each with its size in litres. The gallon is that of the United States.
@@ -27,6 +32,7 @@ pub(super) const VOLUME_UNITS: Units = &[
     ("gal", 3.785_411_784),
     ("ft³", 28.316_846_592),
     ("CCF", 2_831.684_659_2),
+    ("MCF", 28_316.846_592),
 ];
 
 const ALL_QUANTITIES: [Units; 6] = [

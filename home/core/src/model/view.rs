@@ -127,7 +127,7 @@ pub struct PointView {
 
 impl DeviceView {
     /// Returns a device without points. `name` is the name that the device gives itself, which is used unless the owner
-    /// has set another.
+    /// has set another. The room is only the owner's: [`Settings::room_of`] also knows the suggested ones.
     pub fn new(id: &str, name: Option<&String>, settings: &Settings) -> Self {
         let custom = settings.devices.get(id);
         let name = custom.and_then(|custom| custom.name.as_ref()).or(name);

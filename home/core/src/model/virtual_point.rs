@@ -166,6 +166,7 @@ impl VirtualPoint {
         Description {
             device: device_id(name),
             device_name: Some(title.clone()),
+            device_room: None,
             point: POINT_ID.to_owned(),
             name: title,
             kind: self.kind(),

@@ -22,7 +22,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use home_core::model::DAY;
 use home_core::model::point::Value;
-use home_core::model::summary::{Chart, SummaryProgress, Totals};
+use home_core::model::summary::SummaryProgress;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::Value as Json;
@@ -350,31 +350,6 @@ impl HistoryStore for InfluxStore {
         );
         let rows = self.query(&query).await?;
         Ok(rows.iter().filter_map(|row| parse_reading(row)).collect())
-    }
-
-    async fn buckets(&self, home: &str, name: &SeriesName, range: Range<i64>, chart: &Chart) -> TimedRows<Totals> {
-        // Any longer step would also give a single bucket, and would overflow in InfluxDB.
-        let step = chart.step.min(READING_TIME_MAX / 4);
-        let query = format!(
-            "SELECT count(number), min(number), max(number), sum(number) FROM readings WHERE {} \
-            GROUP BY time({step}ms, {}ms) fill(none)",
-            point_condition(home, name, range),
-            chart.range.start % step
-        );
-
-        let bucket = |row: &Vec<Json>| {
-            let [start, count, min, max, sum] = &row[..] else {
-                return None;
-            };
-            let totals = Totals {
-                count: count.as_u64()?,
-                min: min.as_f64()?,
-                max: max.as_f64()?,
-                sum: sum.as_f64()?,
-            };
-            Some((start.as_i64()?, totals))
-        };
-        Ok(self.query(&query).await?.iter().filter_map(bucket).collect())
     }
 
     async fn series_names(&self, home: &str) -> Result<BTreeSet<SeriesName>, Problem> {

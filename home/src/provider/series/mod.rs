@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use home_core::model::point::Value;
-use home_core::model::summary::{Chart, SummaryProgress, Totals};
+use home_core::model::summary::SummaryProgress;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::database::{Database, Home};
@@ -102,9 +102,6 @@ pub(super) trait HistoryStore: Send + Sync {
 
     /// Returns the first `limit` readings of a point within a range of time.
     async fn readings(&self, home: &str, name: &SeriesName, range: Range<i64>, limit: usize) -> TimedRows<Value>;
-
-    /// Returns the totals of the readings within a range, grouped by the buckets of a chart.
-    async fn buckets(&self, home: &str, name: &SeriesName, range: Range<i64>, chart: &Chart) -> TimedRows<Totals>;
 
     /// Returns the points that have readings or summaries.
     async fn series_names(&self, home: &str) -> Result<BTreeSet<SeriesName>, Problem>;

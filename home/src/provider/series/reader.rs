@@ -15,6 +15,7 @@ use home_core::model::summary::{Chart, Sample, Summaries, SummaryProgress};
 use tracing::warn;
 
 use super::{HistoryStore, SeriesName};
+use crate::clock;
 use crate::problem::Problem;
 
 /// A limit on loaded days that is higher than any store can reach.
@@ -51,22 +52,20 @@ impl SeriesReader<'_> {
         };
 
         let mut chart = Chart::new(from..to, step).without(discarded);
-        let mut ranges = vec![chart.range.clone()];
-        // A chart whose step is shorter than an hour uses no summaries. `add_summaries` returns the ranges of time that
-        // must still be filled from readings.
-        if let Some(days) = chart.days() {
-            let progress = self.progress().await?.unwrap_or_default();
-            let summaries = self.load_summaries(progress, vec![days], ALL_DAYS).await?;
-            ranges = chart.add_summaries(&summaries, self.oldest_time().await?);
-        }
+        let progress = self.progress().await?.unwrap_or_default();
+        let summaries = self.load_summaries(progress, vec![chart.days()], ALL_DAYS).await?;
 
-        for range in chart.readable_parts(ranges) {
-            for (start, totals) in store.buckets(home, name, range, &chart).await? {
-                chart.add(start, totals);
+        let unsummarised = chart.add_summaries(&summaries, self.oldest_time().await?);
+        for mut unread in chart.readable_parts(unsummarised) {
+            while !unread.is_empty() {
+                let samples = self.next_samples(&mut unread).await?;
+                for (at, number) in samples.iter().filter_map(|(at, sample)| Some((*at, sample.number()?))) {
+                    chart.add_reading(at, number);
+                }
             }
         }
 
-        Ok(chart.finish())
+        Ok(chart.finish(clock::now().wall + 1))
     }
 
     /// Loads the summaries of some days, and adds the readings that are not summarised yet. Those of later days are

@@ -24,7 +24,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use home_core::model::DAY;
 use home_core::model::point::Value;
-use home_core::model::summary::{BATCH_DAYS_MAX, Chart, SummaryProgress, Totals};
+use home_core::model::summary::{BATCH_DAYS_MAX, SummaryProgress};
 use tracing::info;
 
 use super::{
@@ -368,38 +368,6 @@ impl HistoryStore for SqlStore {
             )
             .await?;
         Ok(rows.iter().map(|row| (row.int(0), value_from_row(row))).collect())
-    }
-
-    async fn buckets(
-        &self,
-        home: &str,
-        (device, point): &SeriesName,
-        range: Range<i64>,
-        chart: &Chart,
-    ) -> TimedRows<Totals> {
-        let select = "SELECT start, count(*), min(x), max(x), sum(x) FROM (
-                SELECT at - (at - ?6) % ?7 AS start, coalesce(number, CAST(flag AS DOUBLE PRECISION)) AS x
-                FROM home_readings
-                WHERE series = (SELECT id FROM home_series WHERE home = ?1 AND device = ?2 AND point = ?3)
-                AND at >= ?4 AND at < ?5 AND text IS NULL
-            ) AS numbers GROUP BY start ORDER BY start";
-
-        let bucket = |row: &SqlRow| {
-            let min = row.maybe_float(2)?;
-            let max = row.maybe_float(3)?;
-            let sum = row.maybe_float(4)?;
-            Some((row.int(0), Totals { count: row.int(1) as u64, min, max, sum }))
-        };
-        let cells = cells![
-            home,
-            device,
-            point,
-            range.start,
-            range.end,
-            chart.range.start,
-            chart.step
-        ];
-        Ok(self.read_long(select, cells).await?.iter().filter_map(bucket).collect())
     }
 
     async fn series_names(&self, home: &str) -> Result<BTreeSet<SeriesName>, Problem> {

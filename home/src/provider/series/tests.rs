@@ -198,8 +198,9 @@ async fn a_reading_is_summarised_once_after_a_lost_progress_and_beside_another_p
         .reader(&home, &name)
         .history(HistoryPeriod { from: 0, to: HOUR, step: Some(HOUR) }, Vec::new())
         .await;
-    // A bucket has its start, minimum, mean and maximum. The mean of three times on and once off is 0.75.
-    assert_eq!(chart.unwrap(), History::Buckets { buckets: vec![(0, 0.0, 0.75, 1.0)] });
+    // A bucket has its start, minimum, mean and maximum. The point was on for the first 3 ms after the time 1.
+    let buckets = vec![(0, 0.0, 3.0 / (HOUR - 1) as f64, 1.0)];
+    assert_eq!(chart.unwrap(), History::Buckets { buckets, gaps: Vec::new() });
 }
 
 #[tokio::test]

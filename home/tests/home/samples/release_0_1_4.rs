@@ -84,7 +84,12 @@ fn the_provider_opens_whole_and_delivers_its_waiting_notice() {
     let (status, export) = provider.operator.send_text("GET", "/api/homes/sample/export", "");
     assert_eq!(status, 200, "{export}");
     assert_export_kept(&export, &RELEASE_0_1_4.read("provider/export.jsonl"), sample.shift);
-    assert_responses(&provider.operator, &sample.responses("provider/answers.json"));
+
+    // The oven's last hour had no summary yet, so its mean is now weighted by time. The reading 2 held for most of it.
+    let mut responses = sample.responses("provider/answers.json");
+    let chart = "api/history?device=oven&point=sensor.energy&from=1788220800000&to=1799193600000&step=3600000";
+    responses["owner"][chart]["buckets"][1][2] = json!(2.325_700_894_240_716);
+    assert_responses(&provider.operator, &responses);
 
     let (head, notice) = sample.channel.answer_next(200);
     assert!(head.contains("Bearer sample-channel-token-1"), "{head}");

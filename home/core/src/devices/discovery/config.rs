@@ -168,6 +168,7 @@ const ABBREVIATIONS: &[(&str, &str)] = &[
     ("state_unlocking", "stat_unlocking"),
     ("state_value_template", "stat_val_tpl"),
     ("subtype", "stype"),
+    ("suggested_area", "sa"),
     ("support_duration", "sup_dur"),
     ("supported_color_modes", "sup_clrm"),
     ("swing_mode_command_template", "swing_mode_cmd_tpl"),

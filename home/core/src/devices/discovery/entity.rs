@@ -76,9 +76,13 @@ impl<'a> Entity<'a> {
             _ => humanize(object),
         });
 
+        let room = device.and_then(|device| device.text("suggested_area"));
         let device = DeviceSpec {
             id: device_id.to_owned(),
             name: device_name,
+            room: room
+                .map(|room| bounded_text(room.trim()))
+                .filter(|room| !room.is_empty()),
             connection: device.and_then(preferred_connection),
             availability: Arc::default(),
             expire_after: None,

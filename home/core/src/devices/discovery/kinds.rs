@@ -11,7 +11,7 @@ use super::entity::Entity;
 use crate::devices::command::{CommandSpec, ValueEncoder};
 use crate::devices::decode::{NumberScale, ValueDecoder};
 use crate::devices::limits;
-use crate::devices::reading::{BareText, scalar_text};
+use crate::devices::reading::{BareText, Extractor, scalar_text};
 use crate::devices::spec::{PointInput, PointSpec, bounded_text, humanize, truncate};
 use crate::model::point::{CounterKind, PointCategory, PointKind, TEXT_BYTES_MAX, Value};
 
@@ -80,6 +80,16 @@ pub(super) fn sensor_points(entity: &mut Entity<'_>) -> EntityPoints {
         Some("total" | "total_increasing") => Some(CounterKind::Increasing),
         _ => None,
     };
+
+    if config.text("state_class").as_deref() == Some("total") {
+        // A template that cannot be used must not cost the sensor its values.
+        let was_newly_supported = entity.is_newly_supported;
+        match entity.compile_template(config, "last_reset_value_template") {
+            Ok(template) => point.last_reset = template.map(|template| Box::new(Extractor::Template(template))),
+            Err(reason) => entity.problems.push(reason),
+        }
+        entity.is_newly_supported = was_newly_supported;
+    }
     Ok(vec![point])
 }
 

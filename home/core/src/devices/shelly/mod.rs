@@ -273,6 +273,7 @@ fn build_device(id: &str, prefix: &str, own_name: Option<&str>, status: &JsonObj
     DeviceSpec {
         id: id.to_owned(),
         name,
+        room: None,
         connection: mac.map(|mac| connection_id("mac", mac)),
         availability: Arc::new(Availability {
             signals,

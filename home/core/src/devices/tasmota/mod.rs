@@ -133,6 +133,7 @@ impl<'a> Tasmota<'a> {
         let device = DeviceSpec {
             id: mac.to_owned(),
             name: field("dn").map(bounded_text),
+            room: None,
             connection: Some(connection_id("mac", mac)),
             availability,
             expire_after: None,

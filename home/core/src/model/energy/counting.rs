@@ -1,14 +1,16 @@
 //! Computes the consumption of one meter per period, from its hourly summaries and the owner's corrections.
 //!
 //! The work is done on *quarters*: the start and the consumption of each quarter hour that has readings, in order of
-//! time. Discarded readings are applied first, and then the corrected periods, in the order in which they were made.
+//! time. Discarded readings are applied first, then returned energy, and then the corrected periods, oldest first.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use serde::Deserialize;
 
 use super::EnergySettings;
 use super::corrections::{Correction, CorrectionKind, RecountedQuarter};
+use super::two_way::{ReturnedEnergy, TwoWayTotal};
 use crate::model::DAY;
 use crate::model::point::CounterKind;
 use crate::model::summary::checked::EXCURSION_LEVELS_MAX;
@@ -27,9 +29,9 @@ const NET_NEIGHBOURS: usize = 8;
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Counting {
     /// Every reading is taken as true.
-    #[default]
     Plain,
     /// False readings book nothing.
+    #[default]
     Checked,
 }
 
@@ -50,6 +52,10 @@ pub struct MeterCount {
     pub(super) counter: CounterKind,
     /// The corrections that matter within `days`, oldest first.
     corrections: Vec<Correction>,
+    /// Set if the meter's total contains returned energy, which must be taken out.
+    two_way: Option<TwoWayTotal>,
+    /// True if the point is only counted for the next meter, whose returned energy it has.
+    pub(super) is_return: bool,
 }
 
 type Quarters = Vec<(i64, f64)>;
@@ -61,13 +67,12 @@ impl MeterCount {
         point: String,
         counter: Option<CounterKind>,
         settings: &EnergySettings,
-        periods: &Periods,
+        mut range: Range<i64>,
     ) -> Self {
         let mut corrections = Vec::from_iter(settings.corrections_of(&device, &point).cloned());
         corrections.sort_by_key(|correction| correction.made_at);
 
         // A corrected amount is spread over all of its period, and depends on the earlier corrections there.
-        let mut range = periods.range();
         for correction in corrections.iter().rev() {
             if matches!(correction.kind, CorrectionKind::Amount { .. }) && correction.overlaps(&range) {
                 range = range.start.min(correction.from)..range.end.max(correction.to);
@@ -80,7 +85,40 @@ impl MeterCount {
         let days = day_of(range.start - margin)..range.end + margin;
         corrections.retain(|correction| correction.overlaps(&days));
 
-        Self { device, point, days, counter, corrections }
+        Self {
+            device,
+            point,
+            days,
+            counter,
+            corrections,
+            two_way: None,
+            is_return: false,
+        }
+    }
+
+    /// Returns the counters of the energy that this meter returns, followed by the meter itself. `may_exist` says
+    /// whether its device may have or have had a point.
+    pub(crate) fn with_returns(mut self, settings: &EnergySettings, may_exist: impl Fn(&str) -> bool) -> Vec<Self> {
+        let two_way = TwoWayTotal::of_point(&self.point).filter(|_| !settings.is_outflow(&self.device, &self.point));
+        let Some((two_way, points)) = two_way else {
+            return vec![self];
+        };
+        self.two_way = Some(two_way);
+
+        let count_return = |point| Self {
+            is_return: true,
+            ..Self::new(self.device.clone(), point, None, settings, self.days.clone())
+        };
+        let mut meters = Vec::from_iter(points.into_iter().filter(|point| may_exist(point)).map(count_return));
+        meters.push(self);
+        meters
+    }
+
+    /// Adds the consumption of this counter to the energy that another meter has returned.
+    pub(crate) fn add_returned(&self, summaries: &Summaries, returned: &mut ReturnedEnergy) {
+        for (start, amount) in self.corrected_quarters(summaries, &ReturnedEnergy::default(), Counting::Checked) {
+            returned.add(start, amount);
+        }
     }
 
     pub(crate) fn is_corrected(&self, period: &Period) -> bool {
@@ -92,12 +130,13 @@ impl MeterCount {
     pub(crate) fn sum_periods(
         &self,
         summaries: &Summaries,
+        returned: &ReturnedEnergy,
         counting: Counting,
         periods: &Periods,
     ) -> Vec<Option<PeriodSum>> {
         let mut sums = vec![None; periods.list.len()];
         let mut index = 0;
-        for (start, amount) in self.corrected_quarters(summaries, counting) {
+        for (start, amount) in self.corrected_quarters(summaries, returned, counting) {
             while periods.list.get(index).is_some_and(|period| period.to <= start) {
                 index += 1;
             }
@@ -111,41 +150,61 @@ impl MeterCount {
         sums
     }
 
-    fn corrected_quarters(&self, summaries: &Summaries, counting: Counting) -> Quarters {
+    fn corrected_quarters(&self, summaries: &Summaries, returned: &ReturnedEnergy, counting: Counting) -> Quarters {
         let units = &summaries.progress.units;
-        let pick = |amounts: Amounts| match (self.counter, counting) {
-            (CounterKind::Net, _) => amounts.net,
-            (CounterKind::Increasing, Counting::Plain) => amounts.plain,
-            (CounterKind::Increasing, Counting::Checked) => amounts.checked,
-        };
         let stored = Vec::from_iter(summaries.quarters());
+        let net_days = match self.two_way {
+            Some(TwoWayTotal::MaybeSubtracted) => returned.net_days(summaries),
+            Some(TwoWayTotal::Added) | None => BTreeSet::new(),
+        };
+        let is_net = |start: i64| self.counter == CounterKind::Net || net_days.contains(&day_of(start));
+        let pick = |start: i64, amounts: Amounts| match counting {
+            _ if is_net(start) => amounts.net,
+            Counting::Plain => amounts.plain,
+            Counting::Checked => amounts.checked,
+        };
 
-        let mut quarters = Vec::from_iter(stored.iter().map(|&(start, amounts)| (start, pick(amounts))));
+        let mut quarters = Vec::from_iter(stored.iter().map(|&(start, amounts)| (start, pick(start, amounts))));
         for (recounted, factor) in self.recounted_quarters(units) {
             // A server that lacks the quarter's readings has booked their consumption later, or not at all.
             let Ok(index) = stored.binary_search_by_key(&recounted.start, |&(start, _)| start) else {
                 continue;
             };
 
-            let (_, present) = stored[index];
+            let (start, present) = stored[index];
             let added_since = recounted.seen.map_or(0.0, |mut seen| {
                 // Release 0.1.3 has summarised such a quarter, and has booked the plain amount as the checked one.
                 if present.checked == present.plain {
                     seen.checked = seen.plain;
                 }
-                pick(present) - pick(seen) * factor
+                pick(start, present) - pick(start, seen) * factor
             });
-            quarters[index].1 = pick(recounted.amounts) * factor + added_since;
+            quarters[index].1 = pick(start, recounted.amounts) * factor + added_since;
         }
 
-        if (self.counter, counting) == (CounterKind::Net, Counting::Checked) {
+        if counting == Counting::Checked && (self.counter == CounterKind::Net || !net_days.is_empty()) {
             cancel_net_excursions(&mut quarters);
+            cancel_net_baseline(&mut quarters, summaries.first_change(self.days.start));
+        }
+
+        // Turns the change of a two-way total into what was consumed.
+        let consumed = |start: i64, amount: f64| match self.two_way {
+            Some(TwoWayTotal::Added) if returned.in_quarter(start) > 0.0 => {
+                (amount - returned.in_quarter(start)).max(0.0)
+            }
+            Some(TwoWayTotal::MaybeSubtracted) if is_net(start) => (amount + returned.in_quarter(start)).max(0.0),
+            _ => amount,
+        };
+        for (start, amount) in &mut quarters {
+            *amount = consumed(*start, *amount);
         }
 
         for correction in &self.corrections {
             if let CorrectionKind::Amount { amount, seen, before_jumps } = &correction.kind {
                 let factor = units.factor_since(correction.made_at);
-                let seen = Vec::from_iter(seen.iter().chain(before_jumps).map(|&seen| pick(seen) * factor));
+                let start = quarter_of(correction.made_at);
+                let seen = seen.iter().chain(before_jumps);
+                let seen = Vec::from_iter(seen.map(|&seen| consumed(start, pick(start, seen) * factor)));
                 self.set_amount(&mut quarters, correction, amount * factor, &seen);
             }
         }
@@ -279,5 +338,21 @@ fn cancel_net_excursions(quarters: &mut Quarters) {
                 break;
             }
         }
+    }
+}
+
+/// Removes a new net counter's step from a placeholder to its lifetime total. The counter has only risen in the
+/// quarter of its `first_change`, so the checked amount, which leaves that step out, holds for it too.
+fn cancel_net_baseline(quarters: &mut Quarters, first_change: Option<(i64, Amounts)>) {
+    let Some((start, Amounts { net, plain, checked })) = first_change else {
+        return;
+    };
+
+    let is_baseline = net == plain && checked < net / 2.0;
+    if let Some(quarter) = quarters
+        .iter_mut()
+        .find(|quarter| is_baseline && **quarter == (start, net))
+    {
+        quarter.1 = checked;
     }
 }

@@ -2,20 +2,23 @@
 //!
 //! A *meter* is a point (one value of a device) that counts up. `corrections` has the owner's corrections of meters,
 //! `plan` makes and undoes them, and `counting` applies them to a meter's hourly summaries. `roles` says what each
-//! meter measures, and `overview` adds the meters up to the whole house.
+//! meter measures, `guesses` reads its name, `two_way` takes returned energy out of its total, and `overview` adds the
+//! meters up to the whole house.
 //!
 //! Corrections are settings, and never change the stored history. The module (the process in the household) and its
 //! provider therefore agree on them as they do on all settings, and each can be undone.
 
 pub mod corrections;
 pub mod counting;
+mod guesses;
 pub mod overview;
 pub mod plan;
 pub mod roles;
 #[cfg(test)]
 mod tests;
+pub(crate) mod two_way;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -31,9 +34,20 @@ pub struct EnergySettings {
     /// The corrections by the names that their callers have chosen.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     corrections: BTreeMap<String, Correction>,
+    /// The ids of the chosen meters that were net counters, so that they still count as such after their removal.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    net_meters: BTreeSet<(String, String)>,
 }
 
 impl EnergySettings {
+    /// Takes out the part that release 0.1.4 does not know. It may well ignore that, so it counts as no entry.
+    pub(super) fn split_off_level4(&mut self) -> Self {
+        Self {
+            net_meters: std::mem::take(&mut self.net_meters),
+            ..Self::default()
+        }
+    }
+
     /// Returns the number of entries. The setup counts as one.
     pub(crate) fn len(&self) -> usize {
         self.corrections.len() + usize::from(!self.setup.is_empty())
@@ -45,6 +59,7 @@ impl EnergySettings {
         Self {
             setup: lost_setup.unwrap_or_default(),
             corrections: entries_lost_to(&self.corrections, &next.corrections),
+            net_meters: BTreeSet::new(),
         }
     }
 
@@ -54,6 +69,7 @@ impl EnergySettings {
             self.setup = other.setup;
         }
         self.corrections.extend(other.corrections);
+        self.net_meters.extend(other.net_meters);
     }
 
     /// Validates entries that were not added through their own API routes.

@@ -6,7 +6,8 @@
 use serde::Serialize;
 
 use super::counting::{Counting, MeterCount, PeriodSum};
-use super::roles::{AssignedMeter, EnergySetup, HOUSE_UNIT, METERS_MAX, MeterRole};
+use super::roles::{AssignedMeter, EnergySetup, HOUSE_UNIT, METERS_MAX, MeterRole, find_point};
+use super::two_way::ReturnedEnergy;
 use crate::model::Error;
 use crate::model::point::{CounterKind, round_number};
 use crate::model::settings::Settings;
@@ -21,9 +22,14 @@ const PERIODS_MAX: usize = 1000;
 pub struct OverviewCount {
     periods: Periods,
     setup: EnergySetup,
-    /// All meters, sorted by role. The first ones are those of `counts`.
+    /// All meters, sorted by role. The first ones are counted.
     meters: Vec<AssignedMeter>,
+    /// The counted meters, each after the counters of the energy that it returns.
     counts: Vec<MeterCount>,
+    /// The number of `counts` whose summaries have been passed.
+    passed_count: usize,
+    /// The energy that the next meter has returned.
+    returned: ReturnedEnergy,
     /// The consumption per period in kWh, for each meter that has been counted so far.
     sums: Vec<Vec<Option<PeriodSum>>>,
 }
@@ -39,6 +45,9 @@ pub struct EnergyOverview {
     export_price: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     currency: Option<String>,
+    /// The role of the meter without which the use is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missing: Option<MeterRole>,
     total: Balance,
     periods: Vec<PeriodBalance>,
     /// Sorted by role, and the largest first.
@@ -86,28 +95,26 @@ impl OverviewCount {
         let periods = query.lay_out(settings.place.zone(), now, PERIODS_MAX)?;
 
         let energy = &settings.energy;
-        let mut meters = energy.setup.assign_roles(devices);
+        let mut meters = energy.assign_roles(devices);
         for meter in meters.iter_mut().skip(METERS_MAX) {
             meter.role = MeterRole::Ignored;
         }
 
-        let counted = meters.iter().take_while(|meter| meter.role != MeterRole::Ignored);
-        let counts = counted
-            .map(|meter| {
-                MeterCount::new(
-                    meter.device.clone(),
-                    meter.point.clone(),
-                    meter.counter,
-                    energy,
-                    &periods,
-                )
-            })
-            .collect();
+        let mut counts = Vec::new();
+        for meter in meters.iter().take_while(|meter| meter.role != MeterRole::Ignored) {
+            let AssignedMeter { device, point, counter, removed, .. } = meter;
+            let count = MeterCount::new(device.clone(), point.clone(), *counter, energy, periods.range());
+            let may_exist = |point: &str| *removed || find_point(devices, device, point).is_some();
+            counts.extend(count.with_returns(energy, may_exist));
+        }
+
         Ok(Self {
             periods,
             setup: energy.setup.clone(),
             meters,
             counts,
+            passed_count: 0,
+            returned: ReturnedEnergy::default(),
             sums: Vec::new(),
         })
     }
@@ -119,9 +126,13 @@ impl OverviewCount {
 
     /// Takes the summaries of the next meter.
     pub fn add_summaries(&mut self, summaries: &Summaries) {
-        let meter = &mut self.meters[self.sums.len()];
-        let count = &self.counts[self.sums.len()];
+        let count = &self.counts[self.passed_count];
+        self.passed_count += 1;
+        if count.is_return {
+            return count.add_returned(summaries, &mut self.returned);
+        }
 
+        let meter = &mut self.meters[self.sums.len()];
         // The unit of a removed meter may have changed after the owner chose it.
         if let Some(unit) = summaries.progress.units.latest_unit().filter(|_| meter.removed) {
             meter.unit = Some(unit.to_owned());
@@ -135,12 +146,18 @@ impl OverviewCount {
                 backwards: sum.backwards * factor,
             })
         };
-        let sums = count.sum_periods(summaries, Counting::Checked, &self.periods);
+        let returned = std::mem::take(&mut self.returned);
+        let sums = count.sum_periods(summaries, &returned, Counting::Checked, &self.periods);
         self.sums.push(sums.into_iter().map(in_house_unit).collect());
     }
 
     pub fn finish(self) -> EnergyOverview {
-        let balances = Vec::from_iter((0..self.periods.list.len()).map(|index| self.balance(index)));
+        let mut balances = Vec::from_iter((0..self.periods.list.len()).map(|index| self.balance(index)));
+        let missing = self.missing_role(&balances);
+        if missing.is_some() {
+            balances.iter_mut().for_each(|balance| balance.used = None);
+        }
+
         let total_of = |flow: fn(&Balance) -> Option<f64>| sum_known(balances.iter().map(flow));
         let total = Balance {
             import: total_of(|balance| balance.import),
@@ -175,6 +192,7 @@ impl OverviewCount {
             price: self.setup.price,
             export_price: self.setup.export_price,
             currency: self.setup.currency,
+            missing,
             total,
             periods: periods
                 .map(|(period, balance)| PeriodBalance { period, balance })
@@ -186,7 +204,11 @@ impl OverviewCount {
     /// Returns the balance of the period with this index.
     fn balance(&self, index: usize) -> Balance {
         let sum_of = |role: MeterRole, part: fn(PeriodSum, CounterKind) -> Option<f64>| {
-            let meters = self.meters.iter().zip(&self.counts).zip(&self.sums);
+            let meters = self
+                .meters
+                .iter()
+                .zip(self.counts.iter().filter(|count| !count.is_return))
+                .zip(&self.sums);
             let of_role = meters.filter(|((meter, _), _)| meter.role == role);
             sum_known(of_role.map(|((_, count), sums)| part(sums[index]?, count.counter)))
         };
@@ -219,6 +241,18 @@ impl OverviewCount {
             consumers: sum_of(MeterRole::Consumer, whole),
             cost: price.map(|price| round_number(imported * price - payment)),
         }
+    }
+
+    /// Returns the role of the meter without which the use is unknown. A house that exports has a source of its own.
+    fn missing_role(&self, balances: &[Balance]) -> Option<MeterRole> {
+        if !self.has_role(MeterRole::Import) {
+            return Some(MeterRole::Import);
+        }
+
+        let total_of = |flow: fn(&Balance) -> Option<f64>| sum_known(balances.iter().map(flow));
+        let has_exported = total_of(|balance| balance.export).is_some_and(|export| export > 0.0);
+        let is_unexplained = total_of(|balance| balance.used).is_some_and(|used| used < 0.0);
+        (has_exported && (is_unexplained || !self.has_role(MeterRole::Solar))).then_some(MeterRole::Solar)
     }
 
     fn has_role(&self, role: MeterRole) -> bool {

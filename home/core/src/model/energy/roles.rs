@@ -1,10 +1,14 @@
-//! Says what each energy meter of a home measures, and what energy costs. The owner can choose a meter's *role*. The
-//! roles of all other meters are guessed from their names.
+//! Says what each energy meter of a home measures, and what energy costs.
+//!
+//! Only the owner gives a meter a *role* in the balance of the house: import, export or solar. A name merely suggests
+//! one. All other meters count as consumers, unless they repeat another one.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::EnergySettings;
+use super::guesses::guess_roles;
 use crate::model::point::{CounterKind, PointKind};
 use crate::model::rule::PointDescriptions;
 use crate::model::settings::Settings;
@@ -21,55 +25,6 @@ pub(super) const METERS_MAX: usize = 200;
 
 const PRICE_MAX: f64 = 1e6;
 const CURRENCY_CHARACTERS_MAX: usize = 8;
-
-/// Words in the name of a device or point that suggest a role.
-const GRID_WORDS: &[&str] = &[
-    "grid",
-    "mains",
-    "utility",
-    "smartmeter",
-    "p1",
-    "dsmr",
-    "linky",
-    "netz",
-    "stromzähler",
-];
-const SOLAR_WORDS: &[&str] = &[
-    "solar",
-    "pv",
-    "inverter",
-    "photovoltaic",
-    "wechselrichter",
-    "balkonkraftwerk",
-];
-
-/// Words in the name of a point that counts the energy which flows back.
-const RETURN_WORDS: &[&str] = &[
-    "export",
-    "exported",
-    "returned",
-    "ret",
-    "produced",
-    "feed",
-    "out",
-    "einspeisung",
-];
-
-/// Words in the name of a point that counts a part of what another point of its device counts.
-const PART_WORDS: &[&str] = &[
-    "today",
-    "yesterday",
-    "daily",
-    "day",
-    "weekly",
-    "week",
-    "monthly",
-    "month",
-    "yearly",
-    "year",
-    "tariff",
-    "phase",
-];
 
 /// The owner's choice of meters and prices.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -149,9 +104,16 @@ impl Settings {
         setup.check_form()?;
         let points = WithVirtualPoints::new(self, points);
 
+        let mut net_meters = BTreeSet::new();
         for (index, meter) in setup.meters.iter_mut().enumerate() {
             let field = format!("meters[{index}]");
-            let description = match points.description(&meter.device, &meter.point) {
+            let described = points.description(&meter.device, &meter.point);
+            let former_counter = self.energy.former_counter(&meter.device, &meter.point);
+            if described.as_ref().map_or(former_counter, |it| it.traits.counter) == Some(CounterKind::Net) {
+                net_meters.insert((meter.device.clone(), meter.point.clone()));
+            }
+
+            let description = match described {
                 Ok(description) => description,
                 Err(error) => {
                     let former = self.energy.setup.chosen(&meter.device, &meter.point);
@@ -169,6 +131,7 @@ impl Settings {
         }
 
         self.energy.setup = setup.clone();
+        self.energy.net_meters = net_meters;
         Ok(setup)
     }
 }
@@ -212,12 +175,41 @@ impl EnergySetup {
         let mut meters = self.meters.iter();
         meters.find(|meter| meter.device == device && meter.point == point)
     }
+}
 
-    /// Returns the chosen meters, and the other energy meters among `devices` with guessed roles. They are sorted by
-    /// role.
+impl EnergySettings {
+    /// Returns the kind of a chosen meter at the time of the choice, if it was not the usual one.
+    pub(crate) fn former_counter(&self, device: &str, point: &str) -> Option<CounterKind> {
+        let ids = (device.to_owned(), point.to_owned());
+        self.net_meters.contains(&ids).then_some(CounterKind::Net)
+    }
+
+    /// Returns whether the owner has said that a meter measures energy which the home gives off or produces.
+    pub(super) fn is_outflow(&self, device: &str, point: &str) -> bool {
+        let chosen = self.setup.chosen(device, point);
+        chosen.is_some_and(|meter| matches!(meter.role, MeterRole::Export | MeterRole::Solar))
+    }
+
+    /// Lists the meters of a device that count as consumers, so that its deletion leaves the past days as they are.
+    pub fn keep_consumers_of(&mut self, device: &DeviceView) {
+        for (id, point, role) in guess_roles(device) {
+            let has_room = self.setup.meters.len() < METERS_MAX;
+            if role != MeterRole::Consumer || !has_room || self.setup.chosen(&device.id, id).is_some() {
+                continue;
+            }
+
+            let (device, id, unit) = (device.id.clone(), id.to_owned(), point.unit.clone());
+            if point.traits.counter == Some(CounterKind::Net) {
+                self.net_meters.insert((device.clone(), id.clone()));
+            }
+            self.setup.meters.push(ChosenMeter { device, point: id, role, unit });
+        }
+    }
+
+    /// Returns the chosen meters, and the other energy meters among `devices`. They are sorted by role.
     pub(super) fn assign_roles(&self, devices: &[DeviceView]) -> Vec<AssignedMeter> {
         let mut assigned = Vec::new();
-        for meter in &self.meters {
+        for meter in &self.setup.meters {
             let point = find_point(devices, &meter.device, &meter.point);
             assigned.push(AssignedMeter {
                 device: meter.device.clone(),
@@ -227,26 +219,25 @@ impl EnergySetup {
                 suggested: None,
                 removed: point.is_none(),
                 unit: point.map_or(&meter.unit, |point| &point.unit).clone(),
-                counter: point.and_then(|point| point.traits.counter),
+                counter: point.map_or(self.former_counter(&meter.device, &meter.point), |point| {
+                    point.traits.counter
+                }),
             });
         }
 
         for device in devices {
             for (id, point, role) in guess_roles(device) {
-                if self.chosen(&device.id, id).is_some() {
+                if self.setup.chosen(&device.id, id).is_some() {
                     continue;
                 }
 
-                // A second meter of the grid probably measures the same energy. Once the owner has chosen meters, a
-                // guess must not change the totals of the house either.
-                let is_taken = role != MeterRole::Solar && assigned.iter().any(|other| other.role == role);
-                let is_doubtful = role != MeterRole::Consumer && (is_taken || !self.meters.is_empty());
+                let needs_choice = !matches!(role, MeterRole::Consumer | MeterRole::Ignored);
                 assigned.push(AssignedMeter {
                     device: device.id.clone(),
                     point: id.to_owned(),
-                    role: if is_doubtful { MeterRole::Ignored } else { role },
+                    role: if needs_choice { MeterRole::Ignored } else { role },
                     guessed: true,
-                    suggested: (is_doubtful && role != MeterRole::Ignored).then_some(role),
+                    suggested: needs_choice.then_some(role),
                     removed: false,
                     unit: point.unit.clone(),
                     counter: point.traits.counter,
@@ -264,64 +255,6 @@ pub fn find_point<'a>(devices: &'a [DeviceView], device: &str, point: &str) -> O
     devices.iter().find(|other| other.id == device)?.points.get(point)
 }
 
-fn is_energy(kind: PointKind, unit: Option<&str>) -> bool {
+pub(super) fn is_energy(kind: PointKind, unit: Option<&str>) -> bool {
     kind == PointKind::Number && unit.is_some_and(|unit| conversion_factor(unit, HOUSE_UNIT).is_some())
-}
-
-/// Returns the id and the likely role of each energy meter of a device.
-fn guess_roles(device: &DeviceView) -> Vec<(&str, &PointView, MeterRole)> {
-    let device_words = words_of(&[&device.id, &device.name]);
-    let mut meters = Vec::new();
-    for (id, point) in &device.points {
-        if point.traits.counter.is_some() && is_energy(point.kind, point.unit.as_deref()) {
-            meters.push((id.as_str(), point, words_of(&[id, &point.name])));
-        }
-    }
-
-    // The shortest id is most likely that of the total.
-    meters.sort_by_key(|(id, ..)| id.len());
-    let has_whole = meters.iter().any(|(.., words)| !has_any(words, PART_WORDS));
-
-    let mut guesses: Vec<(&str, &PointView, MeterRole)> = Vec::new();
-    for (id, point, words) in meters {
-        let suggests = |wanted| has_any(&words, wanted) || has_any(&device_words, wanted);
-        let is_grid = has_any(&words, GRID_WORDS) || (suggests(GRID_WORDS) && !has_any(&words, SOLAR_WORDS));
-        let is_electric = point.traits.class.as_deref().is_none_or(|class| class == "energy");
-
-        let role = match (is_grid, has_any(&words, RETURN_WORDS)) {
-            _ if !is_electric || (has_whole && has_any(&words, PART_WORDS)) => MeterRole::Ignored,
-            (true, true) => MeterRole::Export,
-            (true, false) => MeterRole::Import,
-            (false, _) if suggests(SOLAR_WORDS) => MeterRole::Solar,
-            (false, true) => MeterRole::Ignored,
-            (false, false) => MeterRole::Consumer,
-        };
-
-        // Only consumers come in several channels.
-        let is_repeat = role != MeterRole::Consumer && guesses.iter().any(|&(.., other)| other == role);
-        guesses.push((id, point, if is_repeat { MeterRole::Ignored } else { role }));
-    }
-    guesses
-}
-
-/// Splits names into words in lower case, also where a capital follows a small letter.
-fn words_of(names: &[&str]) -> Vec<String> {
-    let mut spaced = String::new();
-    for name in names {
-        let mut follows_small_letter = false;
-        for character in name.chars().chain([' ']) {
-            if follows_small_letter && character.is_uppercase() {
-                spaced.push(' ');
-            }
-            spaced.extend(character.to_lowercase());
-            follows_small_letter = character.is_lowercase();
-        }
-    }
-
-    let words = spaced.split(|character: char| !character.is_alphanumeric());
-    words.map(str::to_owned).collect()
-}
-
-fn has_any(words: &[String], wanted: &[&str]) -> bool {
-    words.iter().any(|word| wanted.contains(&word.as_str()))
 }

@@ -76,8 +76,8 @@ impl Meter {
         let description = describe("d", "p", "kWh", counter);
 
         let query = query.prepare(Some(&description), &self.settings, self.now - 1).unwrap();
-        let summaries = self.stored.load(vec![query.meter.days.clone()]);
-        let answer = json!(query.answer(&summaries));
+        let summaries = self.stored.load(vec![query.meter().days.clone()]);
+        let answer = json!(query.answer(&[summaries]));
         let periods = answer["periods"].as_array().unwrap().iter();
         periods.filter_map(|period| period["amount"].as_f64()).collect()
     }
@@ -319,7 +319,7 @@ fn roles(overview: &Value) -> Vec<String> {
 }
 
 #[test]
-fn a_house_adds_its_guessed_meters_up_in_one_unit() {
+fn a_house_adds_its_meters_up_in_one_unit() {
     let meters = [
         ["fridge", "energy", "Wh", "increasing", "0 400 900"],
         ["fridge", "energy_today", "Wh", "increasing", "0 400 900"],
@@ -330,7 +330,14 @@ fn a_house_adds_its_guessed_meters_up_in_one_unit() {
         ["pv_roof", "energy", "kWh", "increasing", "100 101 102 103 104 105"],
         ["water", "total", "L", "increasing", "1 2"],
     ];
-    let house = overview(json!({ "price": 0.3, "export_price": 0.1 }), &meters);
+    let unconfirmed = overview(json!({}), &meters);
+    let suggested = unconfirmed["meters"].as_array().unwrap().iter().filter_map(|meter| {
+        Some(json!({ "device": meter["device"], "point": meter["point"], "role": meter.get("suggested")? }))
+    });
+    let house = overview(
+        json!({ "meters": Vec::from_iter(suggested), "price": 0.3, "export_price": 0.1 }),
+        &meters,
+    );
 
     let total = json!({ "import": 10.0, "export": 3.0, "solar": 5.0, "use": 12.0, "consumers": 2.9, "cost": 2.7 });
     assert_eq!(house["total"], total);
@@ -348,7 +355,7 @@ fn a_house_adds_its_guessed_meters_up_in_one_unit() {
 }
 
 #[test]
-fn a_chosen_net_meter_measures_both_directions_and_silences_guesses() {
+fn a_chosen_net_meter_measures_both_directions() {
     let meters = [
         ["cellar", "balance", "kWh", "net", "100 104 101 102"],
         ["grid", "total", "kWh", "increasing", "1 2"],
@@ -356,10 +363,38 @@ fn a_chosen_net_meter_measures_both_directions_and_silences_guesses() {
     let setup = json!({ "meters": [{ "device": "cellar", "point": "balance", "role": "import" }] });
     let house = overview(setup, &meters);
 
-    let total = json!({ "import": 5.0, "export": 3.0, "solar": null, "use": 2.0, "consumers": null, "cost": null });
+    let total = json!({ "import": 5.0, "export": 3.0, "solar": null, "use": null, "consumers": null, "cost": null });
     assert_eq!(house["total"], total);
     assert_eq!(roles(&house), ["cellar balance import", "grid total ignored"]);
     assert_eq!(house["meters"][1]["suggested"], "import");
+}
+
+#[test]
+fn a_total_of_tasmota_gets_its_export_back_only_if_it_has_fallen_by_it() {
+    let setup = json!({ "meters": [{ "device": "d", "point": "sensor.ENERGY.Total", "role": "import" }] });
+    for (case, totals, import) in [
+        ("a net total", "100 104 101 98 106", 12.0),
+        ("a net total that passes 0", "1 5 2 -1 7", 12.0),
+        ("the import alone", "100 104 104 104 112", 12.0),
+        ("the import alone, with a restart", "100 104 103.9 104 112", 12.0),
+        ("the import alone, with a reset", "100 104 0 0 8", 12.0),
+    ] {
+        let meters = [
+            ["d", "sensor.ENERGY.Total", "kWh", "increasing", totals],
+            ["d", "sensor.ENERGY.ExportActive.0", "kWh", "increasing", "7 7 9 11 11"],
+            ["d", "sensor.ENERGY.ExportActive.1", "kWh", "increasing", "7 7 8 9 9"],
+        ];
+        assert_eq!(overview(setup.clone(), &meters)["total"]["import"], import, "{case}");
+    }
+}
+
+#[test]
+fn the_first_step_of_a_new_net_counter_is_its_baseline() {
+    for interval in [1, HOUR] {
+        let mut meter = Meter::with_readings("0 8123.4 8123.5", interval);
+        meter.is_net = true;
+        assert_eq!(meter.amounts_from(0, "day", "checked"), [0.1]);
+    }
 }
 
 #[test]

@@ -125,6 +125,7 @@ impl From<Settings> for StoredSettings {
         level3.virtual_points = settings.virtual_points;
         level3.heartbeat = settings.heartbeat;
         level3.energy = settings.energy;
+        level4.energy = level3.energy.split_off_level4();
 
         let Settings { version, keys, revoked, .. } = settings;
         Self {
@@ -161,6 +162,8 @@ impl From<StoredSettings> for Settings {
                 channel.offline = options.offline;
             }
         }
+
+        level3.energy.merge(level4.energy);
 
         let mut devices = BTreeMap::new();
         for (id, part) in [stored.labels, extended.devices, level3.devices].into_iter().flatten() {

@@ -121,6 +121,13 @@ fn patch_text(old: &mut Option<String>, new: Option<String>) {
     }
 }
 
+/// Returns whether two names of rooms differ at most in case.
+fn is_same_room(one: &str, other: &str) -> bool {
+    one.chars()
+        .flat_map(char::to_lowercase)
+        .eq(other.chars().flat_map(char::to_lowercase))
+}
+
 impl DeviceSettings {
     pub(super) fn check(&self, device: &str) -> Result<(), Error> {
         check_text("device", device)?;
@@ -164,6 +171,37 @@ impl Settings {
         self.devices.get(device)?.points.get(point)
     }
 
+    /// Returns the room of a device: the owner's choice, or else the one that it has `suggested`.
+    ///
+    /// Names that differ only in case are one room. It is spelt as the owner spells it, or else as in the first of
+    /// `all_suggested`, the suggestions of all devices in the order of their ids.
+    pub fn room_of<'a>(
+        &'a self,
+        device: &str,
+        suggested: Option<&'a String>,
+        all_suggested: impl Iterator<Item = &'a String>,
+    ) -> Option<String> {
+        let chosen = self.devices.get(device).and_then(|device| device.room.as_ref());
+        let room = chosen.or(suggested)?;
+
+        let all_chosen = self.devices.values().filter_map(|device| device.room.as_ref());
+        let spelling = all_chosen.chain(all_suggested).find(|other| is_same_room(other, room));
+        Some(spelling.unwrap_or(room).clone())
+    }
+
+    /// Gives the room that a device is moved to one spelling. Moving a device to the room that it is in already is how
+    /// the owner changes that spelling.
+    fn unify_spelling(&mut self, former_room: Option<&str>, room: &mut String) {
+        let is_respelt = former_room.is_some_and(|former| is_same_room(former, room));
+        for other in self.devices.values_mut().filter_map(|device| device.room.as_mut()) {
+            match (is_same_room(other, room), is_respelt) {
+                (true, true) => other.clone_from(room),
+                (true, false) => return room.clone_from(other),
+                (false, _) => {}
+            }
+        }
+    }
+
     /// Returns the types that the owner has chosen for points, by device id and point id.
     pub(crate) fn type_overrides(&self) -> BTreeMap<(String, String), PointKind> {
         let points = self
@@ -184,7 +222,11 @@ impl Settings {
     ) -> Result<(), Error> {
         let mut settings = self.devices.remove(device).unwrap_or_default();
         patch_text(&mut settings.name, change.name);
+        let former_room = settings.room.clone();
         patch_text(&mut settings.room, change.room);
+        if let Some(room) = settings.room.as_mut().filter(|room| former_room.as_ref() != Some(room)) {
+            self.unify_spelling(former_room.as_deref(), room);
+        }
         change.confirm_within.apply(&mut settings.confirm_within);
         settings.favourite = change.favourite.unwrap_or(settings.favourite);
 

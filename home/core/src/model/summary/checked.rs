@@ -7,6 +7,7 @@
 //! ```text
 //!   549.70  549.73  1.2  549.80      an excursion: it jumps away and back
 //!     11.8      12  0.2  6  12.1     a reset: the counter climbs back by itself
+//!        0  8123.4  8123.5           a new meter: its first step is withdrawn, and 8123.4 is its baseline
 //! ```
 
 use serde::{Deserialize, Serialize};
@@ -100,6 +101,9 @@ pub(crate) struct RecentSteps {
     steps: Vec<Step>,
     /// A bit for each of the last changes, which is set for a fall. The lowest bit is the latest.
     falls: u64,
+    /// True if the device has announced that the counter starts from 0, so that its first step is no baseline.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_new_cycle: bool,
 }
 
 impl RecentSteps {
@@ -113,6 +117,12 @@ impl RecentSteps {
         self.steps = Vec::from_iter(first_step);
     }
 
+    /// Starts again from 0 at the time `at`, which no later level can show to be false.
+    pub(super) fn begin_cycle(&mut self, at: i64) {
+        *self = Self { is_new_cycle: true, ..Self::default() };
+        self.continue_from(at, Some(0.0));
+    }
+
     /// Records a level that is not negative. `pause` is the time since the previous reading.
     pub(crate) fn add_level(&mut self, at: i64, pause: i64, level: f64) -> CheckedChange {
         let Some(last) = self.steps.last().filter(|last| last.level != level) else {
@@ -122,11 +132,12 @@ impl RecentSteps {
         self.falls = self.falls << 1 | u64::from(level < last.level);
 
         let mut step = Step::from((at, pause, level, 0.0, None));
-        let withdrawn = self.take_false_steps(&step);
+        let mut withdrawn = self.take_false_steps(&step);
         let former = self.steps[self.steps.len() - 1].level;
         if former == level {
             return CheckedChange { withdrawn, amount: None };
         }
+        withdrawn.splice(..0, self.take_baseline(&step));
 
         step.amount = if level < RESET_FRACTION * former {
             level
@@ -201,6 +212,25 @@ impl RecentSteps {
     /// keeps noise from adding up, and keeps the summaries of points that are no counters small.
     fn is_wandering(&self) -> bool {
         self.falls.count_ones() >= WANDERING_FALLS_MIN
+    }
+
+    /// Returns the counter's first step if `next`, its second, shows that it only led from a placeholder near 0 to the
+    /// lifetime total. The step stays, without an amount, because it may yet turn out to begin an excursion.
+    fn take_baseline(&mut self, next: &Step) -> Option<Step> {
+        let [start, first] = &mut self.steps[..] else {
+            return None;
+        };
+
+        let second_change = (next.level - first.level).abs();
+        let plausible_rise = second_change * (first.pause as f64 / next.pause.max(HOUR) as f64).max(1.0);
+        let is_impossible = first.amount > JUMP_FACTOR_NEAR_ZERO * plausible_rise.max(start.level);
+        if self.is_new_cycle || !is_impossible {
+            return None;
+        }
+
+        let withdrawn = *first;
+        first.amount = 0.0;
+        Some(withdrawn)
     }
 
     /// Removes and returns the steps that `next` shows to be false. The longest excursion wins.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Summaries;
 use super::periods::{Period, PeriodQuery, PeriodUnit, Periods};
 use crate::model::energy::counting::{Counting, MeterCount};
+use crate::model::energy::two_way::ReturnedEnergy;
 use crate::model::point::{Description, PointKind, round_number};
 use crate::model::settings::Settings;
 use crate::model::{Error, invalid};
@@ -29,7 +30,8 @@ pub struct ConsumptionQuery {
 
 /// A valid query.
 pub struct PreparedConsumption {
-    pub meter: MeterCount,
+    /// The meter, after the counters of the energy that it returns.
+    meters: Vec<MeterCount>,
     periods: Periods,
     counting: Counting,
 }
@@ -74,8 +76,11 @@ impl ConsumptionQuery {
             crate::model::history::PAGE_ITEMS_MAX,
         )?;
         let counter = description.and_then(|point| point.traits.counter);
-        let meter = MeterCount::new(device, point, counter, &settings.energy, &periods);
-        Ok(PreparedConsumption { meter, periods, counting })
+        let counter = counter.or_else(|| settings.energy.former_counter(&device, &point));
+        let meter = MeterCount::new(device, point, counter, &settings.energy, periods.range());
+        let may_exist = |_: &str| true;
+        let meters = meter.with_returns(&settings.energy, may_exist);
+        Ok(PreparedConsumption { meters, periods, counting })
     }
 }
 
@@ -91,14 +96,31 @@ pub(crate) fn require_number(kind: PointKind) -> Result<(), Error> {
 }
 
 impl PreparedConsumption {
-    /// Returns the result. `summaries` must have the days that the meter asks for.
-    pub fn answer(self, summaries: &Summaries) -> Consumption {
+    /// Returns the meter that the query names.
+    pub fn meter(&self) -> &MeterCount {
+        &self.meters[self.meters.len() - 1]
+    }
+
+    /// Returns all meters whose summaries are needed.
+    pub fn meters(&self) -> &[MeterCount] {
+        &self.meters
+    }
+
+    /// Returns the result. `summaries` must have the days of each of [`Self::meters`].
+    pub fn answer(self, summaries: &[Summaries]) -> Consumption {
+        let own_index = self.meters.len() - 1;
+        let mut returned = ReturnedEnergy::default();
+        for (meter, summaries) in self.meters[..own_index].iter().zip(summaries) {
+            meter.add_returned(summaries, &mut returned);
+        }
+
+        let meter = &self.meters[own_index];
         let other_counting = match self.counting {
             Counting::Plain => Counting::Checked,
             Counting::Checked => Counting::Plain,
         };
         let [amounts, other_amounts] = [self.counting, other_counting].map(|counting| {
-            let sums = self.meter.sum_periods(summaries, counting, &self.periods);
+            let sums = meter.sum_periods(&summaries[own_index], &returned, counting, &self.periods);
             Vec::from_iter(sums.iter().map(|sum| sum.map(|sum| round_number(sum.total))))
         });
 
@@ -106,7 +128,7 @@ impl PreparedConsumption {
         let periods = periods.map(|(index, period)| ConsumptionPeriod {
             amount: amounts[index],
             irregular: amounts[index] != other_amounts[index],
-            corrected: self.meter.is_corrected(&period),
+            corrected: meter.is_corrected(&period),
             period,
         });
         Consumption {

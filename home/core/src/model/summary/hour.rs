@@ -15,11 +15,13 @@
 //! increase. The maximum and each increase are XORed with the preceding word. They often equal that word, and then
 //! become 0 and take no space.
 //!
-//! Version 2 of the format adds the *checked* increase, which leaves false readings out. If that differs from the
-//! increase, a *supplement* follows the hour. It has the same fields and times, no readings, and `SUPPLEMENT_FLAG` in
-//! place of the quarters. For each quarter that differs, its two words are the checked increase and the increase.
-//! Release 0.1.3 takes a supplement for an hour without readings, and keeps it. What that release adds to the hour
-//! afterwards shows as a difference between the two increases, and counts as checked too.
+//! A *supplement* can follow an hour. It has the same fields and times, and `SUPPLEMENT_FLAG` in place of the quarters.
+//!
+//! - Since version 2 of the format, it has the *checked* increase, which leaves false readings out. For each quarter in
+//!   which that differs from the increase, its two words are the checked increase and the increase. What release 0.1.3
+//!   has added to the hour afterwards shows as a difference between the two increases, and counts as checked too.
+//! - Since version 3, it has the hour's `Course` if its count is 1: the last number as minimum and maximum, and the
+//!   area as sum. Release 0.1.4 ignores these, and drops them when it writes the day again.
 
 use std::iter::once;
 
@@ -40,11 +42,11 @@ pub struct DamagedRow;
 
 /// The statistics of a set of readings.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Totals {
-    pub count: u64,
-    pub min: f64,
-    pub max: f64,
-    pub sum: f64,
+pub(super) struct Totals {
+    pub(super) count: u64,
+    pub(super) min: f64,
+    pub(super) max: f64,
+    pub(super) sum: f64,
 }
 
 impl Totals {
@@ -56,7 +58,7 @@ impl Totals {
         sum: 0.0,
     };
 
-    pub fn from_reading(number: f64) -> Self {
+    fn from_reading(number: f64) -> Self {
         Self { count: 1, min: number, max: number, sum: number }
     }
 
@@ -68,6 +70,14 @@ impl Totals {
     }
 }
 
+/// The course of a number from the first of some readings to the last, from which its mean over time follows.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) struct Course {
+    /// The sum of each number times the milliseconds until the next reading.
+    pub(super) area: f64,
+    pub(super) last_number: f64,
+}
+
 /// The summary of a point's readings in one hour.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct HourSummary {
@@ -76,6 +86,8 @@ pub(super) struct HourSummary {
     /// The time of the latest reading.
     pub(super) last_at: i64,
     pub(super) totals: Totals,
+    /// `None` if all readings are equal, came out of order, or were summarised before version 3.
+    course: Option<Course>,
     /// A bit for each quarter that has readings.
     quarter_mask: u8,
     /// The consumption in each quarter.
@@ -90,6 +102,7 @@ impl HourSummary {
             first_at: at,
             last_at: at,
             totals: Totals::EMPTY,
+            course: None,
             quarter_mask: 0,
             changes: Default::default(),
             checked: [0.0; 4],
@@ -100,8 +113,23 @@ impl HourSummary {
         hour_of(self.first_at)
     }
 
+    /// Returns the course of the readings, if it is known.
+    pub(super) fn course(&self) -> Option<Course> {
+        let Totals { min, max, .. } = self.totals;
+        let area = min * (self.last_at - self.first_at) as f64;
+        self.course
+            .or((min == max).then_some(Course { area, last_number: min }))
+    }
+
     /// Adds a reading to the hour's statistics, without any consumption.
     pub(super) fn add(&mut self, at: i64, number: f64) {
+        let is_constant = self.totals.min == number && self.totals.max == number;
+        let continued = self.course().filter(|_| at >= self.last_at && !is_constant);
+        self.course = continued.map(|Course { area, last_number }| Course {
+            area: area + last_number * (at - self.last_at) as f64,
+            last_number: number,
+        });
+
         self.first_at = self.first_at.min(at);
         self.last_at = self.last_at.max(at);
         self.totals.add(Totals::from_reading(number));
@@ -143,7 +171,7 @@ impl HourSummary {
         })
     }
 
-    /// Returns the record that holds the checked increases, or `None` if they are the plain ones.
+    /// Returns the record that holds the checked increases and the course, or `None` if the hour needs none.
     fn supplement(&self) -> Option<Self> {
         let changes = std::array::from_fn(|quarter| {
             let increase = self.changes[quarter].increase;
@@ -155,9 +183,14 @@ impl HourSummary {
             }
         });
 
-        // Release 0.1.3 adds these totals to its charts. A minimum and maximum that are NaN change nothing there.
-        let totals = Totals { count: 0, min: f64::NAN, max: f64::NAN, sum: 0.0 };
-        (changes != [MeterChange::default(); 4]).then(|| Self {
+        let (count, last_number, area) = self.course.map_or((0, 0.0, 0.0), |it| (1, it.last_number, it.area));
+        let totals = Totals {
+            count,
+            min: last_number,
+            max: last_number,
+            sum: area,
+        };
+        (count > 0 || changes != [MeterChange::default(); 4]).then(|| Self {
             totals,
             quarter_mask: SUPPLEMENT_FLAG,
             changes,
@@ -166,6 +199,9 @@ impl HourSummary {
     }
 
     fn apply_supplement(&mut self, supplement: &Self) {
+        let Totals { count, min: last_number, sum: area, .. } = supplement.totals;
+        self.course = (count > 0).then_some(Course { area, last_number });
+
         for (quarter, stored) in supplement.changes.iter().enumerate() {
             let increase = self.changes[quarter].increase;
             let added_since = if increase == stored.increase {
@@ -266,6 +302,7 @@ fn decode_hour(day: i64, row: &mut &[u8]) -> Result<HourSummary, TryGetError> {
             max: paired(0),
             sum: plain(2),
         },
+        course: None,
         quarter_mask,
         changes,
         checked: changes.map(|change| change.increase),

@@ -102,6 +102,18 @@ impl Meter {
         (plain, self.recent.add_level(at, at - previous_at, number))
     }
 
+    /// Notes that the counter has started again from 0, whatever its next number is.
+    pub(super) fn begin_cycle(&mut self) {
+        if let Some(last) = &mut self.last {
+            *last = MeterReading {
+                at: last.at,
+                level: Some(0.0),
+                ..MeterReading::default()
+            };
+            self.recent.begin_cycle(last.at);
+        }
+    }
+
     /// Converts the state to another unit, in which consumption is booked from the quarter hour `since` on.
     pub(super) fn convert(&mut self, factor: f64, since: i64) {
         for reading in self.last.iter_mut().chain(&mut self.interrupted) {

@@ -6,7 +6,8 @@
 //!
 //! `meter` turns the readings of a counter into consumption, `checked` recognises false readings among them, and
 //! `units` follows changes of their unit. `replay` updates the summaries while a module sends all its readings again,
-//! and `ahead` tracks the age of history that is dated far in the future.
+//! and `ahead` tracks the age of history that is dated far in the future. `chart` computes the buckets of a chart, for
+//! which `outage` tells an outage from a value that has merely not changed.
 
 pub mod ahead;
 mod chart;
@@ -14,6 +15,7 @@ pub(crate) mod checked;
 pub mod consumption;
 mod hour;
 mod meter;
+mod outage;
 pub mod periods;
 mod replay;
 #[cfg(test)]
@@ -29,8 +31,7 @@ use serde::{Deserialize, Serialize};
 use super::DAY;
 pub use chart::Chart;
 use checked::Step;
-pub use hour::Totals;
-use hour::{DamagedRow, HourSummary};
+use hour::{DamagedRow, HourSummary, Totals};
 use meter::Meter;
 pub use units::Sample;
 use units::UnitChanges;
@@ -226,6 +227,22 @@ impl Summaries {
         Some(alternatives)
     }
 
+    /// Returns the first quarter hour in which the point's number has changed, if that is among the loaded days, which
+    /// begin at `loaded_from`.
+    pub(crate) fn first_change(&self, loaded_from: i64) -> Option<(i64, Amounts)> {
+        let has_start = !self.progress.is_cut && self.progress.oldest? >= loaded_from;
+        self.quarters().find(|(_, amounts)| has_start && amounts.net != 0.0)
+    }
+
+    /// Returns the start of each loaded hour, and the least by which the number must have fallen within it.
+    pub(crate) fn hourly_falls(&self) -> impl Iterator<Item = (i64, f64)> {
+        self.hours().map(|hour| {
+            let net: f64 = hour.quarters().map(|(_, amounts)| amounts.net).sum();
+            let swing = hour.totals.max - hour.totals.min;
+            (hour.start(), (swing - net.max(0.0)).max(-net).max(0.0))
+        })
+    }
+
     /// Returns the time of the earliest jump that can still be withdrawn.
     pub(crate) fn first_open_jump(&self) -> Option<i64> {
         // The quarter hour only decides what is at stake, which does not matter here.
@@ -255,11 +272,12 @@ impl Summaries {
         self.progress.meter = meter;
     }
 
-    /// Works like [`Self::add`], for a reading that may be the mark of a new unit.
+    /// Works like [`Self::add`], for a reading that may be a mark.
     pub fn add_sample(&mut self, at: i64, sample: &Sample) {
         match sample {
             Sample::Number(number) => self.add(at, *number),
             Sample::UnitMark { factor, unit } => self.progress.units.add_mark(at, *factor, unit),
+            Sample::CycleMark => self.progress.meter.begin_cycle(),
         }
     }
 

@@ -38,10 +38,12 @@ impl Summaries {
     /// Processes the next reading of a resynchronisation. `is_repeat` is true if the provider has the reading already.
     pub fn add_resent(&mut self, at: i64, sample: &Sample, is_repeat: bool) {
         let Some(number) = sample.number() else {
-            // Among the summarised readings, consumption has been counted across the change of unit already.
-            let is_before = matches!(self.progress.replay, Some(ResyncState::Before(_, end)) if at < end);
-            if is_before || at >= self.progress.until {
-                self.add_sample(at, sample);
+            // Among the summarised readings, consumption has been counted across the mark already.
+            match (&mut self.progress.replay, sample) {
+                (Some(ResyncState::Before(meter, end)), Sample::CycleMark) if at < *end => meter.begin_cycle(),
+                (Some(ResyncState::Before(_, end)), _) if at < *end => self.add_sample(at, sample),
+                _ if at >= self.progress.until => self.add_sample(at, sample),
+                _ => {}
             }
             return;
         };

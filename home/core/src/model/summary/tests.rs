@@ -141,6 +141,18 @@ fn resets_and_lost_totals_count_what_was_used() {
 }
 
 #[test]
+fn an_impossible_first_step_is_the_baseline() {
+    assert_checked(&[
+        ("0 8123.4 8123.5", 0.1),
+        ("0 0 8123.4 8123.4 8123.5 8124", 0.6),
+        ("1.2 8123.4 8123.5", 0.1),
+        ("549.73 65535 65535.1 549.8", 0.07),
+        ("0 2 2.1", 2.1),
+        ("100 200 200.1", 100.1),
+    ]);
+}
+
+#[test]
 fn a_changed_unit_is_converted_and_a_corrected_label_is_not() {
     let cases = [
         ("1500 1501 kWh>Wh 1501200 1501700", 1700.0),

@@ -15,6 +15,9 @@ use crate::model::unit::{ENERGY_UNITS, VOLUME_UNITS, factor_within};
 /// The start of a mark. The former and the new unit follow, separated by a space.
 const MARK_PREFIX: &str = "hearsay:unit ";
 
+/// The mark that a counter has begun a new cycle, and counts from 0 again.
+pub(crate) const CYCLE_MARK: &str = "hearsay:reset";
+
 /// The most changes that are remembered for one point. Beyond that, the two oldest are combined.
 const CHANGES_MAX: usize = 64;
 
@@ -43,6 +46,7 @@ pub enum Sample {
         factor: f64,
         unit: String,
     },
+    CycleMark,
 }
 
 impl Sample {
@@ -57,6 +61,10 @@ impl Sample {
 
     /// Returns `None` for a text that is no mark.
     pub fn from_text(text: &str) -> Option<Self> {
+        if text == CYCLE_MARK {
+            return Some(Self::CycleMark);
+        }
+
         let (from, to) = text.strip_prefix(MARK_PREFIX)?.split_once(' ')?;
         let factor = conversion_factor(from, to)?;
         Some(Self::UnitMark { factor, unit: to.to_owned() })
@@ -65,7 +73,7 @@ impl Sample {
     pub fn number(&self) -> Option<f64> {
         match self {
             Self::Number(number) => Some(*number),
-            Self::UnitMark { .. } => None,
+            Self::UnitMark { .. } | Self::CycleMark => None,
         }
     }
 }
