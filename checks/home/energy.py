@@ -108,6 +108,7 @@ def choose_meters(page: Page) -> None:
 def discard_false_reading(page: Page) -> None:
     """With one of its six false readings gone, the oven's total returns soon enough."""
     page.see("A reading may be false.", ".suspect")
+    page.see("more than the whole house", ".doubt")
     page.click("Check it")
     page.see("65,535", ".jump")
     page.look_twice("energy-suspect")
@@ -126,11 +127,18 @@ def house(scene: Scene) -> None:
     page.enter(module)
     page.click("Energy")
 
+    page.see("measures what comes from the grid", ".needs-role")
+    page.look_twice("energy-question")
+    page.click("Yes", ".needs-role button")
+
     # 30 whole days of 10 kWh and half of today. The grid's false reading has booked nothing.
-    await_figures(page, import_="305 kWh", export="91 kWh")
+    await_figures(page, use="Unknown", import_="305 kWh", export="91 kWh")
+    page.see("no meter for solar energy", ".doubt")
+    page.look_twice("energy-unknown-use")
     page.see("120\u00a0L", "[data-counter=tap]")
     choose_meters(page)
     discard_false_reading(page)
+    page.see("5.25\u00a0kWh", "[data-today=import]")
     page.look_twice("energy-days")
 
     choose_yesterday(page)
@@ -168,7 +176,7 @@ def house(scene: Scene) -> None:
 
 
 def guesses(scene: Scene) -> None:
-    """a price leaves the roles guessed, a new meter asks for its role, and a lasting jump cannot be discarded"""
+    """a saved role outlasts a rename, a new meter asks for its role, and a lasting jump cannot be discarded"""
     module = Module(scene)
     furnish(module, module)
     page = Page(scene, NARROW)
@@ -176,9 +184,15 @@ def guesses(scene: Scene) -> None:
     page.click("Energy")
     page.click("Meters and price")
     page.fill({"price": 0.3})
+    module.call("PUT", "/api/energy/setup", {"currency": "CHF"})
     page.click("Save")
     page.find("[data-flow=cost]")
-    equal(module.get("/api/energy/setup"), {"meters": [], "price": 0.3}, "the setup with only a price")
+
+    before = module.get("/api/energy")
+    equal(before["currency"], "CHF", "the currency that was saved while the form was open")
+    module.call("PATCH", "/api/devices/grid", {"name": "Cellar"})
+    module.call("PATCH", "/api/devices/oven", {"name": "Solar oven"})
+    equal(module.get("/api/energy")["total"], before["total"], "the totals after two renames")
 
     choose_meters(page)
     now = module.now()
@@ -190,9 +204,7 @@ def guesses(scene: Scene) -> None:
     page.click("Energy")
     page.see("Inverter", ".needs-role")
     page.look_twice("energy-needs-role")
-    page.click("Choose", ".needs-role button")
-    page.fill({"inverter/sensor.energy": "Solar"})
-    page.click("Save")
+    page.click("Yes", ".needs-role button")
 
     page.see("Inverter", ".suspect")
     equal(page.texts(".needs-role"), [], "the meters without a role")
@@ -225,6 +237,26 @@ def provided(scene: Scene) -> None:
     page.see("This home has a provider.")
 
 
+def outage(scene: Scene) -> None:
+    """a chart has a gap where a steady sensor was silent, and its readout keeps the digits that differ"""
+    module = Module(scene)
+    now = module.now()
+    times = (at for at in range(now - DAY - HOUR, now, 60_000) if not 8 * HOUR < now - at < 14 * HOUR)
+    insert_readings(module, {("barometer", "pressure"): ((at, 101_316 + at // 60_000 % 4) for at in times)})
+    Household(module).add("barometer", Entity("sensor", "pressure", None, {"unit_of_measurement": "Pa"}))
+
+    page = Page(scene, NARROW)
+    page.enter(module)
+    page.click("Barometer")
+    page.see("Gaps are times without readings.", "figcaption")
+    page.act(page.reach(".chart"), "value", {"text": "\ue012" * 5})
+    page.see("101,317.", ".readout b")
+    page.look_twice("chart-outage")
+
+    page.act(page.reach(".chart"), "click", {})
+    page.see("No reading", ".readout b")
+
+
 def year(scene: Scene) -> None:
     """the months of a year with 50 meters, each with a reading every quarter hour, come within two seconds"""
     module = Module(scene, "--keep-summaries=2y")
@@ -254,4 +286,4 @@ def year(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(house, guesses, provided, year)
+    main(house, guesses, provided, outage, year)

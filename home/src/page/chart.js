@@ -1,9 +1,7 @@
 // Draws a series with uPlot. Its legend is off: texts from devices reach only Vue's text nodes.
 import { computed, onMounted, onUnmounted, ref, watch } from './vendor/vue.js'
 import { isFresh } from './point.js'
-import {
-  DAY, HOUR, MINUTE, boolWords, clock, date, day, exactMoment, moment, numberText, valueText,
-} from './texts.js'
+import { DAY, MINUTE, boolWords, clock, date, day, exactMoment, moment, numberText, valueText } from './texts.js'
 
 const HEIGHT = 200
 const FONT = '12px system-ui, sans-serif'
@@ -68,9 +66,14 @@ function summarize({ rows, before, step, startsLate }, point) {
   else if (point.type !== 'bool') sentences.push(`Lowest ${text(min)}, highest ${text(max)}.`)
   if (startsLate) sentences.push(`This period has no readings before ${(step >= DAY ? date : moment)(rows[0][0])}.`)
   if (step && rows.some(([, low, , high]) => low !== high)) sentences.push('Line: mean. Band: lowest to highest.')
-  const hasPause = rows.some(([time], index) => index && time - rows[index - 1][0] > step + HOUR)
-  if (hasPause && min !== max) sentences.push('Where readings pause, the line keeps the last value.')
+  if (rows.some(([, low]) => low === null)) sentences.push('Gaps are times without readings.')
   return sentences.join(' ')
+}
+
+// Rounds a mean to a hundredth of its bucket's range, or finer.
+function roundMean(min, mean, max) {
+  const decimals = 2 - Math.floor(Math.log10(max - min))
+  return Number(mean.toFixed(Math.max(0, Math.min(20, decimals))))
 }
 
 // Describes the row that holds at a time.
@@ -82,7 +85,7 @@ function describe(rows, time, { step }, point) {
   if (min === max) return { when: step ? when(time) : exactMoment(time), what: text(min) }
   if (point.type === 'bool') return { when: when(start), what: boolWords(point).join(' and ') }
   const range = `${numberText(min)} to ${numberText(max)}`
-  return { when: when(start), what: text(Number(mean.toPrecision(4))), range }
+  return { when: when(start), what: text(roundMean(min, mean, max)), range }
 }
 
 export const Chart = {

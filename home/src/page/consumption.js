@@ -19,10 +19,10 @@ export function spanQuery(span, others) {
   return new URLSearchParams(parameters.map(([name, value]) => [name, String(value)]))
 }
 
-/** Returns the home's time zone once it is known, or else the browser's. */
+/** Returns the home's time zone once it is known, or else UTC, as the API does. */
 export function useZone() {
   if (!place.isLoading) useCurrent(place, MINUTE)
-  return computed(() => place.data && (place.data.zone ?? browserZone))
+  return computed(() => place.data && (place.data.zone ?? 'UTC'))
 }
 
 /** Rounds an amount to the digits that matter. @param {number} amount */
@@ -65,7 +65,7 @@ export const Bars = {
   setup(props) {
     const table = resource(() => {
       const { point, span, zone } = props
-      return `consumption?${spanQuery(span, { device: point.device, point: point.id, zone, counting: 'checked' })}`
+      return `consumption?${spanQuery(span, { device: point.device, point: point.id, zone })}`
     })
     useCorrected(table)
     const bars = computed(() => barsOf(table.data?.periods ?? [], props.scale ?? 1))

@@ -61,7 +61,7 @@ async function findJump(point, { from, to }, zone) {
   const query = (route, parameters) =>
     request('GET', `${route}?${new URLSearchParams({ device: point.device, point: point.id, ...parameters })}`)
 
-  const { periods: hours } = await query('consumption', { by: 'hour', from, to, zone, counting: 'checked' })
+  const { periods: hours } = await query('consumption', { by: 'hour', from, to, zone })
   const [largestHour, nextHour] = hours.toSorted((a, b) => Math.abs(b.amount) - Math.abs(a.amount))
   // Unless one hour stands out, the readings that were left out are the most interesting.
   const standsOut = Math.abs(largestHour.amount) > 2 * Math.abs(nextHour?.amount ?? 0)

@@ -1,4 +1,4 @@
-// The form that chooses what each meter measures, and the prices. It starts with the server's guesses.
+// The form that chooses what each meter measures, and the prices. It starts with the server's suggestions.
 import { computed, reactive, ref } from './vendor/vue.js'
 import { request } from './api.js'
 import { Field, SaveForm } from './forms.js'
@@ -17,27 +17,45 @@ export const ROLE_NAMES = {
 const CURRENCIES = ['EUR', 'USD', 'GBP', 'CHF', 'CAD', 'AUD']
 
 /** @param {{ type: string, unit?: string }} point */
-const isEnergy = point => point.type === 'number' && /^[mkMG]?(Wh|J)$/.test(point.unit ?? '')
+const isEnergy = point => point.type === 'number' && /^[mkMGT]?(Wh|J|cal)$/.test(point.unit ?? '')
 
-/** A meter that waits for a role starts without one. @param {{ role: string, suggested?: string }} meter */
-const initialRole = ({ role, suggested }) => suggested ? '' : role
+const METERS_MAX = 200
+const PRICE_FIELDS = ['price', 'export_price', 'currency']
+
+/** @typedef {{ device: string, point: string, role: string }} Row */
+
+/** Returns a row for each meter, with the role that its name suggests. @param {any} house @returns {Row[]} */
+export const rowsOf = house =>
+  house.meters.map(({ device, point, role, suggested }) => ({ device, point, role: suggested ?? role }))
+
+/** @param {Row} one @param {Row} other */
+const isSameMeter = (one, other) => one.device === other.device && one.point === other.point
 
 /**
- * Returns the rows of the form whose roles are stored as the owner's choice. All others remain guesses.
- * @param {{ role: string }[]} rows @param {any[]} shown The server's meters, in the order of the rows.
+ * Returns the rows that are stored as the owner's choice: all that fit, except removed meters that are left out.
+ * @param {any} house @param {Row[]} rows
  */
-function chosenRows(rows, shown) {
-  const isChanged = (row, index) => !shown[index] || row.role !== initialRole(shown[index])
-  const hasChanges = rows.some(isChanged)
+function chosenRows(house, rows) {
+  const kept = rows.filter((row, index) => row.role !== 'ignored' || !house.meters[index]?.removed)
+  const isLeftOut = row => Number(row.role === 'ignored')
+  return kept.sort((a, b) => isLeftOut(a) - isLeftOut(b)).slice(0, METERS_MAX)
+}
 
-  return rows.filter((row, index) => {
-    // A removed meter that is left out need not be remembered.
-    if (row.role === 'ignored' && shown[index]?.removed) return false
-    if (isChanged(row, index) || !shown[index].guessed) return true
+/**
+ * Saves roles and prices. What the owner has left as `house` showed it gives way to what was saved elsewhere since.
+ * @param {any} house @param {Row[]} rows @param {Record<string, any>} [prices]
+ */
+export async function saveSetup(house, rows, prices = house) {
+  const { meters: stored, ...setup } = await request('GET', 'energy/setup')
+  for (const field of PRICE_FIELDS.filter(field => prices[field] !== house[field])) {
+    setup[field] = prices[field] === '' ? undefined : prices[field]
+  }
 
-    // The first choice ends the guessing of grid and solar, so those that the owner has left as they are go with it.
-    return hasChanges && ['import', 'export', 'solar'].includes(row.role)
-  })
+  const shown = rowsOf(house)
+  const isUntouched = row => shown.some(it => isSameMeter(it, row) && it.role === row.role)
+  const current = row => (isUntouched(row) && stored.find(it => isSameMeter(it, row))) || row
+  const unseen = stored.filter(meter => !rows.some(row => isSameMeter(row, meter)))
+  await request('PUT', 'energy/setup', { ...setup, meters: [...chosenRows(house, rows).map(current), ...unseen] })
 }
 
 export const EnergyForm = {
@@ -46,8 +64,8 @@ export const EnergyForm = {
   props: { house: Object },
   emits: ['done'],
   setup({ house }, { emit }) {
-    const meters = reactive(house.meters.map(it => ({ device: it.device, point: it.point, role: initialRole(it) })))
-    const chosen = computed(() => chosenRows(meters, house.meters))
+    const meters = reactive(rowsOf(house))
+    const chosen = computed(() => chosenRows(house, meters))
     const prices = reactive({ price: house.price, export_price: house.export_price, currency: house.currency })
     const picked = ref(null)
 
@@ -59,12 +77,12 @@ export const EnergyForm = {
     }
 
     async function save() {
-      const filled = Object.entries(prices).filter(([, value]) => value !== '')
-      await request('PUT', 'energy/setup', { meters: chosen.value, ...Object.fromEntries(filled) })
+      await saveSetup(house, meters, prices)
       emit('done')
     }
 
-    return { meters, chosen, prices, picked, addPicked, save, isEnergy, pointTitle, ROLE_NAMES, CURRENCIES }
+    const hintOf = meter => meter?.removed ? 'Removed' : meter?.suggested ? 'Suggested by its name' : ''
+    return { meters, chosen, prices, picked, addPicked, save, hintOf, isEnergy, pointTitle, ROLE_NAMES, CURRENCIES }
   },
   template: `
     <save-form class="editor" :save="save" :cancel="() => $emit('done')">
@@ -87,9 +105,8 @@ export const EnergyForm = {
         <legend>What each meter measures</legend>
         <p v-if="!meters.length" class="quiet whole">No device says that it counts energy.</p>
         <field v-for="(meter, index) in meters" :path="'meters[' + chosen.indexOf(meter) + ']'"
-          :label="pointTitle(meter.device, meter.point)" :hint="house.meters[index]?.removed ? 'Removed' : ''">
+          :label="pointTitle(meter.device, meter.point)" :hint="hintOf(house.meters[index])">
           <select v-model="meter.role" :name="meter.device + '/' + meter.point">
-            <option v-if="house.meters[index]?.suggested" value="">Needs a role</option>
             <option v-for="(name, role) in ROLE_NAMES" :value="role">{{ name }}</option>
           </select>
         </field>

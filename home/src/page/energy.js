@@ -4,6 +4,7 @@ import { isManaged, serverTime, session } from './api.js'
 import { Bars, Consumption, PeriodChoice, shortAmount, spanQuery, useZone } from './consumption.js'
 import { Corrections, PeriodCorrection, canCorrect, localStart, periodLabel, useCorrected } from './corrections.js'
 import { EnergyForm, ROLE_NAMES } from './energy-form.js'
+import { EnergyNotes, meterTitle } from './energy-notes.js'
 import { findPoint, pointTitle, pointsOf, things } from './house.js'
 import { PointPicker } from './pickers.js'
 import { browserZone } from './place.js'
@@ -60,9 +61,6 @@ function moneyText(amount, currency) {
 /** Returns a meter's point, or a stand-in if it has been removed. @param {{ device: string, point: string }} meter */
 const pointOf = ({ device, point }) => findPoint(device, point) ?? { device, id: point }
 
-/** On this page, the name “Energy” says nothing. @param {{ device: string, point: string }} meter */
-const meterTitle = ({ device, point }) => pointTitle(device, point).replace(/ \(Energy\)$/, '')
-
 /** @param {any} house @param {string} role */
 const hasRole = (house, role) => house.meters.some(meter => meter.role === role)
 
@@ -74,7 +72,7 @@ function tilesOf(house, balance) {
   const consumersCost = balance.consumers === null ? null : balance.consumers * house.price
   const cost = moneyText(hasGrid ? balance.cost : consumersCost, house.currency)
   return [
-    hasGrid && { id: 'use', name: 'Used', text: energyText(balance.use) },
+    hasGrid && { id: 'use', name: 'Used', text: house.missing ? 'Unknown' : energyText(balance.use) },
     !hasGrid && { id: 'consumers', name: 'Used by consumers', text: energyText(balance.consumers) },
     hasGrid && { id: 'import', name: ROLE_NAMES.import, text: energyText(balance.import) },
     hasRole(house, 'solar') && { id: 'solar', name: ROLE_NAMES.solar, text: energyText(balance.solar) },
@@ -276,9 +274,36 @@ function useHouse(zone) {
   return { loaded, shown, chosen, show, showEarlier, showLater, showInside }
 }
 
+// The figures of today, whichever periods the chart shows.
+const Today = {
+  props: { zone: String },
+  emits: ['open'],
+  setup({ zone }) {
+    const openedAt = Math.floor(serverTime()) - HOUR
+    const loaded = resource(() => `energy?${spanQuery({ by: 'day', from: openedAt }, { zone })}`)
+    useCorrected(loaded)
+    const today = computed(() => loaded.data?.periods.at(-1))
+    return { today, tiles: computed(() => today.value ? tilesOf(loaded.data, today.value) : []) }
+  },
+  template: `
+    <section class="card today">
+      <div class="item">
+        <h2>Today</h2>
+        <button class="second" :disabled="!today" @click="$emit('open', today)">By hour</button>
+      </div>
+      <dl class="tiles">
+        <div v-for="{ id, name, text } in tiles" :key="id" :data-today="id">
+          <dt><span :class="['key', id]"></span>{{ name }}</dt>
+          <dd>{{ text }}</dd>
+        </div>
+      </dl>
+    </section>`,
+}
+
 const House = {
   components: {
-    Columns, Corrections, EnergyForm, Managed, MeterList, OtherCounters, PeriodChoice, PeriodCorrection, Problem,
+    Columns, Corrections, EnergyForm, EnergyNotes, Managed, MeterList, OtherCounters, PeriodChoice, PeriodCorrection,
+    Problem, Today,
   },
   props: { zone: String },
   setup({ zone }) {
@@ -301,8 +326,7 @@ const House = {
         suspect: findSuspect(house, span.by),
         consumers: consumerRows(house, chosen),
         sources: sources.map(row => ({ ...row, note: ROLE_NAMES[row.meter.role] })),
-        waiting: house.meters.filter(meter => meter.suggested),
-        isGuessed: sources.some(row => row.meter.guessed),
+        roles: house.meters.map(meter => meter.role).join(),
       }
     })
 
@@ -327,16 +351,8 @@ const House = {
       </div>
       <problem :text="loaded.failure" />
       <p v-if="!view && !loaded.failure" class="quiet">Loading…</p>
+      <energy-notes v-if="view" :house="view.house" @edit="isEditing = true" @saved="loaded.load" />
       <p v-if="view && !view.hasMeters" class="quiet">No meter counts the energy of this house yet.</p>
-      <div v-if="view?.waiting.length" class="card needs-role">
-        <div class="item">
-          <p>
-            Left out until the owner chooses a role:
-            <bdi>{{ view.waiting.map(meterTitle).join(', ') }}</bdi>
-          </p>
-          <button v-if="canCorrect" class="second" @click="isEditing = true">Choose</button>
-        </div>
-      </div>
       <template v-if="view?.hasMeters">
         <div v-if="view.suspect" class="card suspect">
           <div class="item">
@@ -350,6 +366,7 @@ const House = {
             :point="pointOf(view.suspect.meter)" :period="view.suspect.period" :zone="zone"
             :scale="view.suspect.meter.scale" @done="isChecking = false" />
         </div>
+        <today :key="view.roles" :zone="zone" @open="show({ by: 'hour', from: $event.from, to: $event.to })" />
         <div class="columns">
           <section class="card" :aria-busy="loaded.isLoading">
             <period-choice :by="view.span.by" @choose="show({ by: $event })" />
@@ -382,7 +399,6 @@ const House = {
             <section v-if="view.sources.length" class="card">
               <h2>Grid and solar</h2>
               <meter-list :rows="view.sources" :span="view.span" :zone="zone" />
-              <small v-if="view.isGuessed">What these meters measure is guessed from their names.</small>
             </section>
           </div>
         </div>

@@ -36,6 +36,7 @@ pub(crate) const FILES: &[PageFile] = &[
     ("/endings.js", "text/javascript", include_str!("endings.js")),
     ("/energy.js", "text/javascript", include_str!("energy.js")),
     ("/energy-form.js", "text/javascript", include_str!("energy-form.js")),
+    ("/energy-notes.js", "text/javascript", include_str!("energy-notes.js")),
     ("/favourite.js", "text/javascript", include_str!("favourite.js")),
     ("/forms.js", "text/javascript", include_str!("forms.js")),
     ("/heartbeat.js", "text/javascript", include_str!("heartbeat.js")),

@@ -1,4 +1,4 @@
-// Loads the history of a point. Readings are stored on change, so each value holds until the next.
+// Loads the history of a point. Readings are stored on change, so each value holds until the next, or an outage.
 import { request } from './api.js'
 import { DAY, HOUR, MINUTE } from './texts.js'
 
@@ -29,9 +29,18 @@ async function valueBefore(source, from) {
 // A bucket does not tell which of its values came last, so the value in the empty buckets after it may be unknown.
 const hidesNext = ([time, min, , max], next, step) => min !== max && next > time + step
 
+// Adds a row without values where each outage begins. In buckets, that is after the last one with readings.
+function withOutages(rows, gaps, from, step) {
+  const startOf = time => step && time > from ? time - (time - from) % step + step : time + 1
+  const endOf = time => step ? time - (time - from) % step : time
+  const visible = gaps.filter(([start, end]) => startOf(start) < endOf(end))
+  const empty = visible.map(([start]) => [startOf(start), null, null, null])
+  return [...rows, ...empty.filter(([time]) => !rows.some(row => row[0] === time))].sort((a, b) => a[0] - b[0])
+}
+
 // Returns rows [time, min, mean, max], and their step, which is 0 for single readings.
 async function loadRows(source, type, from, to, step) {
-  const { buckets } = await query(source, { from, to, step })
+  const { buckets, gaps = [] } = await query(source, { from, to, step })
   const isSparse = buckets.some((bucket, index) => hidesNext(bucket, buckets[index + 1]?.[0] ?? to, step))
   const needsDetail = buckets.length < FEW_BUCKETS || (step < DAY && (type === 'bool' || isSparse))
   if (buckets.length && needsDetail) {
@@ -39,21 +48,23 @@ async function loadRows(source, type, from, to, step) {
     const numbers = readings.filter(([, value]) => typeof value !== 'string')
     // Summaries outlive the readings.
     const isWhole = next === null && numbers[0]?.[0] < buckets[0][0] + step
-    if (isWhole) return { step: 0, rows: numbers.map(([time, value]) => [time, +value, +value, +value]) }
+    const rows = numbers.map(([time, value]) => [time, +value, +value, +value])
+    if (isWhole) return { step: 0, rows: withOutages(rows, gaps, from, 0), gaps }
   }
   const withGap = (bucket, index) => hidesNext(bucket, buckets[index + 1]?.[0] ?? to, step)
     ? [bucket, [bucket[0] + step, null, null, null]]
     : [bucket]
-  return { step, rows: buckets.flatMap(withGap) }
+  return { step, rows: buckets.length ? withOutages(buckets.flatMap(withGap), gaps, from, step) : [], gaps }
 }
 
 // Returns the series of a number or a bool. `before` is the value that it began with, if that was looked up.
 export async function loadSeries(source, type, { length, step }, to) {
   // Aligned buckets keep their values from one refresh to the next.
   const from = Math.floor((to - length) / step) * step
-  const series = await loadRows(source, type, from, to, step)
+  const { gaps, ...series } = await loadRows(source, type, from, to, step)
   const first = series.rows[0]?.[0] ?? to
-  const before = first - from > READING_INTERVAL ? await valueBefore(source, from) : null
+  const beginsInOutage = gaps[0]?.[0] === from
+  const before = first - from > READING_INTERVAL && !beginsInOutage ? await valueBefore(source, from) : null
   const startsLate = before === null && first - from > READING_INTERVAL
   // The first minutes of a new point would be less than a pixel of a day.
   return { ...series, from: startsLate ? Math.min(first, to - SPAN_MIN) : from, to, before, startsLate }
