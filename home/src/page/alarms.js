@@ -3,9 +3,8 @@ import { computed, ref, watch } from './vendor/vue.js'
 import { request, session, useTask } from './api.js'
 import { DurationField, SaveForm } from './forms.js'
 import { link, pointsOf, things } from './house.js'
-import { resource } from './stored.js'
+import { findings, resource, useCurrent } from './stored.js'
 import { DAY, HOUR, ago } from './texts.js'
-import { isVirtual } from './traits.js'
 import { Problem } from './widgets.js'
 
 /** @typedef {import('./traits.js').Point} Point */
@@ -20,8 +19,6 @@ export const ALARM_NAMES = {
   moisture: 'Leak', smoke: 'Smoke', gas: 'Gas', carbon_monoxide: 'Carbon monoxide', heat: 'Too hot', cold: 'Too cold',
   safety: 'Unsafe', problem: 'Problem', tamper: 'Tampering', jammed: 'Jammed',
 }
-// A loose cover may report tampering for months, and nobody dies of it.
-const LESSER_ALARMS = ['problem', 'tamper', 'jammed']
 
 const TELLING_WORDS = Object.entries({
   carbon_monoxide: /\b(carbon monoxide|co)\b/,
@@ -77,16 +74,13 @@ export const Acknowledge = {
       await alarmStatus.load()
     })
 
-    // The next alarm moves up into this one's place, where the second half of a double tap would acknowledge it unseen.
-    const onClick = (/** @type {MouseEvent} */ event) => event.detail > 1 || acknowledge()
-
     const done = computed(() => open.value.length ? null : acknowledgementOf(props.points[0]))
-    return { onClick, done, canAcknowledge, ago, ...task }
+    return { acknowledge, done, canAcknowledge, ago, ...task }
   },
   template: `
     <small v-if="done" class="acknowledged">Acknowledged by {{ done.by }}, {{ ago(done.at) }}</small>
     <button v-else-if="canAcknowledge" class="second" :disabled="isBusy" :aria-label="'Acknowledge ' + subject"
-      @click="onClick">Acknowledge</button>
+      @click="acknowledge">Acknowledge</button>
     <problem v-if="!done" :text="failure" />`,
 }
 
@@ -141,14 +135,11 @@ export const AlarmAdvice = {
   setup(props) {
     const suggested = computed(() => props.points.filter(suggestedAlarm).slice(0, SUGGESTIONS_MAX))
 
-    // One watched point is enough to notice that its device has fallen silent.
-    const unwatched = computed(() => {
-      const sensors = props.points
-        .filter(point => point.alarm && !LESSER_ALARMS.includes(point.alarm))
-        .filter(point => !point.writable && !isVirtual(point.device))
-      if (props.points.some(point => point.custom?.silence_max)) return undefined
-      return sensors.sort((a, b) => (b.at ?? 0) - (a.at ?? 0))[0]
-    })
+    // The module knows which detectors report so regularly that it notices their silence by itself.
+    useCurrent(findings)
+    watch(() => JSON.stringify(props.points.map(point => point.custom)), findings.load)
+    const unwatched = computed(() => props.points.find(({ device, id }) =>
+      findings.data?.some(it => it.kind === 'unwatched' && it.device === device && it.point === id)))
     return { suggested, unwatched }
   },
   template: `

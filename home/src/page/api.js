@@ -9,16 +9,18 @@ const TIMEOUT = 15_000
 access.refused = 'This key is not valid. It may have expired or been revoked.'
 
 const NO_SESSION = {
-  name: '', role: '', connected: true, writable: true, uplink: null, suspended: false,
+  name: '', role: '', connected: true, writable: true, uplink: null, suspended: false, isBorrowed: false,
 }
 
 // `role` is empty until the server has accepted the key. `problem` says why the user was signed out.
+// `isBorrowed` means that the browser has stored another key, which it keeps.
 // `server` is a word for messages, and becomes module or provider with the first session.
 export const session = reactive({ ...NO_SESSION, key: '', problem: '', server: 'server' })
 
 export const isProvider = computed(() => session.server === 'provider')
 // A module that has a provider refuses changes of the settings.
 export const isManaged = computed(() => !isProvider.value && session.uplink !== null)
+export const canChangeSettings = computed(() => session.role === 'owner' && !isManaged.value)
 
 watch(() => session.server, server => { access.silent = `The ${server} does not respond.` }, { immediate: true })
 
@@ -106,13 +108,27 @@ async function redirectOperator(error) {
   throw error
 }
 
+// An owner who tries a guest's link must not lose their own key. So a link replaces a stored key only if that is no
+// longer valid, is a guest's, or has fewer rights.
+async function mayReplaceStored(key, role) {
+  if (!storedKey() || storedKey() === key) return true
+  const options = { Authorization: `Bearer ${storedKey()}`, signal: AbortSignal.timeout(TIMEOUT) }
+  try {
+    const stored = await (await call('GET', 'api/session', undefined, undefined, options)).json()
+    return stored.role === 'guest' || (stored.role === 'member' && role === 'owner')
+  } catch (error) {
+    return error.status === 401
+  }
+}
+
 export async function refreshSession() {
   const key = session.key
   const { now: time, ...state } = await request('GET', 'session', undefined, 8000).catch(redirectOperator)
-  if (key !== session.key) return
-  if (!session.role) withStorage(storage => storage.setItem(STORED_KEY, key))
   setServerTime(time)
-  Object.assign(session, { suspended: false }, state)
+  const isBorrowed = session.role ? session.isBorrowed : !await mayReplaceStored(key, state.role)
+  if (key !== session.key) return
+  if (!session.role && !isBorrowed) withStorage(storage => storage.setItem(STORED_KEY, key))
+  Object.assign(session, { suspended: false, isBorrowed }, state)
 }
 
 // The state of a form: `act` runs one task at a time, and keeps its error in `failure`.

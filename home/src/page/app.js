@@ -14,17 +14,20 @@ import { Keys } from './keys.js'
 import { Place } from './place.js'
 import { Outcome, PointName, shownPoints } from './point.js'
 import { Rules } from './rules.js'
+import { Safety } from './safety.js'
 import { Scenes } from './scenes.js'
-import { Virtuals } from './virtual.js'
+import { Thermostats, Virtuals } from './virtual.js'
 import { SignIn } from './widgets.js'
 
-const OWNER = ['owner']
-// Views with one `tab` share an entry of the menu.
+const [OWNER, MEMBERS] = [['owner'], ['owner', 'member']]
+// Views with one `tab` share an entry of the menu. One with the property `words` gets the rest of its address.
 const VIEWS = [
   { path: 'devices', title: 'Devices', component: Devices },
-  { path: 'energy', title: 'Energy', component: Energy, roles: ['owner', 'member'] },
+  { path: 'safety', title: 'Safety', component: Safety, roles: MEMBERS },
+  { path: 'energy', title: 'Energy', component: Energy, roles: MEMBERS },
   { path: 'rules', title: 'Rules', component: Rules, roles: OWNER },
   { path: 'scenes', title: 'Scenes', tab: 'Rules', component: Scenes, roles: OWNER },
+  { path: 'thermostats', title: 'Thermostats', tab: 'Rules', component: Thermostats, roles: OWNER },
   { path: 'virtual', title: 'Virtual points', tab: 'Rules', component: Virtuals, roles: OWNER },
   { path: 'activity', title: 'Activity', component: Activity },
   { path: 'notifications', title: 'Notifications', tab: 'Settings', component: Channels, roles: OWNER },
@@ -55,12 +58,12 @@ const place = computed(() => {
   const [path, ...rest] = words.value
   const [view, id] = [views.value.find(view => view.path === path) ?? VIEWS[0], rest[0]]
   const key = words.value.join('/')
-  if (['rules', 'virtual'].includes(view.path)) return { ...view, key, props: { words: rest } }
+  if (view.component.props?.words) return { ...view, key, props: { words: rest } }
   if (path !== 'devices' || !id) return { ...view, key: view.path }
   return { ...view, key, title: thingOf(id)?.name ?? 'Device', component: Device, props: { id } }
 })
 const siblings = computed(() =>
-  words.value[1] && words.value[0] !== 'virtual' ? [] : views.value.filter(view => view.tab === place.value.tab))
+  words.value[1] && words.value[0] === 'rules' ? [] : views.value.filter(view => view.tab === place.value.tab))
 
 const trouble = computed(() => {
   if (link.state === 'lost') {
@@ -97,7 +100,9 @@ watch(() => session.key && place.value.key, async (key, previous) => {
 
 createApp({
   components: { Keys, Outcome, PinnedAlarms, PointName, SignIn },
-  setup: () => ({ session, link, menu, place, siblings, trouble, failuresElsewhere, isLockedOut, signOut }),
+  setup: () => ({
+    session, link, menu, place, siblings, trouble, failuresElsewhere, isLockedOut, signIn, signOut, storedKey,
+  }),
   template: `
     <header v-if="session.key">
       <span class="brand">Home</span>
@@ -112,6 +117,10 @@ createApp({
       <span class="who">{{ session.name }}</span>
       <button class="plain" @click="signOut()">Sign out</button>
     </header>
+    <div v-if="session.isBorrowed" class="card item borrowed">
+      <p>You are trying the key of <b><bdi>{{ session.name }}</bdi></b>. This browser keeps its own.</p>
+      <button class="second" @click="signIn(storedKey())">Back to my key</button>
+    </div>
     <div v-if="session.key" class="notices">
       <div role="status"><p v-if="trouble" class="warning">{{ trouble }}</p></div>
       <pinned-alarms />

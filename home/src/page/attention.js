@@ -1,10 +1,10 @@
-// What needs attention: alarms, then rules and channels that fail, low batteries and dead devices.
+// What needs attention: alarms, then protection, rules and channels that fail, low batteries and dead devices.
 import { computed, ref, watch } from './vendor/vue.js'
 import { ALARM_NAMES, Acknowledge, acknowledgementOf } from './alarms.js'
-import { session } from './api.js'
+import { sentence, session } from './api.js'
 import { isDead, pointsOf, things } from './house.js'
 import { isTroubled } from './rules.js'
-import { channelStatus, ruleStatus, ruleTitle, rules, statusOf, useCurrent } from './stored.js'
+import { channelStatus, findings, ruleStatus, ruleTitle, rules, statusOf, useCurrent } from './stored.js'
 import { alertText, deviceLink, titleOf } from './texts.js'
 import { DANGERS, meaningOf } from './traits.js'
 import { More, usePaging } from './widgets.js'
@@ -61,7 +61,17 @@ const pinned = computed(() => areAllPinned.value ? dangers.value : dangers.value
 const unpinned = computed(() => dangers.value.slice(pinned.value.length))
 const alarms = computed(() => [...unpinned.value, ...alarmsByUrgency(point => !isDanger(point))])
 
+/** Returns what leaves the home unprotected. An owner sees failing rules in any case. @returns {Notice[]} */
+function gaps() {
+  const known = findings.failure ? [] : findings.data ?? []
+  const failing = known.filter(it => it.kind === 'failing' && !isTroubled(statusOf(ruleStatus, it.rule)))
+  const unheard = known.some(it => it.kind === 'unheard') ? [{ what: 'Alarms reach nobody', where: 'See Safety' }] : []
+  return [...failing.map(it => ({ what: 'Protection fails', where: sentence(it.text) })), ...unheard]
+    .map(notice => ({ ...notice, href: '#/safety' }))
+}
+
 const warnings = computed(() => [
+  ...gaps(),
   ...failures(ruleStatus, isTroubled, it => `Rule ${it.state}`, ruleTitle, '#/rules'),
   ...failures(channelStatus, it => it?.error, () => 'Messages fail', titleOf, '#/notifications'),
   ...alerts(point => point.alert === 'battery'),
@@ -108,6 +118,7 @@ export const PinnedAlarms = {
 export const Attention = {
   components: { More, Notice },
   setup() {
+    if (session.role !== 'guest') useCurrent(findings, STATUS_INTERVAL)
     if (session.role === 'owner') {
       for (const status of [ruleStatus, channelStatus]) useCurrent(status, STATUS_INTERVAL)
       // The rules are needed only for the titles of those that fail.

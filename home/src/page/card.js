@@ -5,7 +5,7 @@ import { pointsOf } from './house.js'
 import { Icon, iconOf } from './icons.js'
 import { Brief, Point } from './point.js'
 import { deviceLink } from './texts.js'
-import { cardPoints, mainControls, sideSwitches } from './traits.js'
+import { cardPoints, isThermostat, mainControls, sideSwitches } from './traits.js'
 
 /**
  * @typedef {import('./traits.js').Point} PointData
@@ -46,7 +46,9 @@ function layoutOf(points, hasAllControls) {
   const others = points.filter(point => point !== lead)
   const hasLine = point => hasAllControls ? point.writable : main.includes(point)
   // A lamp that is off may not know its brightness, which is not worth a mention.
-  const briefs = others.filter(point => !hasLine(point) && !(point.writable && point.value === null))
+  // Neither is a thermostat's mode, as long as its action says the same.
+  const isTrivial = point => point.writable && (isThermostat(point) ? point.value !== 'away' : point.value === null)
+  const briefs = others.filter(point => !hasLine(point) && !isTrivial(point))
   return { lead, briefs, lines: others.filter(hasLine) }
 }
 
@@ -62,6 +64,9 @@ function addsMeaning(thing, point) {
   const isOnlyFunction = point.writable && point.component !== 'switch' && point.component !== 'scene'
   return !isOnlyFunction && !PLAIN_NAMES.includes(name) && !thing.name.toLowerCase().includes(name)
 }
+
+/** @param {PointData} point */
+const isOn = point => point.type === 'bool' ? point.value === true : isThermostat(point) && point.value === 'heating'
 
 const Heading = {
   components: { Brief, Icon },
@@ -100,7 +105,7 @@ export const Card = {
       return {
         thing: props.thing,
         icon: iconOf(points.value),
-        isActive: points.value.some(point => point.type === 'bool' && point.value === true && point.available),
+        isActive: points.value.some(point => point.available && isOn(point)),
         subject: lead && addsMeaning(props.thing, lead) ? lead.name : '',
         briefs,
       }

@@ -1,11 +1,12 @@
-// The fields of a rule's conditions and actions.
-import { computed } from './vendor/vue.js'
-import { DAYS, conditionDraft, isSolar, setPoint, watchPoint } from './drafts.js'
+// The fields of the conditions and actions of rules and guards.
+import { computed, ref } from './vendor/vue.js'
+import { ALARM_NAMES } from './alarms.js'
+import { DAYS, MONTHS, conditionDraft, isSolar, setPoint, watchPoint } from './drafts.js'
 import { DurationField, Field } from './forms.js'
 import { findPoint, pointsOf, things } from './house.js'
-import { PointPicker, ValueField } from './pickers.js'
+import { PointPicker, ValueField, pickPoint } from './pickers.js'
 import { channels, place, scenes } from './stored.js'
-import { DAY, entryTitle, titleOf } from './texts.js'
+import { DAY, entryTitle, monthName, titleOf } from './texts.js'
 import { canConfirm, compare } from './traits.js'
 import { NumberInput } from './widgets.js'
 
@@ -13,7 +14,7 @@ export const DURATION_MAX = 30 * DAY
 const MEMBERS_MAX = 20
 
 // A time on the clock or by the sun. If `absent` has a word for it, the time may be empty.
-const TimeField = {
+export const TimeField = {
   components: { Field },
   props: { modelValue: String, path: String, label: String, absent: String },
   emits: ['update:modelValue'],
@@ -39,10 +40,35 @@ const TimeField = {
     </field>`,
 }
 
+// Chooses at least one of the days or months. `choices` are pairs of a value and its text.
+const Boxes = {
+  components: { Field },
+  props: { clause: Object, field: String, path: String, label: String, choices: Array },
+  template: `
+    <field :path="path + '.' + field" class="whole">
+      <div :class="['boxes', field]" role="group" :aria-label="label">
+        <label v-for="[value, text] in choices">
+          <input v-model="clause[field]" type="checkbox" :name="path + '.' + field" :value="value"
+            :required="!clause[field].length">{{ text }}
+        </label>
+      </div>
+    </field>`,
+}
+
+export const DayBoxes = {
+  components: { Boxes },
+  setup: () => ({ choices: DAYS.map(day => [day, titleOf(day)]) }),
+  template: `<boxes field="days" label="Days" :choices="choices" />`,
+}
+
 export const TimeFields = {
-  components: { DurationField, Field, TimeField },
+  components: { Boxes, DayBoxes, DurationField, Field, TimeField },
   props: { clause: Object, path: String, isWindow: Boolean, hasDays: Boolean },
-  setup: () => ({ DAY, DAYS, isSolar, place, titleOf }),
+  setup: ({ clause }) => ({
+    showsMonths: ref(clause.months.length < MONTHS.length),
+    months: MONTHS.map(month => [month, monthName(month)]),
+    DAY, isSolar, place,
+  }),
   template: `
     <template v-if="isWindow">
       <time-field v-model="clause.after" :path="path + '.after'" label="From" absent="Start of the day" />
@@ -58,15 +84,13 @@ export const TimeFields = {
       <duration-field v-if="clause.direction" v-model="clause.offset" :path="path + '.offset'" label="By"
         :max="DAY / 2" required />
     </template>
-    <field v-if="hasDays" :path="path + '.days'" class="whole"
-      :hint="place.data?.zone && 'Time zone: ' + place.data.zone">
-      <div class="days" role="group" aria-label="Days">
-        <label v-for="day in DAYS">
-          <input v-model="clause.days" type="checkbox" :name="path + '.days'" :value="day"
-            :required="!clause.days.length">{{ titleOf(day) }}
-        </label>
-      </div>
-    </field>`,
+    <day-boxes v-if="hasDays" :clause="clause" :path="path"
+      :hint="place.data?.zone && 'Time zone: ' + place.data.zone" />
+    <boxes v-if="isWindow && showsMonths" :clause="clause" :path="path" field="months" label="Months"
+      :choices="months" />
+    <button v-else-if="isWindow" type="button" class="plain add whole" @click="showsMonths = true">
+      Only in some months
+    </button>`,
 }
 
 // Fills an `any` with all points of one room that its form prefers, such as the windows.
@@ -92,7 +116,7 @@ const RoomChoice = {
     </field>`,
 }
 
-// `place` is where the condition stands: in `when`, in `if`, or as a `member` of an `any`.
+// `place` is where the condition stands: in `when`, in `if`, as a `member` of an `any`, or in a `guard`.
 export const ConditionFields = {
   name: 'ConditionFields',
   components: { DurationField, Field, PointPicker, RoomChoice, TimeFields, ValueField },
@@ -103,11 +127,13 @@ export const ConditionFields = {
     const point = computed(() => findPoint(clause.device, clause.point))
 
     const kinds = computed(() => [
+      ['alarm', 'An alarm is on, anywhere in the home', props.place === 'guard'],
       ['point', isTrigger ? 'A device reports something' : 'A device has a value', true],
+      ['changes', 'A value changes', isTrigger],
       ['moment', 'A time of day comes', isTrigger],
       ['window', 'It is between two times', true],
       ['lost', 'A device is lost', true],
-      ['any', 'Any of several', props.place !== 'member'],
+      ['any', 'Any of several', isTrigger || props.place === 'if'],
     ].filter(([kind, , isOffered]) => isOffered || kind === clause.kind))
 
     function addMember() {
@@ -117,7 +143,7 @@ export const ConditionFields = {
     function setKind(kind) {
       if (kind === 'any' && !clause.members.length) {
         const first = { ...clause, duration: 0, members: [] }
-        clause.members.push(first.kind === 'moment' ? conditionDraft() : first)
+        clause.members.push(['moment', 'changes'].includes(first.kind) ? conditionDraft() : first)
         addMember()
       }
       clause.kind = kind
@@ -126,9 +152,9 @@ export const ConditionFields = {
     const isState = computed(() => clause.kind === 'point'
       ? point.value && point.value.type !== 'event'
       : clause.kind === 'lost' || clause.kind === 'any')
-    const hasDuration = computed(() => isTrigger && isState.value)
+    const hasDuration = computed(() => (isTrigger || props.place === 'guard') && isState.value)
     return {
-      point, kinds, hasDuration, addMember, setKind, watchPoint, DURATION_MAX, MEMBERS_MAX,
+      point, kinds, hasDuration, addMember, setKind, watchPoint, ALARM_NAMES, DURATION_MAX, MEMBERS_MAX,
       accepts: it => canConfirm(it) && (it.type !== 'event' || (isTrigger && clause.kind === 'point')),
     }
   },
@@ -138,7 +164,7 @@ export const ConditionFields = {
         <option v-for="[kind, text] in kinds" :key="kind" :value="kind">{{ text }}</option>
       </select>
     </field>
-    <point-picker v-if="clause.kind === 'point' || clause.kind === 'lost'" :key="clause.kind" :clause="clause"
+    <point-picker v-if="['point', 'changes', 'lost'].includes(clause.kind)" :key="clause.kind" :clause="clause"
       :path="path" :accepts="accepts" :prefers="clause.prefers" @pick="watchPoint(clause, $event)" />
     <template v-if="clause.kind === 'point'">
       <field v-if="point?.type === 'number'" :path="path + '.test'" label="Is">
@@ -155,6 +181,11 @@ export const ConditionFields = {
         <option :value="true">Lost</option><option :value="false">Not lost</option>
       </select>
     </field>
+    <field v-else-if="clause.kind === 'alarm'" :path="path + '.alarm'" label="Alarm">
+      <select v-model="clause.alarm" :name="path + '.alarm'">
+        <option v-for="(name, alarm) in ALARM_NAMES" :value="alarm">{{ name }}</option>
+      </select>
+    </field>
     <template v-else-if="clause.kind === 'any'">
       <room-choice v-if="clause.prefers" :clause="clause" :path="path" />
       <fieldset v-for="(member, index) in clause.members" :key="member.key" class="member whole">
@@ -166,7 +197,8 @@ export const ConditionFields = {
       <button v-if="clause.members.length < MEMBERS_MAX" type="button" class="plain add whole"
         @click="addMember">Add alternative</button>
     </template>
-    <time-fields v-else :clause="clause" :path="path" :is-window="clause.kind === 'window'" has-days />
+    <time-fields v-else-if="clause.kind !== 'changes'" :clause="clause" :path="path"
+      :is-window="clause.kind === 'window'" has-days />
     <duration-field v-if="hasDuration" v-model="clause.duration" :path="path + '.for'"
       label="For at least (optional)" :max="DURATION_MAX" />`,
 }
@@ -176,7 +208,8 @@ export const MessageFields = {
   props: { clause: Object, path: String },
   setup: () => ({ channels, titleOf }),
   template: `
-    <field :path="path + '.notify'" label="Message">
+    <field :path="path + '.notify'" label="Message"
+      hint="{device} and {value} stand for what has triggered the rule.">
       <input v-model="clause.notify" :name="path + '.notify'" maxlength="255" required>
     </field>
     <field v-if="channels.data?.length" :path="path + '.channel'" label="To">
@@ -194,13 +227,15 @@ export const ActionFields = {
     point: computed(() => findPoint(props.clause.device, props.clause.point)),
     accepts: point => point.writable,
     isAdjustable: point => point.writable && point.type === 'number' && canConfirm(point),
-    canConfirm, entryTitle, scenes, setPoint,
+    isSource: source => canConfirm(source) && source.type === findPoint(props.clause.device, props.clause.point)?.type,
+    canConfirm, entryTitle, pickPoint, scenes, setPoint,
   }),
   template: `
     <field :path="path" class="whole">
       <select v-model="clause.kind" :name="path" aria-label="Kind of action">
         <option value="set">Set a device</option>
         <option value="step">Raise or lower a value</option>
+        <option value="from">Copy the value of another device</option>
         <option value="scene">Run a scene</option>
         <option value="notify">Send a message</option>
       </select>
@@ -210,6 +245,11 @@ export const ActionFields = {
         @pick="setPoint(clause, $event)" />
       <value-field v-if="point" :clause="clause" :path="path + '.value'" label="Set to" is-bounded
         :can-toggle="canConfirm(point)" />
+    </template>
+    <template v-else-if="clause.kind === 'from'">
+      <point-picker :clause="clause" :path="path" :accepts="accepts" @pick="setPoint(clause, $event)" />
+      <point-picker v-if="point" :key="point.type" :clause="clause.from" :path="path + '.from'"
+        label="Gets the value of" :accepts="isSource" @pick="pickPoint(clause.from, $event)" />
     </template>
     <template v-else-if="clause.kind === 'step'">
       <point-picker :clause="clause" :path="path" :accepts="isAdjustable" @pick="setPoint(clause, $event)" />

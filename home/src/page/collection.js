@@ -1,30 +1,43 @@
 // The view of a list of named settings, of which one at a time is edited in place.
-import { computed, ref, watch } from './vendor/vue.js'
-import { isManaged, request } from './api.js'
+import { computed, ref, shallowRef, watch } from './vendor/vue.js'
+import { canChangeSettings, isManaged, session } from './api.js'
+import { removeEntry } from './saving.js'
 import { useCurrent } from './stored.js'
 import { entryTitle } from './texts.js'
 import { Confirm, Managed, Problem } from './widgets.js'
 
-// The slots `form`, `entry` and `buttons` get an entry. The default slot explains an empty list.
-// `path` is the list's route, if that is not the plural of `noun`. `opened` names an entry to edit at once.
+// The slots `form`, `tag`, `entry` and `buttons` get an entry. `top` stands above the list, unless a form is open. The
+// default slot explains an empty list. `path` is the list's route, if that is not the plural of `noun`.
+// The `words` after the view's `address` open a form at once: new, or edit/NAME. `filter` chooses a part of the list.
 export const Collection = {
   components: { Confirm, Managed, Problem },
-  props: { title: String, noun: String, path: String, list: Object, opened: String },
-  setup({ noun, path = `${noun}s`, list, opened }) {
-    useCurrent(list)
+  props: { title: String, noun: String, path: String, list: Object, address: String, words: Array, filter: Function },
+  setup({ noun, path = `${noun}s`, list, address, words: [verb, name] = [], filter = () => true }) {
     // `editing` is the name of an entry, '' for a new one, or null.
-    const [editing, heading] = [ref(opened || null), ref()]
-    // The entry may have been deleted elsewhere. Its form would never close, and hide all buttons.
-    watch(() => list.data, entries => {
-      if (editing.value && !entries?.some(entry => entry.name === editing.value)) editing.value = null
+    const [editing, heading] = [ref(null), ref()]
+    // A form that opens with an outdated entry would end in a conflict.
+    const isOpening = ref(Boolean(verb))
+    useCurrent(list).then(() => {
+      isOpening.value = false
+      if (!verb || !canEdit.value) return
+      if (verb === 'new' || entries.value.some(entry => entry.name === name)) editing.value = verb === 'new' ? '' : name
     })
+    const entries = computed(() => isOpening.value ? undefined : list.data?.filter(filter))
+    // The entry may have been deleted elsewhere. Its form stays, and says so when it is saved.
+    const edited = shallowRef(null)
+    watch(editing, name => { edited.value = entries.value?.find(entry => entry.name === name) }, { flush: 'sync' })
+    const shown = computed(() => edited.value && !entries.value?.some(entry => entry.name === editing.value)
+      ? [edited.value, ...entries.value ?? []]
+      : entries.value)
+
     function close() {
+      if (verb) return location.replace(address)
       editing.value = null
       heading.value?.focus()
     }
-    const remove = name => request('DELETE', `${path}/${name}`).then(list.load)
-    const canEdit = computed(() => list.data && !isManaged.value)
-    return { editing, heading, close, remove, canEdit, isManaged, entryTitle }
+    const remove = name => removeEntry(`${path}/${name}`).then(list.load)
+    const canEdit = computed(() => list.data && canChangeSettings.value)
+    return { editing, heading, shown, close, remove, canEdit, isManaged, entryTitle, session }
   },
   template: `
     <div class="narrow stack">
@@ -32,14 +45,15 @@ export const Collection = {
         <h1 ref="heading" tabindex="-1">{{ title }}</h1>
         <button v-if="canEdit && editing === null" @click="editing = ''">Add {{ noun }}</button>
       </div>
-      <managed v-if="isManaged" :subject="title.toLowerCase()" />
+      <managed v-if="isManaged && session.role === 'owner'" :subject="noun + 's'" />
       <problem :text="list.failure" />
+      <slot v-if="editing === null && shown" name="top" />
       <slot v-if="editing === ''" name="form" :close="close" />
-      <p v-else-if="list.data?.length === 0" class="quiet">No {{ noun }}s yet. <slot v-if="canEdit" /></p>
-      <template v-for="entry in list.data" :key="entry.name">
+      <p v-else-if="shown?.length === 0" class="quiet">No {{ noun }}s yet. <slot v-if="canEdit" /></p>
+      <template v-for="entry in shown" :key="entry.name">
         <slot v-if="editing === entry.name" name="form" :entry="entry" :close="close" />
         <article v-else class="card entry-card" :data-name="entry.name">
-          <h2><bdi>{{ entryTitle(entry) }}</bdi></h2>
+          <div class="heading"><h2><bdi>{{ entryTitle(entry) }}</bdi></h2><slot name="tag" :entry="entry" /></div>
           <slot name="entry" :entry="entry" />
           <div class="buttons">
             <slot name="buttons" :entry="entry" />

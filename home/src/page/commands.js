@@ -19,6 +19,9 @@ export const attempts = shallowReactive(new Map())
 // Commands of all keys and rules, newest first.
 export const recent = shallowRef([])
 
+// By point, the latest request that hands a command to the server.
+const handovers = new Map()
+
 export const pointKey = (device, point) => JSON.stringify([device, point])
 const stage = state => STAGES.includes(state) ? STAGES.indexOf(state) : STAGES.length
 export const isPending = attempt => stage(attempt?.state) < stage('unknown')
@@ -73,15 +76,24 @@ export function resolveUnknown() {
   }
 }
 
+// Requests can overtake each other, so each waits for the point's previous one. The last tap then arrives last.
+function handOver(attempt, body) {
+  const put = () => isFollowed(attempt) && request('PUT', `commands/${attempt.id}`, body, REQUEST_TIMEOUT)
+  const handover = (handovers.get(attempt.key) ?? Promise.resolve()).then(put, put)
+  handovers.set(attempt.key, handover)
+  return handover
+}
+
 // Repeats the request until the server has it, then polls in case the stream is down. The id makes repeats harmless.
 async function pursue(attempt) {
   const { id, device, point, value } = attempt
   const body = { device, point, value, expires_at: attempt.deadline }
   const isOpen = () => isFollowed(attempt) && isPending(attempt)
   while (isOpen() && serverTime() < attempt.deadline + GRACE) {
-    const isNew = attempt.state === 'sending'
     try {
-      const command = await request(isNew ? 'PUT' : 'GET', `commands/${id}`, isNew ? body : undefined, REQUEST_TIMEOUT)
+      const command = await (attempt.state === 'sending'
+        ? handOver(attempt, body)
+        : request('GET', `commands/${id}`, undefined, REQUEST_TIMEOUT))
       if (isFollowed(attempt)) takeCommand(command)
     } catch (error) {
       // 502 and 504 come from a proxy or a gateway, which may have passed the request on.
@@ -103,7 +115,8 @@ export const randomId = () =>
 function begin({ id, device, point, value }, description) {
   const key = pointKey(device, point)
   // Many lamps run an effect without reporting it.
-  const isConfirmable = !description || (canConfirm(description) && description.class !== 'effect')
+  const isConfirmable = !description || (canConfirm(description) && description.class !== 'effect') ||
+    (description.hasPosition && value !== 'stop')
   attempts.set(key, reactive({ key, id, device, point, value, canConfirm: isConfirmable }))
   return attempts.get(key)
 }

@@ -1,9 +1,10 @@
 // One physical device: its functions, settings and diagnostics, each with its history.
 import { computed, ref } from './vendor/vue.js'
 import { AlarmAdvice } from './alarms.js'
-import { isManaged, session } from './api.js'
+import { canChangeSettings, session } from './api.js'
 import { Consumption } from './consumption.js'
 import { FavouriteButton } from './favourite.js'
+import { DeviceGuards } from './guards.js'
 import { History } from './history.js'
 import { isDead, pointsOf, thingOf } from './house.js'
 import { Point } from './point.js'
@@ -16,7 +17,7 @@ import { More, usePaging } from './widgets.js'
 const POINTS_PER_PAGE = 30
 
 /** @param {import('./traits.js').Point} point */
-const canEdit = point => session.role === 'owner' && !isManaged.value && hasAddress(point.device)
+const canEdit = point => canChangeSettings.value && hasAddress(point.device)
 
 const Row = {
   components: { Consumption, Point, PointForm, PointHistory: History },
@@ -66,7 +67,7 @@ const Rows = {
 }
 
 export const Device = {
-  components: { AlarmAdvice, DeviceForm, FavouriteButton, Rows, VirtualNote },
+  components: { AlarmAdvice, DeviceForm, DeviceGuards, FavouriteButton, Rows, VirtualNote },
   props: { id: String },
   setup(props) {
     const [thing, search] = [computed(() => thingOf(props.id)), ref('')]
@@ -94,13 +95,16 @@ export const Device = {
       <p v-if="hasUpdate" class="quiet">An update is available. Install it with the device's own software.</p>
       <div class="columns">
         <div class="stack">
-          <alarm-advice :points="advised" />
+          <alarm-advice v-if="advised.length" :points="advised" />
           <input v-if="points.length > 15 || search" v-model="search" type="search" placeholder="Search this device"
             aria-label="Search this device">
           <rows v-for="list in lists" :key="list.title" v-bind="list" />
           <p v-if="lists.every(list => !list.points.length)" class="quiet" role="status">Nothing matches.</p>
         </div>
-        <device-form v-if="session.role === 'owner'" :thing="thing" />
+        <div v-if="session.role !== 'guest'" class="stack">
+          <device-guards :thing="thing" />
+          <device-form v-if="session.role === 'owner'" :thing="thing" />
+        </div>
       </div>
     </template>
     <template v-else>

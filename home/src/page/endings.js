@@ -1,13 +1,12 @@
-// The part of a rule's form that says what happens when its condition ends: nothing, the earlier values return
-// (`restore`), or a second rule does the opposite (`back`).
+// The part of a rule's form that says how the rule ends: whether the earlier values return (`restore`), and which value
+// is safe if it cannot go on (`safe`).
 import { computed } from './vendor/vue.js'
 import { DURATION_MAX, TimeFields } from './clauses.js'
-import { conditionDraft } from './drafts.js'
+import { firstValue, targetsOf } from './drafts.js'
 import { DurationField, Field } from './forms.js'
 import { findPoint } from './house.js'
-import { canFailSafely, endsOf, hasLimit, switchesAllTo } from './pairs.js'
-import { valueText } from './texts.js'
-import { NumberInput } from './widgets.js'
+import { ValueField } from './pickers.js'
+import { scenes } from './stored.js'
 
 /** @typedef {import('./drafts.js').Draft} Draft */
 
@@ -15,15 +14,11 @@ const RestoreFields = {
   components: { DurationField, Field, TimeFields },
   props: { draft: Object },
   /** @param {{ draft: Draft }} props */
-  setup: props => ({
-    isMoment: computed(() => props.draft.when.kind === 'moment'),
-    toggle: () => Object.assign(props.draft, { restore: !props.draft.restore, back: null }),
-    DURATION_MAX,
-  }),
+  setup: ({ draft }) => ({ isMoment: computed(() => draft.triggers[0].kind === 'moment'), DURATION_MAX }),
   template: `
     <field path="restore" class="whole">
       <label class="check">
-        <input type="checkbox" name="restore" :checked="draft.restore" @change="toggle">
+        <input v-model="draft.restore" type="checkbox" name="restore">
         {{ isMoment ? 'Only until a later time' : 'Only until the condition ends' }}
       </label>
       <small>Then each device returns to what it was before, unless someone has changed it since.</small>
@@ -33,63 +28,39 @@ const RestoreFields = {
       label="And for a further (optional)" :max="DURATION_MAX" />
     <field v-if="draft.restore" path="priority" class="whole">
       <label class="check"><input v-model="draft.priority" type="checkbox" name="priority">Other rules wait</label>
-      <small>Until then, rules that keep trying, such as a thermostat or a frost guard, cannot change this.</small>
+      <small>Until then, a schedule or another rule cannot change this, except to prevent harm.</small>
     </field>`,
 }
 
-const BackFields = {
-  components: { DurationField, Field, NumberInput, TimeFields },
-  props: { draft: Object },
+export const EndingFields = {
+  components: { Field, RestoreFields, ValueField },
+  props: { draft: Object, offersRestore: Boolean },
   /** @param {{ draft: Draft }} props */
-  setup(props) {
-    const { draft } = props
-    function toggle() {
-      draft.back = draft.back ? null : conditionDraft({ at: '23:00' })
-      draft.restore = false
-    }
+  setup({ draft }) {
+    const point = computed(() =>
+      targetsOf(draft.actions, scenes.data).map(it => findPoint(it.device, it.point)).find(Boolean))
+    const safeClause = computed(() => ({
+      device: point.value?.device,
+      point: point.value?.id,
+      get value() { return draft.safe },
+      set value(value) { draft.safe = value },
+    }))
 
-    return {
-      toggle,
-      label: computed(() => hasLimit(draft) ? 'Do the opposite at a second limit' : 'Switch back'),
-      point: computed(() => findPoint(draft.when.device, draft.when.point)),
-      when: computed(() => endsOf(draft)[0]),
-      offersSafety: computed(() => canFailSafely(draft)),
-      delaysLoss: computed(() => draft.failsSafely && draft.back?.duration && switchesAllTo(draft, true)),
-      valueText,
-      DURATION_MAX,
+    function toggleSafe() {
+      const suggested = point.value?.type === 'bool' ? false : point.value && firstValue(point.value)
+      draft.safe = draft.safe === undefined ? suggested : undefined
     }
+    return { safeClause, toggleSafe, offersSafe: computed(() => Boolean(point.value) || draft.safe !== undefined) }
   },
   template: `
-    <field path="back" class="whole">
-      <label class="check">
-        <input type="checkbox" name="back" :checked="!!draft.back" @change="toggle">{{ label }}
-      </label>
-    </field>
-    <time-fields v-if="when?.kind === 'moment'" :clause="draft.back" path="back" />
-    <small v-else-if="when?.kind === 'window'">At the end of the period.</small>
-    <duration-field v-else-if="when?.test === 'is'" v-model="draft.back.duration" path="back.for" :max="DURATION_MAX"
-      :label="'After “' + valueText(point, when.value) + '” for'" />
-    <template v-else-if="when">
-      <field :path="'back.' + when.test"
-        :label="'When it is ' + when.test + (point?.unit ? ' (' + point.unit + ')' : '')">
-        <number-input v-model="draft.back.value" :name="'back.' + when.test" required />
-      </field>
-      <duration-field v-model="draft.back.duration" path="back.for" :max="DURATION_MAX"
-        label="For at least (optional)"
-        :hint="offersSafety && delaysLoss ? 'This also applies to a lost sensor.' : ''" />
-      <label v-if="offersSafety" class="check whole">
-        <input v-model="draft.failsSafely" type="checkbox" name="safe">Also turn off when the sensor is lost
-      </label>
-    </template>`,
-}
-
-export const EndingFields = {
-  components: { BackFields, RestoreFields },
-  props: { draft: Object, offersBack: Boolean, offersRestore: Boolean },
-  template: `
-    <fieldset v-if="offersBack || offersRestore">
+    <fieldset v-if="offersRestore || offersSafe">
       <legend>Afterwards</legend>
-      <restore-fields v-if="offersRestore && !(offersBack && draft.back)" :draft="draft" />
-      <back-fields v-if="offersBack && !(offersRestore && draft.restore)" :draft="draft" />
+      <restore-fields v-if="offersRestore" :draft="draft" />
+      <label v-if="offersSafe" class="check whole">
+        <input type="checkbox" name="has_safe" :checked="draft.safe !== undefined" @change="toggleSafe">
+        Choose the safe value myself
+      </label>
+      <value-field v-if="draft.safe !== undefined" :clause="safeClause" path="safe" is-bounded
+        label="If the rule loses its sensor, or is paused or deleted" />
     </fieldset>`,
 }

@@ -4,7 +4,7 @@ import { useTask } from './api.js'
 import { canCorrect } from './corrections.js'
 import { rowsOf, saveSetup } from './energy-form.js'
 import { pointTitle } from './house.js'
-import { browserZone, placeDraft, savePlace } from './place.js'
+import { browserZone, usePlaceDraft } from './place.js'
 import { place } from './stored.js'
 import { Problem } from './widgets.js'
 
@@ -43,7 +43,7 @@ export const EnergyNotes = {
       await saveSetup(props.house, rowsOf(props.house))
       emit('saved')
     })
-    const useBrowserZone = () => task.act(() => savePlace(placeDraft()))
+    const useBrowserZone = () => task.act(() => usePlaceDraft().save())
 
     const waiting = computed(() => props.house.meters.filter(meter => meter.suggested))
     const doubt = computed(() => doubtOf(props.house))

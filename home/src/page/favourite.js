@@ -1,6 +1,6 @@
 // The owner's button that puts a device at the top of the overview, for the whole household.
 import { computed } from './vendor/vue.js'
-import { isManaged, request, session, useTask } from './api.js'
+import { canChangeSettings, request, useTask } from './api.js'
 import { takeSettings } from './house.js'
 import { Icon } from './icons.js'
 import { hasAddress } from './tuning.js'
@@ -12,8 +12,7 @@ export const FavouriteButton = {
   /** @param {{ thing: import('./house.js').Thing }} props */
   setup(props) {
     const task = useTask()
-    const isOffered = computed(() => session.role === 'owner' && !isManaged.value &&
-      props.thing.members.every(member => hasAddress(member.id)))
+    const isOffered = computed(() => canChangeSettings.value && props.thing.members.every(it => hasAddress(it.id)))
 
     const toggle = () => task.act(async () => {
       const favourite = !props.thing.isFavourite

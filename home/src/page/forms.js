@@ -16,6 +16,9 @@ export async function ensureFree(noun, ...names) {
   if (taken) throw fieldError('name', `there is a ${noun} “${entryTitle(taken)}” already: choose another name`)
 }
 
+/** Keeps a title that contains a device's name within the API's 255 bytes. @param {string} name */
+export const shortName = name => [...name].slice(0, 50).join('')
+
 /** Returns a title that no entry has. @param {string} title @param {{ name: string, title?: string }[]} entries */
 export function freeTitle(title, entries) {
   for (let number = 1; ; number++) {
@@ -46,6 +49,7 @@ export const SaveForm = {
       form.value?.querySelector('.problem')?.scrollIntoView({ block: 'center' })
     }
     async function submit() {
+      if (isBusy.value) return
       reset()
       isBusy.value = true
       await props.save().then(() => { isSaved.value = true }, report)
@@ -82,6 +86,21 @@ export const Field = {
       <problem :text="error" />
       <small v-if="hint && hint !== error">{{ hint }}</small>
     </div>`,
+}
+
+// A fieldset for each of `items`, with buttons that remove and add one. The last of the `legends` repeats.
+export const FieldsetList = {
+  props: { items: Array, noun: String, legends: Array, create: Function, min: Number, max: Number },
+  template: `
+    <fieldset v-for="(item, index) in items" :key="item.key">
+      <legend>{{ legends[index] ?? legends.at(-1) }}</legend>
+      <button v-if="items.length > (min ?? 0)" type="button" class="plain remove"
+        :aria-label="'Remove ' + noun + ' ' + (index + 1)" @click="items.splice(index, 1)">Remove</button>
+      <slot :item="item" :index="index" />
+    </fieldset>
+    <button v-if="items.length < max" type="button" class="plain add" @click="items.push(create())">
+      Add {{ noun }}
+    </button>`,
 }
 
 // Takes any text. With `isFree` that is saved as a title. Otherwise `nameOf` makes of it the name for the API.

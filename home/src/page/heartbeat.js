@@ -2,6 +2,7 @@
 import { computed, reactive, ref } from './vendor/vue.js'
 import { isManaged, request, sentence } from './api.js'
 import { DurationField, Field, SaveForm } from './forms.js'
+import { useSaving } from './saving.js'
 import { resource, useCurrent } from './stored.js'
 import { DAY, MINUTE, ago, durationText } from './texts.js'
 import { Confirm, Problem } from './widgets.js'
@@ -18,9 +19,10 @@ const HeartbeatForm = {
   components: { DurationField, Field, SaveForm },
   props: { close: Function },
   setup(props) {
-    const draft = reactive({ url: '', interval: MINUTE, ...heartbeat.data })
+    const [previous, store] = [heartbeat.data, useSaving()]
+    const draft = reactive({ url: '', interval: MINUTE, ...previous })
     async function save() {
-      await request('PUT', 'heartbeat', draft)
+      await store({ route: 'heartbeat', wanted: { ...draft }, previous })
       heartbeatStatus.clear()
       await heartbeat.load()
       props.close()

@@ -27,6 +27,10 @@ function takeDevice(device) {
   const list = Object.entries(device.points)
     .map(([point, fields]) => ({ ...fields, device: id, id: point, key: pointKey(id, point) }))
     .map(point => point.component ? point : { ...inferTraits(point), ...point })
+  // A cover's action has no value, but its position or state shows whether it has moved.
+  for (const point of list.filter(it => it.type === 'action' && it.component === 'cover')) {
+    point.hasPosition = ['position', 'state'].some(part => device.points[`${point.id}.${part}`])
+  }
   if (!list.length) return removeDevice(id)
   const fields = {
     id,
@@ -86,7 +90,8 @@ export const isDead = thing => session.connected && thing.members.some(member =>
 // The names of a device and its point, or their ids if they no longer exist.
 export function pointTitle(device, point) {
   const [whole, part] = [thingOf(device)?.name ?? device, findPoint(device, point)?.name ?? point]
-  return whole === part || isVirtual(device) || part === 'Light' || part === 'Switch' ? whole : `${whole} (${part})`
+  const isOnlyValue = isVirtual(device) && point === 'value'
+  return whole === part || isOnlyValue || part === 'Light' || part === 'Switch' ? whole : `${whole} (${part})`
 }
 
 // The stream does not name the devices that were removed before it began. The list does, but may be older.

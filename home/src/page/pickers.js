@@ -7,10 +7,13 @@ import { boolWords, valueText } from './texts.js'
 import { isColour, isVirtual, optionsOf, sections } from './traits.js'
 import { NumberInput } from './widgets.js'
 
+/** @param {{ device: string, point: string }} clause @param {import('./traits.js').Point} point */
+export const pickPoint = (clause, point) => Object.assign(clause, { device: point.device, point: point.id })
+
 // Offers the points that pass `accepts`. Those that also pass `prefers` come first.
 export const PointPicker = {
   components: { Field },
-  props: { clause: Object, path: String, accepts: Function, prefers: Function },
+  props: { clause: Object, path: String, label: String, accepts: Function, prefers: Function },
   emits: ['pick'],
   setup(props, { emit }) {
     const filled = groups => Object.entries(groups).filter(([, list]) => list.length)
@@ -42,7 +45,7 @@ export const PointPicker = {
     return { choices, thing, groups, points, chosen, pick, pickThing, isVirtual }
   },
   template: `
-    <field :path="path + '.device'" label="Device">
+    <field :path="path + '.device'" :label="label ?? 'Device'">
       <select :name="path + '.device'" :value="thing?.id ?? ''" required @change="pickThing($event.target.value)">
         <option value="" disabled>{{ clause.device && !thing ? clause.device + ' (removed)' : 'Choose…' }}</option>
         <optgroup v-for="[title, list] in choices" :label="title">
@@ -50,7 +53,8 @@ export const PointPicker = {
         </optgroup>
       </select>
     </field>
-    <field v-if="thing && !(chosen && isVirtual(thing.id))" :path="path + '.point'" label="Function">
+    <field v-if="thing && !(chosen && isVirtual(thing.id) && points.length === 1)" :path="path + '.point'"
+      label="Function">
       <select :name="path + '.point'" :value="chosen?.key ?? ''" required
         @change="pick(points.find(it => it.key === $event.target.value))">
         <option v-if="!chosen" value="" disabled>Choose…</option>

@@ -1,18 +1,27 @@
 // The home's time zone and coordinates.
-import { ref, watchEffect } from './vendor/vue.js'
-import { isManaged, request, useTask } from './api.js'
+import { reactive, shallowRef, watchEffect } from './vendor/vue.js'
+import { isManaged, useTask } from './api.js'
 import { Field, SaveForm } from './forms.js'
+import { useSaving } from './saving.js'
 import { place, useCurrent } from './stored.js'
 import { Managed, NumberInput, Problem } from './widgets.js'
 
 export const browserZone = Intl.DateTimeFormat().resolvedOptions().timeZone
 
-export const placeDraft = () => ({ zone: browserZone, latitude: '', longitude: '', ...place.data })
+// The place must be loaded.
+export function usePlaceDraft() {
+  let previous = place.data
+  const draft = reactive({ zone: browserZone, latitude: '', longitude: '', ...previous })
+  const store = useSaving()
 
-/** @param {ReturnType<typeof placeDraft>} draft */
-export async function savePlace(draft) {
-  await request('PUT', 'place', Object.fromEntries(Object.entries(draft).filter(([, value]) => value !== '')))
-  await place.load()
+  async function save() {
+    const wanted = Object.fromEntries(Object.entries(draft).filter(([, value]) => value !== ''))
+    await store({ route: 'place', wanted, previous })
+    await place.load()
+    previous = place.failure ? wanted : place.data
+    Object.assign(draft, { latitude: '', longitude: '' }, previous)
+  }
+  return { draft, save }
 }
 
 /** @returns {Promise<GeolocationPosition>} */
@@ -61,10 +70,10 @@ export const PlaceFields = {
 export const Place = {
   components: { Managed, PlaceFields, Problem, SaveForm },
   setup() {
-    const draft = ref(null)
+    const form = shallowRef(null)
     useCurrent(place)
-    watchEffect(() => { if (place.data && !place.isLoading) draft.value ??= placeDraft() })
-    return { draft, place, isManaged, save: () => savePlace(draft.value) }
+    watchEffect(() => { if (place.data && !place.isLoading) form.value ??= usePlaceDraft() })
+    return { form, place, isManaged }
   },
   template: `
     <div class="narrow stack">
@@ -72,10 +81,10 @@ export const Place = {
       <managed v-if="isManaged" subject="the place" />
       <problem :text="place.failure" />
       <p v-if="isManaged" class="card">Time zone: {{ place.data?.zone ?? 'not set' }}</p>
-      <save-form v-else-if="draft" class="card" :save="save">
+      <save-form v-else-if="form" class="card" :save="form.save">
         <p>Schedules and the days of consumption follow the home's clock, wherever you are.</p>
         <p v-if="!place.data?.zone" class="warning">No place is saved yet.</p>
-        <place-fields :draft="draft" has-sun />
+        <place-fields :draft="form.draft" has-sun />
       </save-form>
     </div>`,
 }

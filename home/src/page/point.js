@@ -1,13 +1,14 @@
 // A point: its reported value, its control, and the result of the latest command.
-import { computed, onUnmounted, reactive, ref, useId, watch } from './vendor/vue.js'
+import { computed, onUnmounted, reactive, ref, shallowRef, useId, watch } from './vendor/vue.js'
 import { now, session } from './api.js'
 import { ColourPicker } from './colour.js'
 import { attempts, deliver, dismiss, isFailure, isPending, send } from './commands.js'
+import { entranceQuestion } from './entrances.js'
 import { findPoint, link, pointTitle } from './house.js'
 import { Icon } from './icons.js'
 import { DAY, HOUR, MINUTE, ago, boolWords, valueText } from './texts.js'
-import { canConfirm, isColour, isSetPoint, isVirtual, optionsOf } from './traits.js'
-import { NumberInput } from './widgets.js'
+import { canConfirm, isColour, isSetPoint, isThermostat, isVirtual, optionsOf } from './traits.js'
+import { NumberInput, Question } from './widgets.js'
 
 const AGE_SHOWN = 15 * MINUTE
 const SLIDER_STEPS_MAX = 1000
@@ -52,7 +53,8 @@ function controlOf(point, isCompact) {
   if (type === 'bool') return value === null ? 'both' : 'switch'
   if (isColour(point)) return 'colour'
   if (type === 'text') return options?.length ? 'select' : 'text'
-  if (isCompact && value !== null && (isSetPoint(point) || isVirtual(point.device))) return 'stepper'
+  const isStepped = isCompact ? isSetPoint(point) || isVirtual(point.device) : isThermostat(point)
+  if (isStepped && value !== null) return 'stepper'
   // It may be the threshold of a breaker, which a stray tap must not move.
   if (point.component === 'number') return 'number'
   const steps = ((max ?? NaN) - (min ?? NaN)) / (step || 1)
@@ -124,6 +126,7 @@ function stepped(point, value, direction) {
 /** Returns what stands before a value that has no line of its own. @param {import('./traits.js').Point} point */
 function briefLabel(point) {
   if (point.component === 'climate' && point.class === 'temperature') return 'Now'
+  if (isThermostat(point)) return ''
   if (point.class === 'brightness') return 'Brightness'
   if (point.class === 'position') return [0, 100].includes(point.value) ? '' : 'Position'
 
@@ -139,13 +142,15 @@ export const Brief = {
     text: computed(() =>
       `${props.isNamed ? props.point.name : briefLabel(props.point)} ${stateText(props.point)}`.trim()),
     stale: computed(() => isStale(props.point)),
+    troubled: computed(() => isThermostat(props.point) && ['lost', 'failing'].includes(props.point.value)),
   }),
-  template: `<bdi :class="['point', 'brief', point.alert, { stale }]" :data-point="point.id">{{ text }}</bdi>`,
+  template: `
+    <bdi :class="['point', 'brief', point.alert, { stale, troubled }]" :data-point="point.id">{{ text }}</bdi>`,
 }
 
 // With `isCompact`, the usual controls fit into the point's line. The slot `title` replaces the point's name.
 export const Point = {
-  components: { ColourPicker, Icon, NumberInput, Outcome },
+  components: { ColourPicker, Icon, NumberInput, Outcome, Question },
   props: { point: Object, isReadOnly: Boolean, isCompact: Boolean },
   setup(props) {
     const { key } = props.point
@@ -154,18 +159,27 @@ export const Point = {
     onUnmounted(() => shownPoints.get(key) === id && shownPoints.delete(key))
 
     const attempt = computed(() => attempts.get(key))
-    const set = value => send(props.point, value)
+    // A tap counts from the latest request, even before the device has confirmed that.
+    const latest = computed(() => isPending(attempt.value) ? attempt.value.value : props.point.value)
+    const asking = shallowRef(null)
+    function set(value) {
+      const action = () => {
+        asking.value = null
+        send(props.point, value)
+      }
+      const question = entranceQuestion([{ device: props.point.device, point: props.point.id, value }])
+      if (question) asking.value = { ...question, action }
+      else action()
+    }
+
     const typed = ref('')
     watch(() => attempt.value?.state, state => { if (state === 'confirmed') typed.value = '' })
     const control = computed(() => props.isReadOnly ? 'none' : controlOf(props.point, props.isCompact))
     const drafting = useDraft(set)
-    // Quick taps add up, even before the device has confirmed the first.
-    function step(direction) {
-      const requested = isPending(attempt.value) ? attempt.value.value : null
-      drafting.commit(stepped(props.point, drafting.draft.value ?? requested ?? props.point.value, direction))
-    }
+    const step = direction => drafting.commit(stepped(props.point, drafting.draft.value ?? latest.value, direction))
     return {
-      attempt, set, step, typed, control, ...drafting, boolWords, canConfirm, optionsOf, valueText, ACTION_ICONS,
+      attempt, latest, asking, set, step, typed, control, ...drafting,
+      boolWords, canConfirm, optionsOf, valueText, ACTION_ICONS,
       text: computed(() => stateText(props.point)),
       hasInlineActions: computed(() => props.isCompact && control.value === 'actions' &&
         (props.point.options.length === 1 || props.point.options.every(option => ACTION_ICONS.has(option)))),
@@ -194,7 +208,7 @@ export const Point = {
             {{ valueText(point, option) }}
           </option>
         </select>
-        <div v-else-if="control === 'stepper'" class="inline" role="group" :aria-label="label">
+        <div v-else-if="control === 'stepper'" class="inline stepper" role="group" :aria-label="label">
           <button class="second" aria-label="Less" @click="step(-1)"><icon name="minus" /></button>
           <bdi class="value">{{ text }}</bdi>
           <button class="second" aria-label="More" @click="step(1)"><icon name="plus" /></button>
@@ -205,7 +219,7 @@ export const Point = {
         </div>
         <bdi v-else-if="canConfirm(point)" class="value">{{ text }}</bdi>
         <button v-if="control === 'switch'" class="switch" role="switch" :aria-checked="point.value" :aria-label="label"
-          :aria-busy="pending" @click="set(!point.value)"></button>
+          :aria-busy="pending" @click="set(!latest)"></button>
       </div>
       <div v-if="control === 'actions' && !hasInlineActions" class="buttons" role="group" :aria-label="label">
         <button v-for="option in point.options" class="second" @click="set(option)">
@@ -227,6 +241,7 @@ export const Point = {
         <input v-else v-model="typed" maxlength="255" placeholder="New text" :aria-label="label">
         <button class="second">Set</button>
       </form>
+      <question v-if="asking" v-bind="asking" @cancel="asking = null" />
       <outcome v-if="failed" :attempt="attempt" />
       <slot />
     </li>`,

@@ -1,12 +1,11 @@
 // The rules with their status. #/rules/new offers starting points; #/rules/new/WISH and #/rules/edit/NAME are forms.
 // A starting point that needs a virtual point first asks for it, and continues at #/rules/new/WISH/POINT.
-import { computed, ref, shallowRef, watch, watchEffect } from './vendor/vue.js'
+import { computed, ref, shallowRef, watchEffect } from './vendor/vue.js'
 import { isManaged, request, sentence, useTask } from './api.js'
-import { actionsOf, conditionsOf } from './drafts.js'
+import { actionsOf } from './drafts.js'
 import { findPoint, pointTitle } from './house.js'
-import { grouped } from './pairs.js'
-import { formOf } from './recipe-forms.js'
-import { APPLIANCE, RUNNING_SUFFIX } from './recipes.js'
+import { RECIPE_FORMS } from './recipe-forms.js'
+import { APPLIANCE, RUNNING_SUFFIX, grouped } from './recipes.js'
 import { RuleForm } from './rule-form.js'
 import { removeEntry } from './saving.js'
 import { RuleSentence } from './sentence.js'
@@ -31,10 +30,7 @@ export const isTroubled = status => status?.state === 'failing' || status?.state
 const resultText = run => RESULTS[run.result] ?? titleOf(run.result)
 
 function warningOf(rule) {
-  const [clauses, pointOf] = [[...conditionsOf(rule), ...actionsOf(rule)], it => findPoint(it.device, it.point)]
-  const missing = clauses.find(it => 'device' in it && !pointOf(it))
-  if (missing) return `${pointTitle(missing.device, missing.point)} no longer exists.`
-  const fixed = actionsOf(rule).find(it => pointOf(it)?.writable === false)
+  const fixed = actionsOf(rule).find(it => findPoint(it.device, it.point)?.writable === false)
   return fixed ? `${pointTitle(fixed.device, fixed.point)} can no longer be set.` : ''
 }
 
@@ -82,6 +78,7 @@ const Part = {
         <runs v-if="isOpen" :name="rule.name" />
       </template>
       <p v-else-if="status" class="quiet">It has not run yet.</p>
+      <slot />
     </div>`,
 }
 
@@ -89,12 +86,6 @@ const Part = {
 const removeSwitch = rule => removeEntry(`virtual/${rule}${RUNNING_SUFFIX}`).catch(error => {
   if (error.status !== 409) throw error
 })
-
-/** @param {{ restore?: boolean }} rule @param {object} [recipe] */
-function deletionEffect(rule, recipe) {
-  if (recipe === APPLIANCE) return 'Its virtual switch goes too, unless something else uses it.'
-  return rule.restore ? 'What it holds now returns to its earlier value.' : 'What is on stays on.'
-}
 
 // A rule and those that switch it back are changed together. None is ever left to switch on without its ends.
 const Rule = {
@@ -112,6 +103,7 @@ const Rule = {
     }
     const pause = paused => task.act(async () => {
       const parts = await current()
+      if (!parts.length) throw new Error('Someone has deleted this rule meanwhile.')
       await forEach(paused ? parts : parts.reverse(), it => request('PUT', `rules/${it.name}`, { ...it, paused }))
     })
     async function remove() {
@@ -122,7 +114,10 @@ const Rule = {
     return {
       rule, pause, remove, ...task, isManaged, titleOf,
       title: computed(() => entryTitle(rule.value)),
-      question: computed(() => `Delete this rule? ${deletionEffect(rule.value, props.recipe)}`),
+      question: props.recipe === APPLIANCE
+        ? 'Delete this rule? Its virtual switch goes too, unless something else uses it.'
+        : 'Delete this rule?',
+      isEditedInParts: computed(() => props.parts.length > 1 && !props.recipe),
       state: computed(() => STATES.find(state => props.parts.some(part => stateOf(part) === state))),
       restart: () => task.act(() => forEach(props.parts, it => request('POST', `status/rules/${it.name}/resume`))),
     }
@@ -133,20 +128,18 @@ const Rule = {
         <h2><bdi>{{ title }}</bdi></h2>
         <span v-if="state" :class="['tag', state]">{{ state === 'idle' ? 'Ready' : titleOf(state) }}</span>
       </div>
-      <p v-if="rule.paused && parts.length > 1 && !recipe" class="warning">
-        What is on stays on while this rule is paused.
-      </p>
-      <p v-else-if="rule.keep && !rule.restore && !recipe" class="quiet">Keeps trying until it is done.</p>
-      <part v-for="it in parts" :key="it.name" :rule="it" />
+      <p v-if="rule.keep && !rule.restore && !recipe" class="quiet">Keeps trying until it is done.</p>
+      <part v-for="it in parts" :key="it.name" :rule="it">
+        <a v-if="isEditedInParts && !isManaged" class="rest" :href="'#/rules/edit/' + it.name">Edit this part</a>
+      </part>
       <div class="buttons">
         <button v-if="state === 'stopped'" :disabled="isBusy" @click="restart">Resume</button>
-        <template v-if="!isManaged">
-          <a class="button second" :href="'#/rules/edit/' + rule.name" :aria-label="'Edit ' + title">Edit</a>
-          <button class="second" :disabled="isBusy" @click="pause(!rule.paused)">
-            {{ rule.paused ? 'Resume' : 'Pause' }}
-          </button>
-          <confirm label="Delete" :subject="title" :question="question" :action="remove" />
-        </template>
+        <a v-if="!isManaged && !isEditedInParts" class="button second" :href="'#/rules/edit/' + rule.name"
+          :aria-label="'Edit ' + title">Edit</a>
+        <button class="second" :disabled="isBusy" @click="pause(!rule.paused)">
+          {{ rule.paused ? 'Resume' : 'Pause' }}
+        </button>
+        <confirm v-if="!isManaged" label="Delete" :subject="title" :question="question" :action="remove" />
       </div>
       <problem :text="failure" />
     </article>`,
@@ -162,9 +155,7 @@ const List = {
     // Taken once, so that no rule moves under a finger.
     const troubled = Object.keys(ruleStatus.data ?? {}).filter(name => isTroubled(statusOf(ruleStatus, name)))
     const rank = ({ parts }) => parts.some(part => troubled.includes(part.name)) ? 0 : 1
-    // Reports do not group the rules again.
-    const groups = shallowRef([])
-    watch(() => rules.data, all => { groups.value = grouped(all ?? [], findPoint) }, { immediate: true })
+    const groups = computed(() => grouped(rules.data ?? []))
     const titleOfGroup = ({ parts }) => entryTitle(parts[0])
     const found = computed(() => groups.value
       .filter(group => matcher(search.value)(titleOfGroup(group).toLowerCase()))
@@ -193,7 +184,7 @@ const Wishes = {
   template: `
     <h1>What should happen?</h1>
     <div class="cards wishes">
-      <a v-for="{ id, title, text } in wishes" class="card" :href="'#/rules/new/' + id">
+      <a v-for="{ id, title, text, href } in wishes" class="card" :href="href ?? '#/rules/new/' + id">
         <b>{{ title }}</b><small>{{ text }}</small>
       </a>
     </div>`,
@@ -210,13 +201,15 @@ const Editor = {
     const opened = shallowRef(null)
     watchEffect(() => {
       if (opened.value || needed.some(it => it.isLoading || it.failure || !it.data)) return
-      const group = grouped(rules.data, findPoint).find(({ parts }) => parts.some(it => it.name === props.name))
-      opened.value = { parts: group?.parts, recipe: group?.recipe ?? props.wish?.recipe }
+      const isEdited = rule => rule.name === props.name
+      const group = grouped(rules.data).find(({ parts }) => parts.some(isEdited))
+      const form = RECIPE_FORMS.get(group?.recipe ?? props.wish?.recipe)
+      opened.value = { form, parts: group?.parts, rule: rules.data.find(isEdited) }
     })
 
     const subjectId = virtualId(props.subjectName)
     return {
-      opened, formOf, ruleTitle,
+      opened, ruleTitle,
       subject: computed(() => props.subjectName && findPoint(subjectId.device, subjectId.point)),
       failure: computed(() => needed.find(it => it.failure)?.failure),
     }
@@ -224,10 +217,10 @@ const Editor = {
   template: `
     <h1><bdi>{{ wish?.title ?? ruleTitle(name) }}</bdi></h1>
     <problem v-if="!opened" :text="failure" />
-    <component v-else-if="opened.recipe" :is="formOf(opened.recipe)" :parts="opened.parts" :wish="wish" />
     <subject-choice v-else-if="wish?.subject && !subjectName" :wish="wish" />
     <p v-else-if="subjectName && !subject" role="status">Waiting for the virtual point to appear…</p>
-    <rule-form v-else-if="wish || opened.parts" :parts="opened.parts" :wish="wish" :subject="subject" />
+    <component v-else-if="opened.form" :is="opened.form" :parts="opened.parts" :wish="wish" :subject="subject" />
+    <rule-form v-else-if="wish || opened.rule" :rule="opened.rule" :wish="wish" :subject="subject" />
     <p v-else>This rule no longer exists.</p>`,
 }
 
@@ -235,7 +228,7 @@ export const Rules = {
   components: { Editor, List, Wishes },
   props: { words: Array },
   setup: ({ words: [verb, name, subjectName] }) =>
-    ({ verb, name, subjectName, wish: WISHES.find(it => it.id === name), isManaged }),
+    ({ verb, name, subjectName, wish: WISHES.find(it => it.id === name && !it.href), isManaged }),
   template: `
     <div class="narrow stack">
       <list v-if="!verb || isManaged" />

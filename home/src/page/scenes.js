@@ -4,32 +4,40 @@ import { request, sentence, serverTime, useTask } from './api.js'
 import { Collection } from './collection.js'
 import { CONFIRMATION_SHOWN, LIFETIME, adopt, isFailure, isFollowed, isPending, randomId } from './commands.js'
 import { actionDraft, actionJson, firstValue } from './drafts.js'
-import { SaveForm, TitleField } from './forms.js'
+import { entranceQuestion } from './entrances.js'
+import { FieldsetList, SaveForm, TitleField } from './forms.js'
 import { findPoint, pointTitle } from './house.js'
 import { useNaming } from './naming.js'
 import { PointPicker, ValueField } from './pickers.js'
-import { replacing, useSteps } from './saving.js'
+import { useSaving } from './saving.js'
 import { SceneSentence } from './sentence.js'
 import { scenes, useCurrent } from './stored.js'
 import { MINUTE, entryTitle } from './texts.js'
-import { Problem } from './widgets.js'
+import { Problem, Question } from './widgets.js'
 
 const TARGETS_MAX = 80
 
 const RunButton = {
-  components: { Problem },
+  components: { Problem, Question },
   props: { name: String, label: String },
   setup(props) {
-    const [result, task] = [shallowRef(null), useTask()]
+    const [result, asking, task] = [shallowRef(null), shallowRef(null), useTask()]
     // A tap soon after a lost response is a retry, and must not act twice.
     let unanswered = null
-    const run = () => task.act(async () => {
+    async function run() {
       result.value = null
+      asking.value = null
       if (!unanswered || serverTime() - unanswered.at > MINUTE) unanswered = { id: randomId(), at: serverTime() }
       const path = `scenes/${props.name}/runs/${unanswered.id}`
       const { commands, failed } = await request('PUT', path, { expires_at: serverTime() + LIFETIME })
       unanswered = null
       result.value = { failed, attempts: commands.map(it => adopt(it, findPoint(it.device, it.point))) }
+    }
+    // The scene may have gained a lock since the list was loaded.
+    const start = () => task.act(async () => {
+      const scene = (await request('GET', 'scenes')).find(it => it.name === props.name)
+      asking.value = entranceQuestion(scene?.set ?? [])
+      if (!asking.value) await run()
     })
     const problems = computed(() => result.value
       ? [...result.value.failed, ...result.value.attempts.filter(isFailure)]
@@ -46,12 +54,13 @@ const RunButton = {
       const timer = setTimeout(() => { result.value = null }, CONFIRMATION_SHOWN)
       onCleanup(() => clearTimeout(timer))
     })
-    return { run, problems, progress, ...task }
+    return { start, run, asking, problems, progress, ...task }
   },
   template: `
-    <button class="second run" :aria-busy="progress === '…'" @click="run">
+    <button class="second run" :aria-busy="progress === '…'" @click="start">
       {{ label }} <small role="status" :class="{ good: progress === 'Done' }">{{ progress }}</small>
     </button>
+    <question v-if="asking" v-bind="asking" :action="() => act(run)" @cancel="asking = null" />
     <problem v-for="text in [failure, ...problems]" :text="text" />`,
 }
 
@@ -68,22 +77,22 @@ export const SceneButtons = {
 }
 
 const SceneForm = {
-  components: { PointPicker, SaveForm, TitleField, ValueField },
+  components: { FieldsetList, PointPicker, SaveForm, TitleField, ValueField },
   props: { scene: Object, close: Function },
   setup({ scene, close }) {
     const targets = reactive((scene?.set ?? [{}]).map(actionDraft))
     const naming = useNaming({ noun: 'scene', entry: scene })
-    const applySteps = useSteps(naming)
+    const store = useSaving(naming)
     const pick = (target, point) =>
       Object.assign(target, { device: point.device, point: point.id, value: point.value ?? firstValue(point) })
     async function save() {
       const { name, title } = await naming.claim()
-      await applySteps([replacing(`scenes/${name}`, { title, set: targets.map(actionJson) }, scene)])
+      await store({ route: 'scenes', name, wanted: { title, set: targets.map(actionJson) }, previous: scene })
       await scenes.load()
       close()
     }
     return {
-      targets, pick, save, actionDraft, entryTitle, TARGETS_MAX,
+      targets, pick, save, actionDraft, TARGETS_MAX,
       title: naming.title,
       accepts: point => point.writable,
     }
@@ -91,15 +100,11 @@ const SceneForm = {
   template: `
     <save-form class="editor" :save="save" :cancel="close" label="Save scene">
       <div class="card"><title-field v-model="title" is-free /></div>
-      <fieldset v-for="(target, index) in targets" :key="target.key">
-        <legend>{{ index ? 'And' : 'Set' }}</legend>
-        <button v-if="targets.length > 1" type="button" class="plain remove"
-          :aria-label="'Remove device ' + (index + 1)" @click="targets.splice(index, 1)">Remove</button>
-        <point-picker :clause="target" :path="'set[' + index + ']'" :accepts="accepts" @pick="pick(target, $event)" />
-        <value-field :clause="target" :path="'set[' + index + '].value'" label="Set to" is-bounded />
-      </fieldset>
-      <button v-if="targets.length < TARGETS_MAX" type="button" class="plain add"
-        @click="targets.push(actionDraft())">Add device</button>
+      <fieldset-list v-slot="{ item, index }" :items="targets" noun="device" :legends="['Set', 'And']"
+        :create="actionDraft" :min="1" :max="TARGETS_MAX">
+        <point-picker :clause="item" :path="'set[' + index + ']'" :accepts="accepts" @pick="pick(item, $event)" />
+        <value-field :clause="item" :path="'set[' + index + '].value'" label="Set to" is-bounded />
+      </fieldset-list>
     </save-form>`,
 }
 

@@ -1,9 +1,10 @@
-// Rules, scenes and virtual points in words.
+// Rules, scenes, guards and virtual points in words.
 import { h } from './vendor/vue.js'
+import { ALARM_NAMES } from './alarms.js'
 import { DAYS, INTERVAL_DEFAULT, actionsOf, testOf } from './drafts.js'
 import { findPoint, pointTitle } from './house.js'
 import { sceneTitle } from './stored.js'
-import { boolWords, durationText, numberText, titleOf, valueText } from './texts.js'
+import { boolWords, durationText, monthName, numberText, titleOf, valueText } from './texts.js'
 import { formulaOf, kindOf, letterOf } from './virtual-drafts.js'
 
 const CHANGES = { above: 'rises above', below: 'falls below', is: 'changes to' }
@@ -26,9 +27,10 @@ function onDays(days = DAYS) {
   return [' on ', strong(word ?? (days.map(titleOf).join(', ') || 'no day'))]
 }
 
-function period({ after, before, days }) {
-  if (after && before) return ['between ', strong(after), ' and ', strong(before), onDays(days)]
-  return [after ? ['after ', strong(after)] : before ? ['before ', strong(before)] : 'any time', onDays(days)]
+function period({ after, before, days, months }) {
+  const dates = [onDays(days), months ? [' in ', strong(months.map(monthName).join(', '))] : []]
+  if (after && before) return ['between ', strong(after), ' and ', strong(before), dates]
+  return [after ? ['after ', strong(after)] : before ? ['before ', strong(before)] : 'any time', dates]
 }
 
 function condition(it, verbs) {
@@ -37,7 +39,9 @@ function condition(it, verbs) {
     const members = listed(it.any.map(member => condition(member, STATES)), 'or')
     return it.any.length > 1 ? ['either ', members, it.for ? ',' : '', duration] : [members, duration]
   }
+  if (it.alarm) return ['any detector reports ', strong(ALARM_NAMES[it.alarm] ?? it.alarm)]
   if (!('device' in it)) return ['it is ', period(it)]
+  if (it.changes) return [named(it), ' changes']
   if ('lost' in it) return [named(it), ' is ', strong(it.lost ? 'lost' : 'not lost'), duration]
 
   const [point, test] = [findPoint(it.device, it.point), testOf(it)]
@@ -76,6 +80,7 @@ function action(it) {
   if ('scene' in it) return ['run the scene ', strong(sceneTitle(it.scene))]
   if ('notify' in it) return ['send “', strong(it.notify), '”', it.channel ? ` to ${titleOf(it.channel)}` : '']
   if (it.toggle) return ['toggle ', named(it)]
+  if (it.from) return ['set ', named(it), ' to the value of ', named(it.from)]
   const point = findPoint(it.device, it.point)
   if ('step' in it) {
     const amount = numberText(Math.abs(it.step)) + (point?.unit ? `\u00a0${point.unit}` : '')
@@ -92,7 +97,10 @@ export const RuleSentence = {
   props: { rule: Object },
   render({ rule }) {
     const triggers = [rule.when].flat().map((when, index) => [index ? ', or ' : '', trigger(when, !index, rule)])
-    return paragraph(triggers, conditions(rule.if ?? []), ', ', listed(actionsOf(rule).map(action)), options(rule))
+    const actions = actionsOf(rule)
+    const point = actions.map(it => findPoint(it.device, it.point)).find(Boolean)
+    const safe = 'safe' in rule ? ['. The safe value is ', strong(valueText(point, rule.safe))] : []
+    return paragraph(triggers, conditions(rule.if ?? []), ', ', listed(actions.map(action)), options(rule), safe)
   },
 }
 
@@ -101,7 +109,37 @@ export const SceneSentence = {
   render: ({ scene }) => paragraph(listed(scene.set.map(action))),
 }
 
+export const GuardSentence = {
+  props: { guard: Object },
+  render({ guard }) {
+    const safe = () => strong(valueText(findPoint(guard.device, guard.point), guard.safe))
+    const isAlways = it => Object.keys(it).join() === 'days' && it.days.length === DAYS.length
+    const causes = guard.while?.some(isAlways)
+      ? ' at all times'
+      : guard.while && [' while ', listed(guard.while.map(it => condition(it, STATES)), 'or')]
+
+    const duties = [
+      causes && ['stays ', safe(), causes],
+      guard.longest && ['returns to ', safe(), ' after at most ', strong(durationText(guard.longest))],
+      guard.shortest_pause &&
+        ['stays ', safe(), ' for at least ', strong(durationText(guard.shortest_pause)), ' at a time'],
+    ].filter(Boolean)
+    return paragraph(duties.map((duty, index) => [index ? '. It ' : [named(guard), ' '], duty]))
+  },
+}
+
+function thermostat({ thermostat: { sensor, heaters, windows, week = [] }, unit }) {
+  const turn = ({ at, days, target }) => [strong(valueText({ unit }, target)), ' from ', strong(at), onDays(days)]
+  return [
+    'heats with ', listed(heaters.map(named)), ', as measured by ', named(sensor),
+    windows ? ['. It is off while ', listed(windows.map(named), 'or'), ' is open'] : [],
+    week.length ? ['. Its plan is ', listed(week.map(turn))] : [],
+  ]
+}
+
 function definition(entry) {
+  if (entry.thermostat) return thermostat(entry)
+
   const kind = kindOf(entry)
   const inputs = entry.inputs?.map(named)
 

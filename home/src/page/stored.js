@@ -34,7 +34,8 @@ export function resource(path) {
 
 export const [rules, scenes, channels, place, skipped, ruleStatus, channelStatus] =
   ['rules', 'scenes', 'channels', 'place', 'skipped', 'status/rules', 'status/channels'].map(it => resource(() => it))
-export const virtuals = resource(() => 'virtual')
+export const [virtuals, guards, guardStatus, findings] =
+  ['virtual', 'guards', 'status/guards', 'status/safety'].map(it => resource(() => it))
 
 /** Until the list is loaded, an entry's name stands in for its title. @param {Resource} list @param {string} name */
 const titleIn = (list, name) => entryTitle(list.data?.find(entry => entry.name === name) ?? { name })

@@ -1,6 +1,6 @@
 // Texts for people. Times are in the browser's time zone.
 import { now } from './api.js'
-import { isColour, meaningOf } from './traits.js'
+import { isColour, isThermostat, meaningOf } from './traits.js'
 
 export const [MINUTE, HOUR, DAY] = [60_000, 3_600_000, 86_400_000]
 
@@ -32,6 +32,7 @@ const [DATE, TIME] = [{ month: 'short', day: 'numeric' }, { hour: 'numeric', min
 export const day = dateFormat(DATE)
 // The steps of a year's chart are days of UTC.
 export const date = dateFormat({ ...DATE, year: 'numeric', timeZone: 'UTC' })
+export const monthName = month => dateFormat({ month: 'short', timeZone: 'UTC' })(Date.UTC(2000, month - 1))
 export const clock = dateFormat(TIME)
 export const moment = dateFormat({ ...DATE, ...TIME })
 export const exactMoment = dateFormat({ ...DATE, ...TIME, second: '2-digit' })
@@ -68,6 +69,11 @@ export function boolWords(point) {
   return (isSensor && CLASS_WORDS.get(meaningOf(point))) || COMPONENT_WORDS.get(point?.component) || ['Off', 'On']
 }
 
+const THERMOSTAT_ACTIONS = new Map(Object.entries({
+  idle: 'Warm enough', window: 'Window open', lost: 'Thermometer lost', paused: 'Turned off by hand',
+  guarded: 'Kept off by a guard',
+}))
+
 const shorten = unit => unit.replace(/^(.{16}).+/su, '$1…')
 
 // The point is undefined if it no longer exists.
@@ -78,6 +84,7 @@ export function valueText(point, value) {
   if (typeof value === 'number') return numberText(value) + (point?.unit ? `\u00a0${shorten(point.unit)}` : '')
   if (value === '') return '(empty)'
   if (isColour(point)) return COLOURS.get(value) ?? value
+  if (point?.device && isThermostat(point) && THERMOSTAT_ACTIONS.has(value)) return THERMOSTAT_ACTIONS.get(value)
   const isKeyword = point?.type === 'action' || ['climate', 'cover', 'valve', 'fan'].includes(point?.component)
   return isKeyword && /^[a-z_]+$/.test(value) ? titleOf(value) : value
 }

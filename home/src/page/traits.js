@@ -5,7 +5,7 @@
  * @typedef {{ device: string, id: string, key: string, name: string, type: string, writable: boolean, value: any,
  *   at: ?number, available: boolean, unit?: string, min?: number, max?: number, step?: number, options?: string[],
  *   component?: string, class?: string, category?: string, counter?: string, alert?: string, reports?: boolean,
- *   alarm?: string, same_as?: string, unlisted_option?: string,
+ *   alarm?: string, same_as?: string, unlisted_option?: string, hasPosition?: boolean,
  *   custom?: { name?: string, type?: string, unit?: string, silence_max?: number, alarm?: string } }} Point
  */
 
@@ -46,6 +46,9 @@ const objectOf = point => spaced(point.id.slice(point.id.indexOf('.') + 1).split
 /** The owner's name for a point does not change its role. @param {Point} point */
 const wordsOf = point => `${objectOf(point)}, ${point.custom?.name ? '' : spaced(point.name)}`
 
+/** A device's own light may well be named “TV backlight”. @param {Point} point */
+export const isAccessory = point => ACCESSORY.test(wordsOf(point)) && !/^light\.(light|\d+)\b/.test(point.id)
+
 const CLASS_OF_WORD = new Map([
   ['target', 'target_temperature'], ['target_low', 'target_temperature'], ['target_high', 'target_temperature'],
   ['current', 'temperature'], ['flood', 'moisture'], ['water_leak', 'moisture'], ['devicepower', 'battery'],
@@ -85,16 +88,17 @@ export function inferTraits({ id, name, type, unit, writable, value }) {
 const ROLES = ['actuator', 'relay', 'switch', 'detector', 'event', 'measure', 'part', 'reading', 'scene', 'control',
   'setting', 'diagnostic']
 
+const THERMOSTAT_ROLES = { value: 'actuator', mode: 'switch', action: 'measure', temperature: 'measure' }
+
 /** The role of a point by itself. @param {Point} point */
 function roleOf(point) {
   const { category, component, class: kind, type, writable } = point
-  // A virtual point is its device's only one, and a title such as “Guest mode” must not make it a setting.
+  if (isThermostat(point)) return THERMOSTAT_ROLES[point.id]
+  // Any other virtual point is its device's only one, and a title such as “Guest mode” must not make it a setting.
   if (isVirtual(point.device)) return type === 'bool' && writable ? 'switch' : writable ? 'control' : 'reading'
   if (point.custom?.alarm && !writable) return 'detector'
   const words = wordsOf(point)
-  // A device's own light may well be named “TV backlight”.
-  const isAccessory = ACCESSORY.test(words) && !/^light\.(light|\d+)\b/.test(point.id)
-  if (category || component === 'update' || isAccessory) return writable ? 'setting' : 'diagnostic'
+  if (category || component === 'update' || isAccessory(point)) return writable ? 'setting' : 'diagnostic'
   if (type === 'event') return 'event'
   if (ACTUATORS.includes(component)) {
     if (RARE_PARTS.includes(kind)) return 'part'
@@ -176,7 +180,8 @@ export const sideSwitches = points =>
  */
 export function mainControls(points) {
   const rank = point => [point.type === 'bool', point.type === 'action', isSetPoint(point), true].indexOf(true)
-  const functionOf = point => JSON.stringify([point.device, ...point.id.split('.').slice(0, 2)])
+  const functionOf = point =>
+    JSON.stringify([point.device, ...isThermostat(point) ? [] : point.id.split('.').slice(0, 2)])
 
   const best = new Map()
   for (const point of points.filter(it => it.writable)) {
@@ -188,6 +193,8 @@ export function mainControls(points) {
 
 /** @param {string} device The id of a device. */
 export const isVirtual = device => device.startsWith(VIRTUAL_PREFIX)
+/** Tells whether a point belongs to one of the module's own thermostats. @param {Point} point */
+export const isThermostat = point => isVirtual(point.device) && point.component === 'climate'
 /** Returns the ids under which a virtual point is among the devices. @param {string} name */
 export const virtualId = name => ({ device: VIRTUAL_PREFIX + name, point: 'value' })
 /**
@@ -198,6 +205,11 @@ export const optionsOf = (point, present) =>
   (point.options ?? []).filter(option => option !== point.unlisted_option || option === present)
 /** Returns what a sensor detects. The owner's choice of an alarm goes before its class. @param {Point} point */
 export const meaningOf = point => point.alarm ?? point.class
+/** @param {Point} point */
+export const isThermometer = point => point.type === 'number' && !point.writable && ['°C', '°F'].includes(point.unit)
+/** @param {Point} point */
+export const isWindow = point =>
+  point.type === 'bool' && !point.category && ['window', 'opening', 'door'].includes(meaningOf(point))
 /** @param {Point} point */
 export const isSetPoint = point => point.writable && point.class === 'target_temperature'
 /** @param {Point} point */

@@ -1,9 +1,11 @@
 // The owner's settings for a device and its points.
-import { computed, reactive, watch } from './vendor/vue.js'
+import { computed } from './vendor/vue.js'
 import { ALARM_NAMES, SILENCE_MAX, pathOf } from './alarms.js'
 import { isManaged, isProvider, request } from './api.js'
+import { Dependents } from './dependents.js'
 import { DurationField, Field, SaveForm } from './forms.js'
 import { pointsOf, removeDevice, takeSettings, things } from './house.js'
+import { usePatching } from './saving.js'
 import { canConfirm, compare, isVirtual } from './traits.js'
 import { Confirm, Managed, NumberInput } from './widgets.js'
 
@@ -13,6 +15,9 @@ export const hasAddress = id => id !== '.' && id !== '..'
 /** @param {import('./traits.js').Point} point */
 const canBeAlarm = point => point.type === 'bool' && canConfirm(point)
 
+/** @param {string} field */
+const isText = field => field === 'name' || field === 'unit'
+
 /** A virtual point has its name and type from its own form. @param {import('./traits.js').Point} point */
 export const hasPointForm = point => !isVirtual(point.device) || canBeAlarm(point)
 
@@ -20,26 +25,22 @@ export const PointForm = {
   components: { DurationField, Field, SaveForm },
   props: { point: Object, close: Function },
   setup(props) {
-    const { device, id, custom, writable, type } = props.point
-    const draft = reactive({ name: '', type: '', unit: '', alarm: '', silence_max: 0, ...custom })
+    const { device, id, writable, type } = props.point
     const isReal = !isVirtual(device)
     const hasType = isReal && !writable && (type === 'number' || type === 'text')
     const hasAlarm = canBeAlarm(props.point)
     const hasSilence = isReal && canConfirm(props.point)
 
-    async function save() {
-      const change = {
-        ...(isReal && { name: draft.name, unit: draft.unit }),
-        ...(hasType && { type: draft.type || null }),
-        ...(hasAlarm && { alarm: draft.alarm || null }),
-        ...(hasSilence && { silence_max: draft.silence_max || null }),
-      }
-      await request('PATCH', pathOf(device), { points: { [id]: change } })
-      props.close()
-    }
+    const stored = () => ({ name: '', type: '', unit: '', alarm: '', silence_max: 0, ...props.point.custom })
+    const { draft, save } = usePatching(stored, changed => {
+      // The API clears a name or a unit with an empty text, and the other fields with null.
+      const fields = Object.entries(changed).map(([field, value]) => [field, value || (isText(field) ? '' : null)])
+      return request('PATCH', pathOf(device), { points: { [id]: Object.fromEntries(fields) } })
+    })
 
     return {
-      draft, isReal, hasType, hasAlarm, hasSilence, save, ALARM_NAMES, SILENCE_MAX,
+      draft, isReal, hasType, hasAlarm, hasSilence, ALARM_NAMES, SILENCE_MAX,
+      save: () => save().then(() => props.close()),
       path: `points.${id}`,
       OWN: 'As the device says',
     }
@@ -74,30 +75,17 @@ export const PointForm = {
 
 // A change applies to each member of a group.
 export const DeviceForm = {
-  components: { Confirm, Field, Managed, NumberInput, SaveForm },
+  components: { Confirm, Dependents, Field, Managed, NumberInput, SaveForm },
   props: { thing: Object },
   setup(props) {
-    const stored = computed(() => {
+    function stored() {
       const { name, room, members } = props.thing
       return { name, room, seconds: Math.max(...members.map(it => it.confirmWithin)) / 1000 || '' }
-    })
-    const draft = reactive({ ...stored.value })
-    for (const field of Object.keys(draft)) watch(() => stored.value[field], value => { draft[field] = value })
-    // After a failure among the members, the next try repeats the whole change.
-    /** @type {Record<string, any>} */
-    let change = {}
-    async function save() {
-      // An unchanged name is left out, so that it keeps following the device's own.
-      const isChanged = field => field in change || draft[field] !== stored.value[field]
-      change = Object.fromEntries(Object.entries(draft).filter(([field]) => isChanged(field)))
-      const { seconds, ...body } = change
-      if (seconds !== undefined) body.confirm_within = Math.round(seconds * 1000) || null
-      for (const { id } of Object.keys(body).length ? props.thing.members : []) {
-        takeSettings(await request('PATCH', pathOf(id), body))
-      }
-      change = {}
-      Object.assign(draft, stored.value)
     }
+    const { draft, save } = usePatching(stored, async ({ seconds, ...body }) => {
+      if (seconds !== undefined) body.confirm_within = Math.round(seconds * 1000) || null
+      for (const { id } of props.thing.members) takeSettings(await request('PATCH', pathOf(id), body))
+    })
     async function remove() {
       for (const { id } of props.thing.members) {
         await request('DELETE', pathOf(id))
@@ -138,7 +126,9 @@ export const DeviceForm = {
       <footer>
         <p class="quiet">Id: <code><bdi>{{ ids.join(', ') }}</bdi></code></p>
         <confirm v-if="isReal && ids.every(hasAddress) && !isProvider" label="Delete" subject="this device"
-          :action="remove" question="Delete this device? It returns if it announces itself again." />
+          :action="remove" question="Delete this device? It returns if it announces itself again.">
+          <dependents :thing="thing" />
+        </confirm>
       </footer>
     </section>`,
 }

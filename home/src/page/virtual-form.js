@@ -1,9 +1,9 @@
 // The form of a virtual point: a value that people and rules set, or one that is computed from other points.
 import { computed, reactive, watch } from './vendor/vue.js'
-import { Field, SaveForm, TitleField } from './forms.js'
+import { Field, FieldsetList, SaveForm, TitleField } from './forms.js'
 import { useNaming } from './naming.js'
-import { PointPicker } from './pickers.js'
-import { replacing, useSteps } from './saving.js'
+import { PointPicker, pickPoint } from './pickers.js'
+import { useSaving } from './saving.js'
 import { virtuals } from './stored.js'
 import { canConfirm, virtualId } from './traits.js'
 import { INPUTS_MAX, KINDS, inputDraft, letterOf, virtualDraft, virtualJson } from './virtual-drafts.js'
@@ -65,33 +65,29 @@ const FormulaFields = {
 }
 
 const InputFields = {
-  components: { PointPicker },
+  components: { FieldsetList, PointPicker },
   props: { draft: Object, own: String, legends: Array, prefers: Function },
   /** @param {{ draft: VirtualDraft, own?: string, legends?: string[] }} props `own` is the edited point's device. */
   setup(props) {
     const kind = computed(() => KINDS.get(props.draft.kind))
-    const legendOf = index => props.legends?.[index] ?? kind.value.legends?.[index] ??
-      (props.draft.kind === 'formula' ? `Input ${letterOf(index)}` : index ? 'And' : 'Of')
+    const headings = computed(() => props.legends ?? kind.value.legends ??
+      (props.draft.kind === 'formula' ? props.draft.inputs.map((_, at) => `Input ${letterOf(at)}`) : ['Of', 'And']))
 
     return {
       kind,
-      legendOf,
+      headings,
+      pickPoint,
       inputDraft,
       INPUTS_MAX,
       accepts: point => point.device !== props.own && canConfirm(point) && kind.value.accepts(point),
-      pick: (input, point) => Object.assign(input, { device: point.device, point: point.id }),
     }
   },
   template: `
-    <fieldset v-for="(input, index) in draft.inputs" :key="draft.kind + input.key">
-      <legend>{{ legendOf(index) }}</legend>
-      <button v-if="!kind.legends && draft.inputs.length > 1" type="button" class="plain remove"
-        :aria-label="'Remove input ' + (index + 1)" @click="draft.inputs.splice(index, 1)">Remove</button>
-      <point-picker :clause="input" :path="'inputs[' + index + ']'" :accepts="accepts" :prefers="prefers"
-        @pick="pick(input, $event)" />
-    </fieldset>
-    <button v-if="!kind.legends && draft.inputs.length < INPUTS_MAX" type="button" class="plain add"
-      @click="draft.inputs.push(inputDraft())">Add input</button>`,
+    <fieldset-list v-slot="{ item, index }" :key="draft.kind" :items="draft.inputs" noun="input" :legends="headings"
+      :create="inputDraft" :min="kind.legends?.length ?? 1" :max="kind.legends?.length ?? INPUTS_MAX">
+      <point-picker :clause="item" :path="'inputs[' + index + ']'" :accepts="accepts" :prefers="prefers"
+        @pick="pickPoint(item, $event)" />
+    </fieldset-list>`,
 }
 
 /**
@@ -107,7 +103,7 @@ export const VirtualForm = {
   setup({ entry, preset, done }) {
     const draft = reactive(virtualDraft(entry, preset?.kinds[0]))
     const naming = useNaming({ noun: 'virtual point', path: 'virtual', entry, suggestion: preset?.title })
-    const applySteps = useSteps(naming)
+    const store = useSaving(naming)
     const kind = computed(() => KINDS.get(draft.kind))
 
     const offered = [...KINDS].filter(([id]) => preset?.kinds.includes(id) ?? true)
@@ -122,7 +118,7 @@ export const VirtualForm = {
 
     async function save() {
       const { name, title } = await naming.claim()
-      await applySteps([replacing(`virtual/${name}`, { title, ...virtualJson(draft, entry) }, entry)])
+      await store({ route: 'virtual', name, wanted: { title, ...virtualJson(draft, entry) }, previous: entry })
       await virtuals.load()
       done(name)
     }

@@ -1,14 +1,16 @@
-// The list of virtual points, and what the page of such a device says about it. #/virtual/NAME opens a point's form.
+// The lists of virtual points and of thermostats, and what the page of such a device says about it.
 import { computed, watch } from './vendor/vue.js'
-import { isManaged, session } from './api.js'
+import { canChangeSettings, session } from './api.js'
 import { Collection } from './collection.js'
 import { findPoint } from './house.js'
-import { Point } from './point.js'
+import { Brief, Point } from './point.js'
 import { VirtualSentence } from './sentence.js'
-import { skipped, useCurrent, virtualOf, virtuals } from './stored.js'
+import { place, skipped, useCurrent, virtualOf, virtuals } from './stored.js'
 import { deviceLink } from './texts.js'
+import { ThermostatForm } from './thermostat-form.js'
 import { virtualId } from './traits.js'
 import { VirtualForm } from './virtual-form.js'
+import { Problem } from './widgets.js'
 
 const REASONS_INTERVAL = 5000
 
@@ -33,19 +35,26 @@ const MissingValue = {
 }
 
 const Entry = {
-  components: { MissingValue, Point, VirtualSentence },
+  components: { Brief, MissingValue, Point, VirtualSentence },
   props: { entry: Object },
   /** @param {{ entry: { name: string } }} props */
   setup(props) {
     const { device, point } = virtualId(props.entry.name)
-    return { point: computed(() => findPoint(device, point)), link: deviceLink(device) }
+    return {
+      point: computed(() => findPoint(device, point)),
+      briefs: computed(() => ['action', 'temperature'].flatMap(id => findPoint(device, id) ?? [])),
+      link: deviceLink(device),
+    }
   },
   template: `
     <virtual-sentence :entry="entry" />
     <missing-value :name="entry.name" />
     <ul v-if="point">
       <point :point="point" is-compact>
-        <template #title><a class="rest" :href="link">Value and history</a></template>
+        <template #title>
+          <a class="rest" :href="link">{{ entry.thermostat ? 'Mode' : 'Value' }} and history</a>
+          <small class="briefs"><brief v-for="it in briefs" :key="it.key" :point="it" /></small>
+        </template>
       </point>
     </ul>`,
 }
@@ -58,10 +67,30 @@ export const Virtuals = {
     return { virtuals }
   },
   template: `
-    <collection title="Virtual points" noun="virtual point" path="virtual" :list="virtuals" :opened="words[0]">
+    <collection title="Virtual points" noun="virtual point" path="virtual" :list="virtuals" address="#/virtual"
+      :words="words" :filter="entry => !entry.thermostat">
       A virtual point remembers something, such as “Away”, or computes it, such as the mean of three thermometers.
       It appears among your devices, and rules can use it.
       <template #form="{ entry, close }"><virtual-form :entry="entry" :done="close" :cancel="close" /></template>
+      <template #entry="{ entry }"><entry :entry="entry" /></template>
+    </collection>`,
+}
+
+export const Thermostats = {
+  components: { Collection, Entry, Problem, ThermostatForm },
+  props: { words: Array },
+  setup() {
+    useCurrent(place)
+    return { place, virtuals }
+  },
+  template: `
+    <collection title="Thermostats" noun="thermostat" path="virtual" :list="virtuals" address="#/thermostats"
+      :words="words" :filter="entry => entry.thermostat">
+      A thermostat switches heaters by a thermometer. It appears among your devices, where everyone can turn its dial.
+      <template #form="{ entry, close }">
+        <thermostat-form v-if="place.data" :entry="entry" :close="close" />
+        <problem v-else :text="place.failure" />
+      </template>
       <template #entry="{ entry }"><entry :entry="entry" /></template>
     </collection>`,
 }
@@ -77,15 +106,15 @@ export const VirtualNote = {
       useReasons()
     }
 
-    return {
-      entry: computed(() => virtualOf(props.device)),
-      canEdit: computed(() => session.role === 'owner' && !isManaged.value),
-    }
+    return { entry: computed(() => virtualOf(props.device)), canChangeSettings }
   },
   template: `
     <template v-if="entry">
       <virtual-sentence :entry="entry" class="quiet" />
       <missing-value :name="entry.name" />
-      <a v-if="canEdit" class="rest" :href="'#/virtual/' + entry.name">Change this virtual point</a>
+      <a v-if="canChangeSettings" class="rest"
+        :href="(entry.thermostat ? '#/thermostats/edit/' : '#/virtual/edit/') + entry.name">
+        Change this {{ entry.thermostat ? 'thermostat' : 'virtual point' }}
+      </a>
     </template>`,
 }

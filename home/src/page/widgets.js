@@ -2,6 +2,15 @@
 import { computed, nextTick, onMounted, ref, watch, watchPostEffect } from './vendor/vue.js'
 import { session, signIn, useTask } from './api.js'
 
+// The second half of a double click would repeat a request, undo it, or hit whatever has taken the button's place.
+const REPEATABLE = '[role=switch], .stepper button, .disclose, .earlier, .later'
+addEventListener('click', event => {
+  const button = event.target.closest?.('button')
+  if (event.detail < 2 || !button || button.matches(REPEATABLE)) return
+  event.preventDefault()
+  event.stopPropagation()
+}, { capture: true })
+
 // Shows a long list in parts. A change of `reset` returns to the first part.
 export function usePaging(list, size, reset) {
   const limit = ref(size)
@@ -82,34 +91,43 @@ export const Managed = {
   template: `<p class="quiet">This home has a provider. Change {{ subject }} there, with the same key.</p>`,
 }
 
-// A button that asks before it runs `action`.
-export const Confirm = {
+// Asks whether to run `action`. The slot may say more.
+export const Question = {
   components: { Problem },
-  props: { label: String, subject: String, question: String, action: Function },
+  props: { label: String, question: String, action: Function },
+  emits: ['cancel'],
   setup() {
-    const [isAsking, opener, cancel] = [ref(false), ref(), ref()]
-    const task = useTask()
-    watch(isAsking, async () => {
-      task.failure.value = ''
-      await nextTick()
-      const next = isAsking.value ? cancel : opener
-      next.value?.focus()
-    })
-    return { isAsking, opener, cancel, ...task }
+    const cancel = ref()
+    onMounted(() => cancel.value.focus())
+    return { cancel, ...useTask() }
   },
   template: `
-    <button v-if="!isAsking" ref="opener" type="button" class="second danger" :aria-label="label + ' ' + subject"
-      @click="isAsking = true">{{ label }}</button>
-    <div v-else class="confirm" role="group" :aria-label="question" @keydown.esc="isAsking = false">
+    <div class="confirm" role="group" :aria-label="question" @keydown.esc="$emit('cancel')">
       <p>{{ question }}</p>
+      <slot />
       <div class="buttons">
         <button type="button" class="danger" :disabled="isBusy" @click="act(action)">
           Yes, {{ label.toLowerCase() }}
         </button>
-        <button ref="cancel" type="button" class="second" @click="isAsking = false">Cancel</button>
+        <button ref="cancel" type="button" class="second" @click="$emit('cancel')">Cancel</button>
       </div>
       <problem :text="failure" />
     </div>`,
+}
+
+// A button that asks before it runs `action`.
+export const Confirm = {
+  components: { Question },
+  props: { label: String, subject: String, question: String, action: Function },
+  setup() {
+    const [isAsking, opener] = [ref(false), ref()]
+    watch(isAsking, () => nextTick(() => opener.value?.focus()))
+    return { isAsking, opener }
+  },
+  template: `
+    <button v-if="!isAsking" ref="opener" type="button" class="second danger" :aria-label="label + ' ' + subject"
+      @click="isAsking = true">{{ label }}</button>
+    <question v-else v-bind="{ label, question, action }" @cancel="isAsking = false"><slot /></question>`,
 }
 
 // A secret to copy. `noun` says what it is.

@@ -1,8 +1,8 @@
 // Starting points for rules. `prefers` tells which points a form suggests.
-import { DAYS, conditionDraft, ruleDraft } from './drafts.js'
-import { APPLIANCE, DIMMER } from './recipes.js'
+import { DAYS, ruleDraft } from './drafts.js'
+import { APPLIANCE, DIMMER, LIMITS } from './recipes.js'
 import { MINUTE } from './texts.js'
-import { PRESENCE, isColour, isSetPoint, meaningOf } from './traits.js'
+import { PRESENCE, isColour, isSetPoint, isWindow, meaningOf } from './traits.js'
 
 /**
  * @typedef {import('./traits.js').Point} Point
@@ -10,14 +10,14 @@ import { PRESENCE, isColour, isSetPoint, meaningOf } from './traits.js'
  * @property {string} id
  * @property {string} title
  * @property {string} text
- * @property {import('./recipes.js').Recipe} [recipe] Has a form of its own, and needs none of the following.
+ * @property {string} [href] Leads to the form of something that is no rule.
+ * @property {import('./recipes.js').Recipe} [recipe] Has a form of its own, and needs no clauses.
+ * @property {number[]} [limits] For the recipe with two limits.
  * @property {import('./virtual-form.js').Preset & { text: string }} [subject] The virtual point that `when` tests.
  * @property {Record<string, any>} [when]
  * @property {Record<string, any>} [condition]
  * @property {Record<string, any>} [action]
- * @property {boolean} [restore] Replaces `back`, whose time becomes `linger`.
- * @property {boolean} [priority]
- * @property {Record<string, any>} [back]
+ * @property {{ restore?: boolean, linger?: number, priority?: boolean }} [options]
  */
 
 /** @param {string} type @param {string[]} classes @returns {(point: Point) => boolean} */
@@ -29,8 +29,6 @@ const onOff = component => point => point.type === 'bool' && !point.category && 
 const RARE_PRESS = /double|triple|quad|many|hold|long|release/
 const press = { prefers: point => point.type === 'event' && !RARE_PRESS.test(point.id) }
 const lightOn = { value: true, prefers: onOff('light') }
-
-const isWindow = sensor('bool', 'window', 'opening', 'door')
 
 /** Returns the value that stops a heater: off, or a set-point that only keeps frost away. @param {Point} point */
 function heatingOff(point) {
@@ -51,17 +49,20 @@ export const WISHES = [
   {
     id: 'motion', title: 'Motion light', text: 'On when someone comes in the dark, and off a while later.',
     when: { is: true, prefers: sensor('bool', ...PRESENCE) }, action: lightOn,
-    restore: true, back: { for: 5 * MINUTE },
+    options: { restore: true, linger: 5 * MINUTE },
     condition: { after: 'sunset', before: 'sunrise', below: 20, prefers: sensor('number', 'illuminance') },
   },
   {
-    id: 'thermostat', title: 'Thermostat', text: 'A heater goes on when it is cold, and off when it is warm.',
-    when: { below: '', prefers: sensor('number', 'temperature') }, action: { value: true, prefers: onOff('switch') },
-    back: { above: '' },
+    id: 'thermostat', title: 'Thermostat', text: 'Heaters keep a room warm, with a dial and a plan for the week.',
+    href: '#/thermostats/new',
+  },
+  {
+    id: 'guard', title: 'Guard', text: 'Water stays closed during a leak, or a heater never runs for too long.',
+    href: '#/safety/new',
   },
   {
     id: 'window', title: 'Open window', text: 'The heating is off while any window of a room is open.',
-    restore: true, priority: true,
+    options: { restore: true, priority: true },
     when: { any: [{ is: true, prefers: isWindow }], prefers: isWindow },
     action: { value: false, prefers: point => isSetPoint(point) || onOff('switch')(point), suggest: heatingOff },
   },
@@ -72,17 +73,24 @@ export const WISHES = [
       title: 'Humidity difference', kinds: ['difference'], prefers: sensor('number', 'humidity'),
       legends: ['The humid room', 'Compared with'],
     },
-    when: { above: 10 }, back: { below: 5 },
-    action: { value: true, prefers: point => onOff('fan')(point) || onOff('switch')(point) },
+    recipe: LIMITS, limits: [10, 5],
+  },
+  {
+    id: 'limits', title: 'Two limits', text: 'A pump, a cooler or a humidifier goes on at one, and off at the other.',
+    recipe: LIMITS,
   },
   {
     id: 'mode', title: 'Follow a mode', text: 'Devices change while you are away, and return afterwards.',
-    restore: true,
+    options: { restore: true },
     subject: {
       text: 'First choose the switch or mode to follow. It stands among your devices, where everyone can set it.',
       title: 'Away', kinds: ['switch', 'mode'],
     },
     when: { is: true }, action: { value: false, prefers: onOff('light') },
+  },
+  {
+    id: 'mirror', title: 'Follow a value', text: 'One device takes over the value of another.',
+    when: { changes: true }, action: { from: {} },
   },
   {
     id: 'appliance', title: 'Appliance finished', text: 'One message when the washer has run and gone idle.',
@@ -122,17 +130,8 @@ function triggerOf({ when }, subject) {
 
 /** @param {Wish} wish @param {Point} [subject] @returns {import('./drafts.js').Draft} */
 export function wishDraft(wish, subject) {
-  const { condition, action, back } = wish
-  const restore = Boolean(wish.restore)
-
-  return {
-    // biome-ignore lint/suspicious/noThenProperty: the API's name, and never a function
-    ...ruleDraft({ when: triggerOf(wish, subject), if: condition && [condition], then: action }),
-    keep: null,
-    restore,
-    priority: Boolean(wish.priority),
-    linger: restore ? back?.for ?? 0 : 0,
-    back: back && !restore ? conditionDraft(back) : null,
-    failsSafely: true,
-  }
+  const { condition, action, options } = wish
+  // biome-ignore lint/suspicious/noThenProperty: the API's name, and never a function
+  const rule = { when: triggerOf(wish, subject), if: condition && [condition], then: action, ...options }
+  return { ...ruleDraft(rule), keep: null }
 }

@@ -1,0 +1,58 @@
+// The answers to “What is plugged in?”, each with the guard that it proposes.
+import { DAYS } from './drafts.js'
+import { pointsOf, thingOf, things } from './house.js'
+import { HOUR, MINUTE } from './texts.js'
+import { isThermometer } from './traits.js'
+
+/**
+ * @typedef {import('./traits.js').Point} Point
+ * @typedef {object} Appliance
+ * @property {string} title
+ * @property {string} purpose Begins the guard's title.
+ * @property {boolean} [isValve] True if it is also an answer for a valve.
+ * @property {(point: Point) => Record<string, any>} guard Returns fields of the API's JSON. `safe` is off by default.
+ */
+
+/** Returns the condition that the point's room is too warm, if the room has a thermometer. @param {Point} point */
+function overheating(point) {
+  const own = thingOf(point.device)
+  // A plug measures the temperature of its own relay.
+  const neighbours = things.value.filter(thing => own.room && thing.room === own.room && thing !== own)
+  const sensor = neighbours.flatMap(pointsOf).find(it => isThermometer(it) && it.component === 'sensor' && !it.category)
+  return sensor ? [{ device: sensor.device, point: sensor.id, above: sensor.unit === '°F' ? 79 : 26 }] : []
+}
+
+/** @type {Map<string, Appliance>} */
+export const APPLIANCES = new Map(Object.entries({
+  heater: {
+    title: 'Heater', purpose: 'Fire protection',
+    guard: point =>
+      ({ while: [{ alarm: 'smoke' }, ...overheating(point)], longest: 3 * HOUR, shortest_pause: 5 * MINUTE }),
+  },
+  iron: {
+    title: 'Iron or hob', purpose: 'Fire protection',
+    guard: () => ({ while: [{ alarm: 'smoke' }], longest: 30 * MINUTE }),
+  },
+  water: {
+    title: 'Water supply', purpose: 'Leak protection', isValve: true,
+    guard: () => ({ while: [{ alarm: 'moisture' }] }),
+  },
+  garden: {
+    title: 'Garden valve or pump', purpose: 'Watering limit', isValve: true,
+    guard: () => ({ longest: HOUR }),
+  },
+  freezer: {
+    title: 'Freezer or sump pump', purpose: 'Always on',
+    guard: () => ({ safe: true, while: [{ days: DAYS }] }),
+  },
+  other: { title: 'Something else', purpose: 'Guard', isValve: true, guard: () => ({}) },
+}))
+
+/** Returns the answers that suit a point. @param {Point} point */
+export const appliancesFor = point => [...APPLIANCES].filter(([id, { isValve }]) => {
+  if (point.component === 'valve') return isValve
+  return point.type === 'bool' || id === 'other' || (id === 'heater' && point.options?.includes('heat'))
+})
+
+/** @param {Point} point */
+export const applianceQuestion = point => point.component === 'switch' ? 'What is plugged in?' : 'What is it for?'
