@@ -42,7 +42,7 @@ ZONE, LOCAL = "Asia/Tokyo", timezone(timedelta(hours=9))
 LAMP, HEATER = "lamp/light", "heater/switch"
 LAMP_POINT, HEATER_POINT = {"device": "lamp", "point": "light.light"}, {"device": "heater", "point": "switch.switch"}
 
-# Rules that switch back by a second rule, as the form of release 0.1.3 has saved them.
+# Rules that switch back by a second rule, as the forms of releases 0.1.3 and 0.1.4 have saved them.
 STORED_PAIRS = Path(__file__).with_name("rule_pairs.json")
 
 
@@ -147,18 +147,23 @@ def button(scene: Scene) -> None:
     home.awaits(LAMP, "ON", "OFF", "ON")
 
 
-def thermostat(scene: Scene) -> None:
+def heat_between_limits(page: Phone, low: object, high: object) -> None:
+    page.wish("Two limits", {"on.device": "Hall", "on.point": "Temperature", "then.device": "Heater"})
+    page.fill({"on.test": "At a low value", "on.below": low, "off.above": high})
+
+
+def two_limits(scene: Scene) -> None:
     """a heater goes on in a room that is cold already, and off although it was away when the room got warm"""
     page, home = begin(scene)
-    page.wish("Thermostat", {"when.device": "Hall", "when.below": 19, "then.device": "Heater", "back.above": 18})
-    page.refused("Save rule", "back.above", "Use 19 or more.")
-    page.fill({"back.above": 21})
-    page.save_rule("thermostat", "When Hall (Temperature) is below 19 °C, if Hall (Temperature) is not lost, turn on")
+    heat_between_limits(page, 19, 18)
+    page.refused("Save rule", "off.above", "Use 19 or more.")
+    page.fill({"off.above": 21})
+    page.save_rule("two-limits", "When Hall (Temperature) is below 19 °C, turn on Heater.")
     home.awaits(HEATER, "ON")
-    page.see("Last run: done", rule("thermostat"))
+    page.see("Last run: done", rule("two-limits"))
     home.report("heater/link", "offline")
     home.report("hall/temperature", 21.5)
-    page.see("unavailable", "[data-part=thermostat-end]")
+    page.see("unavailable", "[data-part=two-limits-end]")
     page.look_twice("rule-failing")
     home.report("heater/link", "online")
     home.awaits(HEATER, "ON", "OFF", seconds=60)
@@ -167,19 +172,18 @@ def thermostat(scene: Scene) -> None:
 def decimal_commas(scene: Scene) -> None:
     """a number may have a decimal comma, and one that could mean thousands is refused"""
     page, home = begin(scene)
-    page.wish("Thermostat", {"when.device": "Hall", "when.below": "19,5", "then.device": "Heater"})
+    heat_between_limits(page, "19,5", 21)
     for text, advice in {"1,500": "Write 1500 or 1.5.", "1.000,5": "without grouping", "warm": "a number"}.items():
-        page.fill({"back.above": text})
+        page.fill({"off.above": text})
         page.click("Save rule")
         message = page.run("return document.activeElement.validationMessage")
         expect(advice in message, f"{text} is refused with {advice!r}, not with {message!r}")
     equal(home.module.get("/api/rules"), [], "the rules after the refusals")
 
-    page.fill({"back.above": "21.25", "silence[0]": "1,5"})
-    page.save_rule("thermostat", "is above 21.25 °C")
-    equal(triggers(home)["thermostat"]["below"], 19.5, "the limit with a comma")
-    probe = home.module.get("/api/devices/hall")["points"]["sensor.temperature"]
-    equal(probe["custom"], {"silence_max": 1.5 * HOUR}, "the duration with a comma")
+    page.fill({"off.above": "21.25", "on.for": "1,5"})
+    page.save_rule("two-limits", "is above 21.25 °C")
+    when = triggers(home)["two-limits"]
+    equal((when["below"], when["for"]), (19.5, 90_000), "the limit and the duration with a comma")
 
 
 def evening_scene(scene: Scene) -> None:
@@ -282,21 +286,21 @@ def sunset(scene: Scene) -> None:
 
 
 def leak_message(scene: Scene) -> None:
-    """a leak sends a message and closes a valve, for which `keep` is not the default"""
+    """a leak sends a message and closes a valve, although that is away at first"""
     (page, home), receiver = begin(scene), Receiver(scene)
     page.wish("Leak message", {"when.device": "Cellar", "kind": "A webhook", "url": receiver.url})
     page.click("Add action")
-    page.fill({"then[0].notify": "ü" * 200, "then[1].device": "Heater"})
-    page.find("[name=keep]:checked")
-    page.fill({"then[1].device": "Mains", "then[1].value": "Closed"})
-    page.find("[name=keep]:not(:checked)")
+    page.fill({"then[0].notify": "ü" * 200, "then[1].device": "Mains", "then[1].value": "Closed"})
+    equal(page.texts("[name=keep]"), [], "the choice not to keep trying")
     page.look_twice("form-first-channel")
     page.refused("Save rule", "then[0].notify", "use at most 255")
-    page.fill({"then[0].notify": "Water in the cellar"})
-    page.save_rule("leak-message", "changes to Leak, send “Water in the cellar” and set Mains (Valve) to Closed.")
+    page.fill({"then[0].notify": "Water at {device}"})
+    page.save_rule("leak-message", "shows Leak, send “Water at {device}” and set Mains (Valve) to Closed.")
+    home.report("mains/link", "offline")
     home.report("cellar/moisture", "ON")
-    until(lambda: receiver.texts("message"), ["Water in the cellar"], "the messages")
-    home.awaits("mains/valve", "closed")
+    until(lambda: receiver.texts("message"), ["Water at Cellar"], "the messages")
+    home.report("mains/link", "online")
+    home.awaits("mains/valve", "closed", seconds=60)
 
 
 def low_battery(scene: Scene) -> None:
@@ -398,7 +402,7 @@ def night_schedule(scene: Scene) -> None:
 
 
 def switching_back(scene: Scene) -> None:
-    """stored pairs, in which a second rule switches back, stay editable"""
+    """stored pairs, in which a second rule switches back, stay editable, and are paused and deleted as a whole"""
     page, home = Phone(scene), furnish(Module(scene))
     home.module.call("PUT", "/api/place", {"zone": ZONE, "latitude": 35.7, "longitude": 139.7})
     before = json.loads(STORED_PAIRS.read_text())
@@ -407,41 +411,39 @@ def switching_back(scene: Scene) -> None:
 
     page.enter(home.module)
     page.go("Rules")
-    for name in ("lamp", "valve", "sunset", "hall", "thermostat"):
-        page.on_rule(name, "Edit")
-        page.find("[name=back]:checked")
+    for name in (stored["name"] for stored in before if not stored["name"].startswith("thermostat")):
+        page.click("Edit this part", f'[data-part="{name}"] a')
         page.click("Save rule")
+    page.on_rule("thermostat", "Edit")
+    page.click("Save rule")
     page.find(rule("lamp"))
+    page.look_twice("rule-parts")
     equal(home.module.get("/api/rules"), before, "the pairs that were saved without a change")
+
+    page.on_rule("warm", "Pause")
+    page.see("Paused", rule("warm"))
+    paused = [it["name"] for it in home.module.get("/api/rules") if it.get("paused")]
+    equal(paused, ["warm", "warm-end", "warm-end-2"], "the paused rules")
+    page.on_rule("warm", "Delete")
+    page.click("Yes, delete")
+    until(lambda: list(triggers(home)), [stored["name"] for stored in before[:-3]], "the remaining rules")
 
 
 def pairs(scene: Scene) -> None:
-    """the rules of a thermostat are edited, paused and deleted together, and it is off outside its period"""
+    """the rules for two limits are saved whole or not at all, and their heater goes off when they are paused"""
     page, home = begin(scene)
-    page.wish("Thermostat", {"when.device": "Hall", "when.below": 19, "then.device": "Lamp", "back.above": 21})
+    heat_between_limits(page, 19, 21)
     page.go("Save rule", "Edit")
-    page.fill({"when.below": 22, "then.device": "Heater"})
-    page.refused("Save rule", "back.above", "Use 22 or more.")
-    before = home.module.get("/api/rules")
-    page.fill({"back.above": 23, "when.for": 0.001})
-    page.refused("Save rule", "when.for", "a second")
-    equal(home.module.get("/api/rules"), before, "the rules after a refusal")
-    page.fill({"when.for": 0})
-    page.save_rule("thermostat", "is above 23 °C or Hall (Temperature) is lost, turn off Heater.")
     home.awaits(HEATER, "ON")
+    before = home.module.get("/api/rules")
+    page.fill({"off.above": 23, "on.for": 0.001})
+    page.refused("Save rule", "on.for", "a second")
+    equal(home.module.get("/api/rules"), before, "the rules after a refusal")
 
-    start, end = (f"{datetime.now(LOCAL) - timedelta(hours=hours):%I%M%p}" for hours in (2, 1))
-    page.go("Edit", "Add condition")
-    page.fill({"if[0]": "It is between two times", "if[0].after": start, "if[0].before": end})
-    page.click("Save rule")
+    page.go("Cancel", "Pause")
     home.awaits(HEATER, "ON", "OFF")
-    page.click("Pause")
-    page.see("stays on")
-    page.look_twice("rule-parts")
-    equal([it.get("paused") for it in home.module.get("/api/rules")], [True] * 3, "which rules are paused")
-    page.go("Edit", "Remove", "Save rule", "Delete")
-    equal(list(triggers(home)), ["thermostat", "thermostat-end"], "the rules without a period")
-    page.click("Yes, delete")
+    page.see("Paused", ".tag")
+    page.go("Delete", "Yes, delete")
     page.see("No rules yet.")
 
 
@@ -455,7 +457,7 @@ def editing(scene: Scene) -> None:
     dim = {"device": "lamp", "point": "light.light.brightness", "value": 12.5}
     rules = {
         "basic": {"when": {**warm, "is": 0}, "then": dim},
-        "basic-end": {"when": {**warm, "is": 1}, "then": dim},
+        "basic-start": {"when": {**warm, "is": 1}, "then": dim},
         "moment": {
             "when": {"at": "07:30:15", "offset": -90_000, "days": ["tue", "sun"]},
             "if": [{"before": "sunset"}, {"after": "06:00"}, {"days": DAYS}, {**HEATER_POINT, "is": False}],
@@ -515,6 +517,6 @@ def through_provider(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    wishes = [button, thermostat, evening_scene, motion_light, schedule, sunset, leak_message, low_battery, colour]
+    wishes = [button, two_limits, evening_scene, motion_light, schedule, sunset, leak_message, low_battery, colour]
     forms = [decimal_commas, switching_back, pairs, editing]
     main(*wishes, energy_per_day, night_schedule, *forms, loop, through_provider)

@@ -11,7 +11,19 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from home.automations import HEATER, HEATER_POINT, LAMP, LAMP_POINT, ZONE, Phone, Receiver, begin, press, rule
+from home.automations import (
+    HEATER,
+    HEATER_POINT,
+    LAMP,
+    LAMP_POINT,
+    ZONE,
+    Phone,
+    Receiver,
+    begin,
+    heat_between_limits,
+    press,
+    rule,
+)
 from home.browser import card
 from home.scene import BULB, HOUR, SWITCH, Entity, Household, Module, detector, functions, measure
 from lib.harness import Scene, equal, expect, main, until
@@ -227,81 +239,51 @@ def away_through_provider(scene: Scene) -> None:
 def lost_probe(scene: Scene) -> None:
     """a heater goes off when its probe falls silent, and on again when that returns"""
     page, home = begin(scene)
-    page.wish("Thermostat", {"when.device": "Hall", "when.below": 19, "then.device": "Heater", "back.above": 21})
-    page.save_rule("thermostat", "or Hall (Temperature) is lost, turn off Heater.")
-    probe = home.module.get("/api/devices/hall")["points"]["sensor.temperature"]
-    equal(probe["custom"], {"silence_max": 2 * HOUR}, "the probe's settings")
-    home.awaits(HEATER, "ON")
-
-    page.click("Edit")
-    page.fill(seconds("silence[0]", 3))
-    page.refused("Save rule", "silence[0]", "10")
-    page.fill({"silence[0]": 10})
-    home.report("hall/temperature", 17.5)
-    last_report = time.monotonic()
+    heat_between_limits(page, 19, 21)
     page.click("Save rule")
-    # The device lives on, and only its probe has vanished.
-    while len(home.got(HEATER)) < 2 and time.monotonic() < last_report + 13:
-        home.report("hall/illuminance", 300)
-        time.sleep(0.5)
-    equal(home.got(HEATER), ["ON", "OFF"], "the commands 3 s after the longest silence")
-    expect(time.monotonic() - last_report > 9.9, "the heater stays on within the longest silence")
-    page.look_twice("probe-lost")
-
-    home.report("hall/temperature", 17)
-    home.awaits(HEATER, "ON", "OFF", "ON")
-
-
-def lost_probe_off_first(scene: Scene) -> None:
-    """the same holds for a rule that begins with the limit at which the heater goes off"""
-    page, home = begin(scene)
-    page.wish("My own rule", {"when.device": "Hall", "when.point": "Temperature", "when.above": 21})
-    page.fill({"then.device": "Heater", "then.value": "Off"})
-    page.click(None, "[name=back]")
-    page.fill({"back.below": 19})
-    page.find("[name=safe]:checked")
-    page.save_rule("my-own-rule", "When Hall (Temperature) is lost, turn off Heater.")
-    probe = home.module.get("/api/devices/hall")["points"]["sensor.temperature"]
-    equal(probe["custom"], {"silence_max": 2 * HOUR}, "the probe's settings")
     home.awaits(HEATER, "ON")
 
     home.module.call("PATCH", "/api/devices/hall", {"points": {"sensor.temperature": {"silence_max": 10_000}}})
     home.awaits(HEATER, "ON", "OFF")
+    page.see("Failing", rule("two-limits"))
+    page.look_twice("probe-lost")
     home.report("hall/temperature", 17)
     home.awaits(HEATER, "ON", "OFF", "ON")
 
-    page.click("Edit")
-    page.click(None, "[name=safe]:checked")
-    page.click("Save rule")
-    page.find(rule("my-own-rule"))
-    equal(names(home.module, "rules"), ["my-own-rule", "my-own-rule-end"], "the rules without the option")
 
-
-def other_heater(scene: Scene) -> None:
-    """a thermostat that gets another heater says that the former one stays on, and offers its switch"""
+def own_safe_value(scene: Scene) -> None:
+    """a rule gives its lamp the safe value that it states when it is paused"""
     page, home = begin(scene)
-    home.add("stove", SWITCH)
-    page.find(card("stove"))
-    page.wish("Thermostat", {"when.device": "Hall", "when.below": 19, "then.device": "Heater", "back.above": 21})
-    page.click("Save rule")
-    home.awaits(HEATER, "ON")
+    page.wish("My own rule", {"when.device": "Hall", "when.point": "Illuminance", "when.above": 100})
+    page.fill({"then.device": "Lamp", "then.value": "On"})
+    page.click(None, "[name=has_safe]")
+    page.save_rule("my-own-rule", "turn on Lamp. The safe value is Off.")
+    home.awaits(LAMP, "ON")
+    page.click("Pause")
+    home.awaits(LAMP, "ON", "OFF")
 
-    page.click("Edit")
-    page.find("[name=name]")
-    equal(page.texts(".advice"), [], "the advice before a change")
-    page.fill({"then.device": "Stove"})
-    page.see("Heater stays “On”", ".advice")
-    page.look_twice("left-on")
-    page.click(None, ".advice [role=switch]")
-    home.awaits(HEATER, "ON", "OFF")
-    until(lambda: page.texts(".advice"), [], "the advice about a heater that is off")
-    equal(home.got("stove/switch"), [], "the new heater's commands before the rule is saved")
-    page.click("Save rule")
-    home.awaits("stove/switch", "ON")
+
+def mirror(scene: Scene) -> None:
+    """a lamp follows a switch, however quickly that changes, in the chosen months"""
+    page, home = begin(scene)
+    page.wish("Follow a value", {"when.device": "Heater", "then.device": "Lamp", "then.from.device": "Heater"})
+    page.click("Add condition")
+    page.fill({"if[0]": "It is between two times"})
+    page.fill({"if[0].after.kind": "Start of the day", "if[0].before.kind": "End of the day"})
+    page.click("Only in some months")
+    other_month = (time.gmtime().tm_mon + 5) % 12 + 1
+    page.click(None, f'[name="if[0].months"][value="{other_month}"]')
+    page.save_rule("follow-a-value", "set Lamp to the value of Heater.")
+    months = [month for month in range(1, 13) if month != other_month]
+    equal(home.module.get("/api/rules")[0]["if"], [{"months": months}], "the rule's conditions")
+
+    for state in ("ON", "OFF", "ON"):
+        home.report(HEATER, state)
+    home.awaits(LAMP, "ON", "OFF", "ON")
 
 
 def other_radiator(scene: Scene) -> None:
-    """so does a rule that leaves a mode and a set-point behind"""
+    """a rule that gets other devices says which mode and set-point it leaves behind, and offers their controls"""
     page, home = begin(scene)
     home.add("radiator", Entity("climate", "climate", None, HEATING))
     home.report("radiator/climate/mode", "heat")
@@ -323,20 +305,16 @@ def other_radiator(scene: Scene) -> None:
     home.awaits(SET_POINT, "27")
 
 
-def window_and_thermostat(scene: Scene) -> None:
-    """a thermostat does not heat against an open window"""
+def window_and_limits(scene: Scene) -> None:
+    """rules for two limits do not heat against an open window"""
     page, home = begin(scene)
     home.add("skylight", detector("window"))
     home.report("hall/temperature", 20)
     page.find(card("skylight"))
-    page.wish("Thermostat", {"when.device": "Hall", "when.below": 19, "then.device": "Heater", "back.above": 21})
+    heat_between_limits(page, 19, 21)
     page.click("Save rule")
-    page.find(rule("thermostat"))
-
+    page.find(rule("two-limits"))
     page.wish("Open window", {"when.any[0].device": "Skylight", "then.device": "Heater"})
-    page.click(None, "[name=priority]:checked")
-    page.see("Other rules set this too: Thermostat.")
-    page.click(None, "[name=priority]")
     page.save_rule("open-window", "Other rules wait until then.")
 
     home.report("skylight/window", "ON")
@@ -377,10 +355,11 @@ def several_triggers(scene: Scene) -> None:
     page.fill({"then.device": "Heater", "then.value": "The opposite (toggle)"})
     page.click("Add trigger")
     page.fill({"when[1]": "A device is lost", "when[1].device": "Hall", "when[1].point": "Temperature"})
-    page.fill({**seconds("silence[0]", 10), **seconds("min_interval", 4)})
+    page.fill(seconds("min_interval", 4))
     page.save_rule("my-own-rule", "or when Hall (Temperature) is lost, toggle Heater. At most once in 4 seconds.")
 
     home.report("hall/temperature", 18)
+    home.module.call("PATCH", "/api/devices/hall", {"points": {"sensor.temperature": {"silence_max": 10_000}}})
     home.awaits(HEATER, "ON")
     time.sleep(1.5)
     press(home)
@@ -497,15 +476,18 @@ def rules_of_every_shape() -> dict[str, dict[str, Any]]:
             "priority": True,
             "paused": True,
         },
-        # These resemble a thermostat that fails safely, but its form would write something else.
-        "cold": {"when": {**warm, "below": 5}, "if": [{**motion, "is": True}], "then": {**off, "value": True}},
-        "cold-end": {"when": {"any": [{**warm, "above": 6}, {**warm, "lost": True}]}, "then": off},
+        "cold": {"when": {**warm, "below": 5}, "then": {**off, "value": True}, "safe": False},
+        "copy": {
+            "when": {**motion, "changes": True},
+            "if": [{"after": "06:00", "months": [1, 11, 12]}],
+            "then": {**LAMP_POINT, "from": motion},
+        },
         "gone": {"when": {"any": [{**motion, "is": True}, {"days": ["sun"]}]}, "then": off, "keep": True},
     }
 
 
 def editing(scene: Scene) -> None:
-    """the form loses no part of a rule, and gives no sensor a longest silence by itself"""
+    """the form loses no part of a rule"""
     page, home = begin(scene)
     module, rules = home.module, rules_of_every_shape()
     module.call("PUT", "/api/place", {"zone": ZONE, "latitude": 35.7, "longitude": 139.7})
@@ -526,11 +508,10 @@ def editing(scene: Scene) -> None:
 
     for saved, wanted in zip(module.get("/api/rules"), before, strict=True):
         equal(saved, wanted, "a rule that was saved without a change")
-    points = module.get("/api/devices/hall")["points"].values()
-    equal([point["custom"] for point in points if "custom" in point], [], "the sensors' settings")
 
 
 if __name__ == "__main__":
     automations = [washer, windows, fan, away, away_through_provider]
-    thermostats = [lost_probe, lost_probe_off_first, other_heater, other_radiator, window_and_thermostat]
-    main(*automations, *thermostats, dimmer, several_triggers, virtual_points, faulty_formula, editing)
+    heaters = [lost_probe, other_radiator, window_and_limits]
+    options = [own_safe_value, mirror, dimmer, several_triggers]
+    main(*automations, *heaters, *options, virtual_points, faulty_formula, editing)

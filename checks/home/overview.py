@@ -9,6 +9,7 @@ The variable HOME_PICTURES names a folder that keeps a picture of each step.
 
 import time
 
+from home.automations import Receiver
 from home.browser import Page, card
 from home.scene import (
     BATTERY,
@@ -111,6 +112,8 @@ def furnish(scene: Scene) -> Household:
     home.add("box-a", measure("temperature", 4, "°C", **BOX))
     home.add("box-b", measure("humidity", 80, "%", **BOX))
     until(lambda: module.value("box-b", "sensor.humidity"), 80, "the last device")
+    # Without a channel, the overview would warn that alarms reach nobody.
+    module.call("PUT", "/api/channels/hook", {"webhook": Receiver(scene).url}, 201)
     for device in SHOWN:
         module.call("PATCH", f"/api/devices/{device}", {"room": device.split("-")[0].capitalize()})
     equal(module.skipped(), {}, "skipped messages")
