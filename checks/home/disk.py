@@ -105,6 +105,25 @@ def full(scene: Scene) -> None:
         equal(module.query("PRAGMA integrity_check"), "ok", "the integrity")
 
 
+def virtual_point_when_full(scene: Scene) -> None:
+    """a stored virtual point has the value of the last command that was not answered with 503, also after a kill"""
+    disk = small_disk(scene, 20 * MIB)
+    module = Module(scene, data=disk / "home")
+    module.call("PUT", "/api/virtual/count", {"type": "number"}, 201)
+    fill(disk)
+
+    def is_refused(value: int) -> bool:
+        order = {"device": "virtual:count", "point": "value", "value": value}
+        return module.request("PUT", f"/api/commands/c{value}", order)[0] == 503
+
+    first_refused = next(value for value in range(1, 100) if is_refused(value))
+    equal(module.value("virtual:count", "value"), first_refused - 1, "the value on a full disk")
+    module.process.kill()
+    (disk / "ballast").unlink()
+    module.start()
+    equal(module.value("virtual:count", "value"), first_refused - 1, "the value after a kill")
+
+
 def full_under_load(scene: Scene) -> None:
     """reports that cannot be saved do not pile up in memory"""
     disk = small_disk(scene, 20 * MIB)
@@ -140,4 +159,4 @@ def killed_when_full(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(low, full, full_under_load, killed_when_full)
+    main(low, full, virtual_point_when_full, full_under_load, killed_when_full)

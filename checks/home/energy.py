@@ -237,12 +237,28 @@ def provided(scene: Scene) -> None:
     page.see("This home has a provider.")
 
 
+def zone(scene: Scene) -> None:
+    """without a place, the page cuts days in UTC as the API does, and offers the browser's zone"""
+    module = Module(scene)
+    Household(module).add("oven", counter("energy", "kWh"))
+    page = Page(scene, NARROW)
+    page.devtools("Emulation.setTimezoneOverride", timezoneId="Asia/Tokyo")
+    page.enter(module)
+    page.click("Energy")
+    page.see("Time zone: UTC")
+    page.look_twice("energy-no-zone")
+
+    page.click("Use Asia/Tokyo")
+    until(lambda: module.get("/api/energy")["zone"], "Asia/Tokyo", "the zone of the API")
+    until(lambda: page.texts(".no-zone"), [], "the notes about the zone")
+
+
 def outage(scene: Scene) -> None:
     """a chart has a gap where a steady sensor was silent, and its readout keeps the digits that differ"""
     module = Module(scene)
     now = module.now()
-    times = (at for at in range(now - DAY - HOUR, now, 60_000) if not 8 * HOUR < now - at < 14 * HOUR)
-    insert_readings(module, {("barometer", "pressure"): ((at, 101_316 + at // 60_000 % 4) for at in times)})
+    times = (at for at in range(now - DAY - HOUR, now, 10_000) if not 8 * HOUR < now - at < 14 * HOUR)
+    insert_readings(module, {("barometer", "pressure"): ((at, 101_316 + at // 10_000 % 4) for at in times)})
     Household(module).add("barometer", Entity("sensor", "pressure", None, {"unit_of_measurement": "Pa"}))
 
     page = Page(scene, NARROW)
@@ -286,4 +302,4 @@ def year(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(house, guesses, provided, outage, year)
+    main(house, guesses, provided, zone, outage, year)

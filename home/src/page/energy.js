@@ -287,7 +287,7 @@ const Today = {
   },
   template: `
     <section class="card today">
-      <div class="item">
+      <div class="title">
         <h2>Today</h2>
         <button class="second" :disabled="!today" @click="$emit('open', today)">By hour</button>
       </div>
