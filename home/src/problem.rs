@@ -75,6 +75,7 @@ fn status_and_title(error: &Error) -> (u16, &'static str) {
         Error::NoPoint(_) => (404, "no such point"),
         Error::NoCommand => (404, "no such command"),
         Error::NoRule => (404, "no such rule"),
+        Error::NoGuard => (404, "no such guard"),
         Error::NoVirtualPoint => (404, "no such virtual point"),
         Error::NoScene => (404, "no such scene"),
         // A channel is a destination for notifications.
@@ -87,7 +88,9 @@ fn status_and_title(error: &Error) -> (u16, &'static str) {
         Error::OwnerKeyStays => (409, "the owner's key stays"),
         Error::DeviceIsVirtual => (409, "virtual point"),
         Error::TooManyVirtualPoints { .. } => (409, "too many virtual points"),
-        Error::InUse { .. } | Error::VirtualPointInUse { .. } => (409, "in use"),
+        Error::InUse { .. } => (409, "in use"),
+        Error::Contradiction(_) => (409, "contradiction"),
+        Error::TooManyGuards => (409, "too many guards"),
         Error::UnknownInquiry => (409, "older release"),
         Error::TooManyChannels => (409, "too many channels"),
         Error::QueueFull => (409, "queue full"),

@@ -98,6 +98,7 @@ pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Se
             put(put_channel::<A>).delete(remove(Settings::remove_channel)),
         )
         .route("/api/place", get(place).put(put_place::<A>))
+        .merge(super::guards::settings_routes::<A, S>())
         .merge(super::virtual_points::routes::<A, S>())
         .merge(super::safety::settings_routes::<A, S>())
         .merge(super::energy::settings_routes::<A, S>())
@@ -130,6 +131,7 @@ pub(crate) fn operation_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + S
             "/api/status/channels/{name}/test",
             post(named_handler(StatusCode::ACCEPTED, |name| Inquiry::Test { name })),
         )
+        .merge(super::guards::operation_routes::<A, S>())
         .merge(super::safety::operation_routes::<A, S>())
         .route("/api/scenes/{name}/runs/{id}", put(run_scene::<A>))
 }
@@ -216,7 +218,7 @@ async fn run_scene<A: HomeAccess>(
         let mut failed = Vec::new();
         let mut is_new = false;
         let mut first_problem = None;
-        for (index, PointTarget { device, point, value }) in scene.set.into_iter().enumerate() {
+        for (index, PointTarget { device, point, value }) in scene.targets().into_iter().enumerate() {
             let order = Order {
                 device: device.clone(),
                 point: point.clone(),

@@ -5,6 +5,7 @@ pub(crate) mod automation;
 mod convert;
 pub(crate) mod energy;
 pub(crate) mod grpc;
+mod guards;
 mod safety;
 mod virtual_points;
 pub(crate) mod web;

@@ -288,7 +288,7 @@ impl Driver {
         if self.write_error.is_some() {
             // The next tick tries again.
             self.commit_due = None;
-            self.house.on_save_failed();
+            self.house.on_save_failed(clock::now());
         } else if is_urgent || self.commit_due.is_some_and(|due| now.ticks >= due) {
             // A failure is recorded in `self.write_error`.
             let _ = self.commit();
@@ -365,7 +365,9 @@ impl Driver {
         self.commit_due = None;
         while self.house.has_unsaved() {
             let saved = self.store.save(self.house.collect_unsaved());
-            let is_disk_low = self.check_write(saved).inspect_err(|_| self.house.on_save_failed())?;
+            let is_disk_low = self
+                .check_write(saved)
+                .inspect_err(|_| self.house.on_save_failed(clock::now()))?;
             if is_disk_low {
                 self.limits
                     .count_exceeded_limit("disk", "the disk has under 100 MB free: deleting the oldest readings");

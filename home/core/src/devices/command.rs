@@ -10,7 +10,7 @@ use super::color::{Color, ColorSpace};
 use super::decode::NumberScale;
 use super::limits::FuelMeter;
 use super::template::{self, Template};
-use super::{EncodedCommand, Publish};
+use super::{DeviceTimer, EncodedCommand, Publish};
 use crate::model::point::{Value, exact_integer};
 
 /// The conversion of a value to a payload.
@@ -76,6 +76,8 @@ pub(super) struct CommandSpec {
     pub(super) on_via_brightness: Option<String>,
     /// The id of the lamp's point that the command also turns on.
     pub(super) turns_on: Option<String>,
+    /// The timer with which the device can turn the point off by itself.
+    pub(super) timer: Option<DeviceTimer>,
 }
 
 impl CommandSpec {
@@ -90,6 +92,7 @@ impl CommandSpec {
             after: None,
             on_via_brightness: None,
             turns_on: None,
+            timer: None,
         }
     }
 

@@ -30,6 +30,7 @@ mod tasmota;
 mod template;
 #[cfg(test)]
 mod tests;
+mod timer;
 mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +49,7 @@ use self::registry::PointRegistry;
 use self::skipped::SkipNotice;
 use self::spec::ParsedDescription;
 use self::template::TemplateCache;
+pub(crate) use self::timer::DeviceTimer;
 use crate::model::point::{Description, PointKind, Value};
 
 /// The handle of a described point. Handles are small, dense numbers, and are reused only after
@@ -303,6 +305,22 @@ impl DeviceTranslator {
             shelly::assign_call_id(&mut encoded, self.call_count.fetch_add(1, Ordering::Relaxed));
         }
         Ok(encoded)
+    }
+
+    /// Returns the timer with which the device can turn a point off by itself, if it has one.
+    pub(crate) fn timer(&self, point: PointHandle) -> Option<DeviceTimer> {
+        self.registry.spec(point)?.command.as_ref()?.timer.clone()
+    }
+
+    /// Returns whether a point's own device says when it goes offline. The signal of Zigbee2MQTT itself does not count.
+    pub(crate) fn has_availability(&self, point: PointHandle) -> bool {
+        let signals = self
+            .registry
+            .spec(point)
+            .map_or(&[][..], |spec| &spec.availability.signals);
+        signals
+            .iter()
+            .any(|signal| !signal.input.topic.ends_with("/bridge/state"))
     }
 
     /// Returns the messages to publish after each connection to the broker: the devices' requests for state, and an

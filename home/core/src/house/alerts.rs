@@ -44,6 +44,7 @@ impl House {
 
     pub(super) fn is_dead(&self, device: &DeviceState, now: Now) -> bool {
         is_dead(self.liveness_of(device, now), &self.settings, now.wall)
+            || self.points_of(device).any(|point| point.has_missed_its_beat(now))
     }
 
     fn liveness_of<'a>(&'a self, device: &'a DeviceState, now: Now) -> impl Iterator<Item = PointLiveness<'a>> + Clone {

@@ -9,12 +9,15 @@
 
 use std::mem;
 
+use super::covers::{has_arrived, is_cover_state};
+use super::guards::Sender;
 use super::precedence::IssueTime;
 use super::rules::{CommandEvent, CommandOrigin};
 use super::{House, LivePoint, OutgoingMessage};
-use crate::devices::{EncodedCommand, PointHandle};
+use crate::devices::{EncodedCommand, PointHandle, Publish};
 use crate::model::command::{Command, CommandState, LIFETIME_MAX, OPEN_COMMANDS_MAX, Order, RemoteCommand};
 use crate::model::point::Value;
+use crate::model::rule::PointTarget;
 use crate::model::settings::Key;
 use crate::model::{Error, Now, check_id, invalid, no_device};
 
@@ -185,19 +188,29 @@ impl House {
 
     /// Returns the value that a point will have once its open commands have had their effect.
     pub(super) fn intended_value(&self, device: &str, point: &str) -> Option<&Value> {
-        let open = self
-            .open_commands
-            .iter()
-            .map(|open| &open.command)
-            .rfind(|command| command.device == device && command.point == point);
-        open.map(|command| &command.value)
+        self.open_value(device, point)
             .or_else(|| self.last_value(device, point))
+    }
+
+    /// Returns the value of the latest command for a point that awaits its result.
+    pub(super) fn open_value(&self, device: &str, point: &str) -> Option<&Value> {
+        let mut commands = self.open_commands.iter().map(|open| &open.command);
+        Some(
+            &commands
+                .rfind(|command| command.device == device && command.point == point)?
+                .value,
+        )
+    }
+
+    /// Returns the messages of the latest command for the target, if that still waits for its commit.
+    pub(super) fn unpublished_messages(&mut self, target: &PointTarget) -> Option<&mut Vec<Publish>> {
+        let mut waiting = self.open_commands.iter_mut().filter(|open| open.published_at.is_none());
+        Some(&mut waiting.rfind(|open| open.command.target() == *target)?.encoded.messages)
     }
 
     /// Returns whether a command for a point awaits its result.
     pub(super) fn has_open_command(&self, device: &str, point: &str) -> bool {
-        let mut commands = self.open_commands.iter().map(|open| &open.command);
-        commands.any(|command| command.device == device && command.point == point)
+        self.open_value(device, point).is_some()
     }
 
     /// Accepts a new command, or ends it at once as expired or refused. After an error, nothing about it is recorded.
@@ -221,12 +234,20 @@ impl House {
         self.translator.set_time(now.wall);
         let encoded = self.encode_command(&command.device, &command.point, &command.value)?;
         let (_, point) = self.find_point(&command.device, &command.point)?;
-        let point_reports = point.description.reports;
+        let is_cover_followed = point.description.is_cover_movement(&command.value)
+            && self.find_state_point(&command.device, &command.point).is_some();
+        let point_reports = point.description.reports || is_cover_followed;
         let is_virtual = point.is_virtual;
 
         let deadline = now.after(command.expires_at.saturating_sub(now.wall));
         if now.until(deadline) <= 0 {
             self.finish_command(command, origin, CommandOutcome::Expired(TOO_LATE));
+            return Ok(());
+        }
+
+        let sender = origin.as_ref().map_or(Sender::Person, CommandOrigin::sender);
+        if let Some(reason) = self.refusal_of(&command.target(), sender) {
+            self.finish_command(command, origin, CommandOutcome::Refused(&reason));
             return Ok(());
         }
 
@@ -245,7 +266,8 @@ impl House {
         }
 
         let unreachable_reason = self.unreachable_reason(&command.device, &command.point, now);
-        if unreachable_reason.is_none() && self.open_commands.len() >= OPEN_COMMANDS_MAX {
+        let is_full = self.open_commands.len() >= OPEN_COMMANDS_MAX && sender != Sender::Guard;
+        if unreachable_reason.is_none() && is_full {
             return Err(Error::TooManyCommands);
         }
 
@@ -271,6 +293,7 @@ impl House {
         );
 
         self.unsaved.add_command(command.clone());
+        self.pass_command_to_guards(&command, sender);
         self.rule_events.push(CommandEvent::Issued {
             command: command.clone(),
             turns_on,
@@ -308,6 +331,9 @@ impl House {
         let reason = reason.map(str::to_owned);
         let command = self.settings.complete_command(Command { state, reason, ..command });
 
+        if let Ok((handle, _)) = self.find_point(&command.device, &command.point) {
+            self.guards.wake(handle);
+        }
         if let Some(origin) = origin {
             self.rule_events
                 .push(CommandEvent::Ended(command.clone(), origin, unconfirmed));
@@ -395,18 +421,22 @@ impl House {
     }
 
     /// Records that the transaction failed. Its changes stay for the next transaction, but its commands are never
-    /// published.
-    pub fn on_save_failed(&mut self) {
+    /// published. Those of guards are, because a heater must go off on a full disk too, and a repeat does no harm.
+    pub fn on_save_failed(&mut self, now: Now) {
         // The refused values must not be saved by the next transaction.
         for (handle, _) in self.uncommitted_virtual_values() {
             self.save_series(handle);
         }
 
         self.finish_commands_where(|open| {
-            open.published_at
-                .is_none()
-                .then_some(CommandOutcome::Refused("the database cannot write"))
+            let is_guard = open
+                .origin
+                .as_ref()
+                .is_some_and(|origin| origin.sender() == Sender::Guard);
+            let needs_commit = open.published_at.is_none() && (open.is_virtual || !is_guard);
+            needs_commit.then_some(CommandOutcome::Refused("the database cannot write"))
         });
+        self.release_commands(now);
     }
 
     /// Ends a command as refused because its device has answered with an error. `call` is the number by which the
@@ -461,6 +491,8 @@ impl House {
             if open.command.point == description.point {
                 let is_published = open.published_at.is_some_and(|ticks| ticks <= now.ticks);
                 open.is_reached = is_published && open.encoded.is_reached_by(value);
+            } else if is_cover_state(&description.point, &open.command.point) {
+                open.is_reached |= open.published_at.is_some() && has_arrived(&open.command.value, value);
             } else if open.encoded.turns_on.as_ref() == Some(&description.point) {
                 open.is_lamp_off = *value == Value::Bool(false);
             }

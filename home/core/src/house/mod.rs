@@ -12,13 +12,17 @@
 //! Among the modules, `causes` tells the changes that commands cause from those that happen at a device. `mirror` finds
 //! the changes that the provider (the service for access from outside) still lacks. `quota` reserves a part of a
 //! notification server's daily quota for alarms. `alerts` sends what needs attention once, and `alarms` repeats an
-//! alarm until it is acknowledged.
+//! alarm until it is acknowledged. `guards` keeps points at their safe values, and `cadence` notices that a sensor has
+//! stopped reporting.
 
 mod alarms;
 mod alerts;
+mod cadence;
 mod causes;
 mod channels;
 mod commands;
+mod covers;
+mod guards;
 mod heartbeat;
 mod marks;
 mod mirror;
@@ -26,6 +30,7 @@ mod points;
 mod precedence;
 mod quota;
 mod rules;
+mod safety;
 #[cfg(test)]
 mod tests;
 mod unsaved;
@@ -89,6 +94,9 @@ pub struct House {
     precedence: precedence::CommandPrecedence,
     virtual_points: virtual_points::VirtualPoints,
     rules: rules::RuleEngine,
+    guards: guards::Guards,
+    /// The intervals at which sensors have been seen to report.
+    intervals: cadence::KnownIntervals,
     /// The earlier values of the points that rules with `restore` have set.
     holds: rules::HoldLedger,
     /// News about commands that the rules have not handled yet.
@@ -157,6 +165,8 @@ impl House {
             .update(house.settings.channels.clone(), &mut house.unsaved);
         house.alarms = alarms::ActiveAlarms::load(&states);
         house.virtual_points = virtual_points::VirtualPoints::load(&states);
+        house.guards = guards::Guards::load(&states, now);
+        house.intervals = cadence::KnownIntervals::load(&states);
         house.load_rules(&states, now);
 
         // Replaying the saved descriptions would queue them for saving again, so the changes from that replay are
@@ -182,6 +192,7 @@ impl House {
 
         let is_edit = false;
         house.define_virtual_points(is_edit, now);
+        house.define_thermostats(now);
         house
     }
 
@@ -191,7 +202,9 @@ impl House {
         let fresh = false;
         self.translator.receive(topic, payload, fresh, &mut changes);
 
-        for change in changes {
+        for mut change in changes {
+            self.discard_impossible_value(&mut change);
+
             // A description may include a sample value that no fresh report has followed yet. The rules that the sample
             // would have triggered are armed again, so that they run on that report.
             if is_description
@@ -220,7 +233,9 @@ impl House {
         self.translator.set_time(now.wall);
         self.translator.receive(topic, payload, fresh, &mut changes);
 
-        for change in changes {
+        for mut change in changes {
+            self.discard_impossible_value(&mut change);
+
             // A replayed value arms the rules that it would trigger, so that the next fresh report runs them. The
             // replays after a start do not, because they show what happened while the module was down.
             if let DeviceChange::Report { point, value: Some(value), fresh: false } = &change
@@ -236,6 +251,15 @@ impl House {
 
         self.confirm_commands(now);
         self.run_rules(now);
+    }
+
+    /// Turns the report of a probe's code for an error into one without a value, so that the point is lost.
+    fn discard_impossible_value(&self, change: &mut DeviceChange) {
+        if let DeviceChange::Report { point, value, .. } = change
+            && let Some(LivePoint { description, .. }) = self.point(*point)
+        {
+            value.take_if(|value| description.is_impossible(value));
+        }
     }
 
     /// Expires the commands and runs the rules that are due. [`Self::next_deadline`] says when to call it.
@@ -285,6 +309,7 @@ impl House {
 
         self.translator.start_liveness_check();
         self.rules.wake_all();
+        self.guards.wake_all();
         self.holds.on_broker_returned();
         self.virtual_points.outdate_all();
         for point in self.points.iter_mut().flatten() {
@@ -365,7 +390,9 @@ impl House {
         self.apply_silence_limits();
         self.update_rules(now);
         let is_edit = true;
+        self.remove_thermostats();
         self.define_virtual_points(is_edit, now);
+        self.define_thermostats(now);
         self.run_rules(now);
     }
 
@@ -382,6 +409,7 @@ impl House {
         !self.dirty_points.is_empty()
             || !self.unsaved.is_empty()
             || self.rules.has_unsaved()
+            || self.guards.has_unsaved()
             || self.has_unsaved_notifications()
     }
 
@@ -403,6 +431,7 @@ impl House {
         }
         self.save_virtual_commands();
         self.rules.save(&mut self.unsaved);
+        self.guards.save(&mut self.unsaved);
         self.channels.save(&mut self.unsaved);
         self.alarms.save(&mut self.unsaved);
         &self.unsaved

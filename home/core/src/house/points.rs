@@ -7,6 +7,7 @@
 //!
 //! A `PointHandle` wraps an index into `House::points`. A series is *dormant* while its point has no description.
 
+use super::cadence::Cadence;
 use super::causes::CauseTracker;
 use super::{House, SavedPoint, Series};
 use crate::devices::PointHandle;
@@ -32,6 +33,8 @@ pub(super) struct LivePoint {
     pub(super) is_virtual: bool,
     /// The owner's limit on the milliseconds without a fresh report, after which the point is unavailable.
     silence_max: Option<i64>,
+    /// The rhythm of the point's reports, if something depends on it and nobody has stated its longest silence.
+    pub(super) cadence: Option<Box<Cadence>>,
     /// True if the API's event streams were last notified that the point has been silent for too long.
     is_shown_silent: bool,
     /// The house's `revision` at the last change of this point.
@@ -59,9 +62,24 @@ impl LivePoint {
         self.is_online && !self.has_been_silent_for(self.description.expire_after, now)
     }
 
-    /// Returns whether the point has gone without a fresh report for longer than its description or the owner allows.
+    /// Returns whether the point has gone without a fresh report for longer than it may.
     fn is_silent(&self, now: Now) -> bool {
-        self.has_been_silent_for(self.description.expire_after, now) || self.exceeds_silence_max(now)
+        self.has_been_silent_for(self.description.expire_after, now)
+            || self.exceeds_silence_max(now)
+            || self.has_missed_its_beat(now)
+    }
+
+    /// Returns whether the point used to report regularly, and has stopped.
+    pub(super) fn has_missed_its_beat(&self, now: Now) -> bool {
+        self.cadence
+            .as_ref()
+            .and_then(|cadence| cadence.deadline())
+            .is_some_and(|deadline| now.ticks >= deadline)
+    }
+
+    /// Returns whether the point's description or the owner limits its silence.
+    pub(super) fn has_stated_silence(&self) -> bool {
+        self.silence_max.is_some() || self.description.expire_after.is_some()
     }
 
     /// Returns whether the point has gone without a fresh report for longer than the owner allows.
@@ -149,7 +167,7 @@ impl House {
     }
 
     /// Returns the Unix times at which a point may lose its current value if its device stays silent.
-    pub(super) fn silence_deadlines(&self, point: &LivePoint) -> impl Iterator<Item = i64> + use<> {
+    pub(super) fn silence_deadlines(&self, point: &LivePoint, now: Now) -> impl Iterator<Item = i64> + use<> {
         let device = self.devices.get(&point.description.device).into_iter();
         let device_reports = device
             .flat_map(|device| self.points_of(device))
@@ -158,6 +176,10 @@ impl House {
         let silences = [
             (point.series.at, point.description.expire_after),
             (point.series.at, point.silence_max),
+            (
+                point.cadence.as_ref().and_then(|cadence| cadence.deadline()),
+                Some(now.wall - now.ticks),
+            ),
             (point.series.at, Some(SILENCE_MAX)),
             (device_reports.max().flatten(), Some(SILENCE_MAX)),
         ];
@@ -207,6 +229,8 @@ impl House {
         self.revision += 1;
         self.rules.on_described(&description.device);
         self.virtual_points.on_described(&description.device);
+        self.guards
+            .on_described(&description.device, description.alarm(&self.settings).is_some());
         let device = self.devices.entry(description.device.clone()).or_default();
         device.points.insert(description.point.clone(), handle);
         device.name = description.device_name.clone().or(device.name.take());
@@ -240,6 +264,7 @@ impl House {
             is_restored: restored,
             has_fresh_report,
             is_online: online,
+            cadence: None,
             is_shown_silent: false,
             changed_revision: self.revision,
             causes: CauseTracker::default(),
@@ -274,6 +299,8 @@ impl House {
         self.revision += 1;
         self.rules.on_described(&description.device);
         self.virtual_points.on_described(&description.device);
+        self.guards
+            .on_described(&description.device, description.alarm(&self.settings).is_some());
         if let Some(device) = self.devices.get_mut(&description.device) {
             device.points.remove(&description.point);
             device.changed_revision = self.revision;
@@ -305,6 +332,7 @@ impl House {
     /// Wakes everything that uses a point whose value or availability has changed without a fresh report.
     fn on_quiet_change(&mut self, handle: PointHandle) {
         self.rules.wake(handle);
+        self.guards.wake(handle);
         self.virtual_points.on_input_changed(handle);
         self.holds.wake();
     }
@@ -358,10 +386,13 @@ impl House {
         if point.can_alert && previous != value {
             self.check_alert(handle, now);
         }
+        self.pass_report_to_cadence(handle, previous.as_ref(), now);
         self.pass_report_to_rules(handle, previous.as_ref(), source);
+        self.pass_report_to_guards(handle, previous.as_ref(), source);
         self.virtual_points.on_input_reported(handle);
         if was_silent || was_stale {
             self.rules.wake(handle);
+            self.guards.wake(handle);
         }
 
         let Some(value) = value else {
@@ -413,6 +444,7 @@ impl House {
                 self.revision += 1;
                 point.changed_revision = self.revision;
                 self.rules.wake(PointHandle(handle));
+                self.guards.wake(PointHandle(handle));
                 self.virtual_points.on_input_changed(PointHandle(handle));
             }
         }

@@ -137,6 +137,9 @@ impl House {
             Inquiry::Alarms => json!(self.alarm_statuses(now)),
             Inquiry::Acknowledge { device, point, by } => json!(self.acknowledge_alarm(device, point, by, now)?),
             Inquiry::Heartbeat => json!(self.heartbeat.status()),
+            Inquiry::Guards => json!(self.guard_statuses(now)),
+            Inquiry::Lift { name, duration } => json!(self.lift_guard(name, *duration, now)?),
+            Inquiry::Safety => json!(self.safety_findings(now)),
             Inquiry::Unknown => return Err(Error::UnknownInquiry),
         })
     }

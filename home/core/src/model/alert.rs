@@ -120,6 +120,13 @@ pub(crate) fn is_overdue((point, at, available): PointLiveness<'_>, settings: &S
     limit.is_some_and(|limit| at.is_none_or(|at| now.saturating_sub(at) >= limit))
 }
 
+/// Returns whether the points are those of a measuring sensor with a battery, which reports at least once a day.
+pub(crate) fn reports_daily<'a>(mut points: impl Iterator<Item = &'a Description> + Clone) -> bool {
+    let is_measurement =
+        |point: &Description| point.kind == PointKind::Number && point.traits.category.is_none() && !point.is_battery();
+    points.clone().any(Description::is_battery) && points.any(is_measurement)
+}
+
 /// Returns whether a device is dead: all its main points are unavailable, one of its points has been silent for longer
 /// than the owner allows, or it is a measuring sensor with a battery that has been silent for too long.
 pub(crate) fn is_dead<'a>(
@@ -150,12 +157,9 @@ pub(crate) fn is_dead<'a>(
         return false;
     };
 
-    let is_measurement =
-        |point: &Description| point.kind == PointKind::Number && point.traits.category.is_none() && !point.is_battery();
     let last_report = points.clone().filter_map(|(_, at, _)| at).max();
     let is_silent = last_report.is_some_and(|at| now.saturating_sub(at) >= SILENCE_MAX)
-        && points.clone().any(|(point, ..)| point.is_battery())
-        && points.clone().any(|(point, ..)| is_measurement(point));
+        && reports_daily(points.clone().map(|(point, ..)| point));
 
     let is_available_main_point = |(point, _, available): PointLiveness<'a>| available && rank(point) == main_rank;
     is_silent || !points.into_iter().any(is_available_main_point)

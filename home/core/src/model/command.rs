@@ -25,18 +25,42 @@ pub const RECENT_COMMANDS_MAX: usize = 100;
 /// The age at which a command's id may be used again, in milliseconds.
 pub const ID_LIFETIME: i64 = 30 * DAY;
 
-/// The prefix that marks the sender of a command as a rule. Other senders are named after their API key, whose name has
-/// no colon. `Command::by` is stored and sent to clients, so this text is a format.
-const RULE_SENDER_PREFIX: &str = "rule:";
-
-/// Returns the value of `Command::by` for the commands of a rule.
-pub(crate) fn rule_sender(rule: &str) -> String {
-    format!("{RULE_SENDER_PREFIX}{rule}")
+/// A sender of commands other than a person, with its name. If two of them want different values, the later variant
+/// wins.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Automation {
+    Rule(String),
+    Thermostat(String),
+    Guard(String),
 }
 
-/// Returns the name of the rule that a value of `Command::by` stands for, if it is a rule's.
-pub(crate) fn sending_rule(by: &str) -> Option<&str> {
-    by.strip_prefix(RULE_SENDER_PREFIX)
+impl Automation {
+    pub(crate) fn kind(&self) -> &'static str {
+        match self {
+            Self::Rule(_) => "rule",
+            Self::Thermostat(_) => "thermostat",
+            Self::Guard(_) => "guard",
+        }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        let (Self::Rule(name) | Self::Thermostat(name) | Self::Guard(name)) = self;
+        name
+    }
+
+    /// Returns the value of `Command::by`, which is stored and sent to clients. People are named after their key, whose
+    /// name has no colon.
+    pub(crate) fn sender(&self) -> String {
+        format!("{}:{}", self.kind(), self.name())
+    }
+
+    /// Parses a value of `Command::by`. Returns `None` for a person.
+    pub(crate) fn parse(by: &str) -> Option<Self> {
+        let (kind, name) = by.split_once(':')?;
+        let candidates = [Self::Rule, Self::Thermostat, Self::Guard].map(|named| named(name.to_owned()));
+        candidates.into_iter().find(|candidate| candidate.kind() == kind)
+    }
 }
 
 /// A request for a command, as the caller sends it.
@@ -178,9 +202,9 @@ pub struct Command {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub confirm_by: Option<i64>,
     pub state: CommandState,
-    /// The sender of the command: the name of a key, or `rule:NAME`.
+    /// The sender of the command: the name of a key, `rule:NAME`, `guard:NAME` or `thermostat:NAME`.
     pub by: String,
-    /// The title of the rule in `by`, if it has one. It is not stored, but taken from the present settings.
+    /// The title of the automation in `by`, if it has one. It is not stored, but taken from the present settings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by_title: Option<String>,
     /// Explains a state that is neither open nor `Confirmed`.

@@ -6,6 +6,7 @@
 
 use super::channel::CHANNELS_MAX;
 use super::command::OPEN_COMMANDS_MAX;
+use super::guard::GUARDS_MAX;
 use super::settings::SETTINGS_BYTES_MAX;
 use super::view::STREAMS_MAX;
 
@@ -40,6 +41,8 @@ pub enum Error {
     NoCommand,
     #[error("no rule has this name")]
     NoRule,
+    #[error("no guard has this name")]
+    NoGuard,
     #[error("no scene has this name")]
     NoScene,
     #[error("no channel has this name")]
@@ -57,11 +60,12 @@ pub enum Error {
     KeyNameTaken,
     #[error("to replace this key, delete the file owner-key and restart the module")]
     OwnerKeyStays,
-    #[error("this would break the rule {rule} ({reason}): change or delete that rule first")]
-    InUse { rule: String, reason: String },
-    /// A virtual point cannot be changed or deleted. `user` is a rule, a scene or another virtual point.
+    /// The text names the guard or thermostat that is in the way.
+    #[error("the {0} could ask for another value of this point at the same time: change or delete that first")]
+    Contradiction(String),
+    /// An entry of the settings cannot be changed or deleted. `user` names what needs it, such as a rule.
     #[error("this would break the {user} ({reason}): change or delete that first")]
-    VirtualPointInUse { user: String, reason: String },
+    InUse { user: String, reason: String },
     #[error("this device is a virtual point: delete it at /api/virtual")]
     DeviceIsVirtual,
     /// The provider has sent an inquiry that only a later release knows.
@@ -70,6 +74,8 @@ pub enum Error {
 
     #[error("a home may have {CHANNELS_MAX} channels: delete one")]
     TooManyChannels,
+    #[error("a home may have {GUARDS_MAX} guards: delete one")]
+    TooManyGuards,
     #[error("a home may have {limit} virtual points: delete one")]
     TooManyVirtualPoints { limit: usize },
     #[error("{OPEN_COMMANDS_MAX} commands await confirmation: try again when some have ended")]

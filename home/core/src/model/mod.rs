@@ -2,7 +2,7 @@
 //! of keys. The module (the process in a household) and the provider (the service for many homes) share it.
 //!
 //! `alert` recognises alarms, low batteries and dead devices, and `channel` defines notifications and where they go.
-//! `place` has a home's time zone and coordinates.
+//! `place` has a home's time zone and coordinates, and `meaning` says which values are off or impossible.
 //! `summary` condenses readings by the hour. `heartbeat` is the address at which a module shows that it works, and
 //! `naming` tells the similar points of a device apart.
 //! `history`, `status` and `view` have the API's types for past readings, for rules and channels, and for devices.
@@ -14,8 +14,10 @@ pub mod channel;
 pub mod command;
 pub mod energy;
 mod error;
+pub mod guard;
 pub mod heartbeat;
 pub mod history;
+pub(crate) mod meaning;
 pub(crate) mod naming;
 pub mod place;
 pub mod point;
@@ -23,6 +25,7 @@ pub mod rule;
 pub mod settings;
 pub mod status;
 pub mod summary;
+pub(crate) mod thermostat;
 pub(crate) mod unit;
 pub mod view;
 pub mod virtual_point;

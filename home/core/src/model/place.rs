@@ -156,9 +156,15 @@ pub(crate) struct Window {
     pub(crate) after: Option<TimeOfDay>,
     pub(crate) before: Option<TimeOfDay>,
     pub(crate) days: Weekdays,
+    /// The months in which the window begins, from 1 for January. `None` means all.
+    pub(crate) months: Option<BTreeSet<i8>>,
 }
 
 impl Window {
+    fn has_month_of(&self, date: Date) -> bool {
+        self.months.as_ref().is_none_or(|months| months.contains(&date.month()))
+    }
+
     /// Returns whether the window ends on the day after it begins.
     ///
     /// This does not depend on the season: "from sunset to 22:00" is empty in a northern summer, not 23 hours long.
@@ -222,9 +228,19 @@ impl Calendar {
         // A window without times consists of whole days, so its period may have begun on the day before.
         match (window.after.or(window.before), &window.days) {
             (None, Some(days)) if days.len() < 7 => self.window_start_at(window, start - 1).or(Some(start)),
-            (None, _) => Some(0),
+            (None, _) => Some(self.season_start(window, start).unwrap_or(0)),
             _ => Some(start),
         }
+    }
+
+    /// Returns the start of the consecutive months of the window that contain `time`, or `None` if it has all months.
+    fn season_start(&self, window: &Window, time: i64) -> Option<i64> {
+        let months = self.dates_from(time).next()?.first_of_month().series(-1.month());
+        let before = months.take(12).find(|&month| !window.has_month_of(month))?;
+        self.time_on(
+            before.last_of_month().tomorrow().ok()?,
+            TimeOfDay::Clock(civil::Time::midnight()),
+        )
     }
 
     /// Returns the end of the window's period that contains `time`, or `None` if the window is closed then. Another
@@ -253,7 +269,7 @@ impl Calendar {
 
     /// Returns the start and the end of the window's period that begins on `date`, unless there is none or it is empty.
     fn period(&self, window: &Window, date: Date) -> Option<(i64, i64)> {
-        if !falls_on(date, &window.days) {
+        if !falls_on(date, &window.days) || !window.has_month_of(date) {
             return None;
         }
 
@@ -342,6 +358,7 @@ mod tests {
             after: Some(time(after)),
             before: Some(time(before)),
             days: None,
+            months: None,
         }
     }
 

@@ -5,6 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::command::Automation;
+use super::rule::PointIds;
 use super::settings::Role;
 
 /// A request that only the module can answer, and that a provider therefore forwards to it.
@@ -34,6 +36,14 @@ pub enum Inquiry {
         by: String,
     },
     Heartbeat,
+    Guards,
+    /// Lifts a guard for some milliseconds. With 0, it ends the lift.
+    Lift {
+        name: String,
+        duration: i64,
+    },
+    /// Lists what is not protected.
+    Safety,
     /// An inquiry that only a later release knows.
     #[serde(other)]
     Unknown,
@@ -42,7 +52,10 @@ pub enum Inquiry {
 impl Inquiry {
     /// Returns the lowest role that may make this inquiry.
     pub fn required_role(&self) -> Role {
-        if matches!(self, Self::Skipped | Self::Alarms | Self::Acknowledge { .. }) {
+        if matches!(
+            self,
+            Self::Skipped | Self::Guards | Self::Safety | Self::Alarms | Self::Acknowledge { .. }
+        ) {
             Role::Member
         } else {
             Role::Owner
@@ -99,6 +112,50 @@ pub(crate) enum RunOutcome {
     Missed,
     /// The rule was stopped because it was part of a loop.
     Stopped,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct GuardStatus {
+    pub(crate) state: GuardState,
+    /// An explanation of the state, for people.
+    pub(crate) detail: String,
+    /// The time at which the lift, the pause or the longest time ends.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) until: Option<i64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum GuardState {
+    Watching,
+    Holding,
+    Failing,
+    Lifted,
+}
+
+/// A gap in the protection of a home.
+#[derive(Debug, Serialize)]
+pub(crate) struct SafetyFinding {
+    pub(crate) kind: FindingKind,
+    pub(crate) text: String,
+    #[serde(flatten)]
+    pub(crate) point: Option<PointIds>,
+    /// The rule, guard or thermostat that fails.
+    #[serde(flatten)]
+    pub(crate) automation: Option<Automation>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum FindingKind {
+    /// An automation that protects something does not work.
+    Failing,
+    /// An alarm would reach nobody.
+    Unheard,
+    /// A heater or a valve has no guard.
+    Unguarded,
+    /// Nobody would notice the death of a detector, or of a sensor that an automation needs.
+    Unwatched,
 }
 
 /// The delivery status of a notification channel, which is a topic of ntfy or a webhook.

@@ -9,6 +9,8 @@ mod settings;
 use serde::{Deserialize, Serialize};
 
 use super::point::{CounterKind, Description, PointKind, PointTraits, Value};
+use super::rule::prefix_field;
+use super::thermostat::{self, Thermostat};
 use super::view::serialize_number;
 use super::{Error, check_name, check_text, invalid};
 pub(crate) use settings::WithVirtualPoints;
@@ -42,11 +44,11 @@ pub struct VirtualPoint {
     name: Option<String>,
     /// A name for people, in any language.
     #[serde(skip_serializing_if = "Option::is_none")]
-    title: Option<String>,
+    pub(crate) title: Option<String>,
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     kind: Option<PointKind>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    unit: Option<String>,
+    pub(crate) unit: Option<String>,
     /// The point's function, such as `window` or `humidity`.
     #[serde(skip_serializing_if = "Option::is_none")]
     class: Option<String>,
@@ -74,6 +76,10 @@ pub struct VirtualPoint {
     /// The kind of meter that a sum of meters is. It is derived from the inputs each time that the point is saved.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) counter: Option<CounterKind>,
+
+    /// Makes this a device with several points. Its `unit` is taken from its sensor each time that it is saved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) thermostat: Option<Thermostat>,
 }
 
 /// A built-in way to compute a value from inputs.
@@ -111,7 +117,9 @@ pub(crate) fn device_id(name: &str) -> String {
 
 /// Returns the name of the virtual point that has these ids, if they have the form of one.
 pub(crate) fn virtual_name<'a>(device: &'a str, point: &str) -> Option<&'a str> {
-    device.strip_prefix(DEVICE_PREFIX).filter(|_| point == POINT_ID)
+    device
+        .strip_prefix(DEVICE_PREFIX)
+        .filter(|_| thermostat::POINT_IDS.contains(&point))
 }
 
 impl Computation {
@@ -126,7 +134,7 @@ impl Computation {
 
 impl VirtualPoint {
     pub(crate) fn is_stored(&self) -> bool {
-        self.compute.is_none() && self.template.is_none()
+        self.compute.is_none() && self.template.is_none() && self.thermostat.is_none()
     }
 
     pub(crate) fn kind(&self) -> PointKind {
@@ -149,6 +157,23 @@ impl VirtualPoint {
             }
             _ => Value::Text(self.options.first().cloned().unwrap_or_default()),
         })
+    }
+
+    /// Describes all points of the device: one, or those of a thermostat.
+    pub(crate) fn descriptions(&self, name: &str) -> Vec<Description> {
+        let description = self.description(name);
+        match self.thermostat {
+            Some(_) => Thermostat::descriptions(&description).into(),
+            None => vec![description],
+        }
+    }
+
+    /// Returns the names of the virtual points that this one reads or sets.
+    fn virtual_sources(&self) -> impl Iterator<Item = &str> {
+        let inputs = self.inputs.iter().map(|input| (&input.device, &input.point));
+        let used = self.thermostat.iter().flat_map(Thermostat::used_points);
+        let sources = inputs.chain(used.map(|ids| (&ids.device, &ids.point)));
+        sources.filter_map(|(device, point)| virtual_name(device, point))
     }
 
     /// Describes the point as a device would.
@@ -206,7 +231,23 @@ impl VirtualPoint {
             return Err(invalid("unit", "only a number has a unit: omit it"));
         }
 
-        if self.is_stored() {
+        if let Some(thermostat) = &self.thermostat {
+            let others = Self {
+                name: None,
+                title: None,
+                unit: None,
+                thermostat: None,
+                ..self.clone()
+            };
+            if others != Self::default() {
+                return Err(invalid(
+                    "thermostat",
+                    "it takes only `title` beside it: omit the other fields",
+                ));
+            }
+            let checked = thermostat.check_form(self.unit.as_deref());
+            checked.map_err(|error| prefix_field("thermostat", error))
+        } else if self.is_stored() {
             self.check_stored_form(name)
         } else {
             self.check_computed_form()

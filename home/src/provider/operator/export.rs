@@ -185,6 +185,7 @@ fn settings_line(settings: &Settings) -> Value {
         "devices": stored.pointer("/extended/devices").unwrap_or(&json!({})),
         "device_options": stored["level3"]["devices"],
         "rules": settings.rules,
+        "guards": settings.guards,
         "scenes": settings.scenes,
         "virtual_points": settings.virtual_points,
         "energy": settings.energy,

@@ -5,6 +5,7 @@ use serde_json::Value as Json;
 
 use super::fields::{FieldRole, StatusField};
 use super::{DYNAMIC_NUMBER_MIN, RPC_SOURCE_PREFIX, answer_topic, lookup_request, status_request};
+use crate::devices::DeviceTimer;
 use crate::devices::color::ColorSpace;
 use crate::devices::command::{CommandSpec, ValueEncoder};
 use crate::devices::decode::{NumberScale, ValueDecoder};
@@ -77,7 +78,9 @@ impl ShellyComponent<'_> {
             FieldRole::Text => reporting_point(PointKind::Text, ValueDecoder::Text),
             FieldRole::Output => {
                 let [on, off] = [true, false].map(|on| format!(r#"{},"on":{on}}}}}"#, self.request_start("Set")));
-                bool_point().with_command(self.command(ValueEncoder::on_off(&on, &off)))
+                let command = self.command(ValueEncoder::on_off(&on, &off));
+                let timer = Some(DeviceTimer::ToggleAfter);
+                bool_point().with_command(command.map(|command| CommandSpec { timer, ..command }))
             }
             FieldRole::Brightness => level_point(
                 "Set",

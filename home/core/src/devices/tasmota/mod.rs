@@ -18,7 +18,7 @@ use super::spec::{
     Availability, AvailabilitySignal, DeviceSpec, ParsedDescription, PointInput, PointSpec, bounded_text,
     connection_id, humanize, truncate,
 };
-use super::{Publish, limits, topics};
+use super::{DeviceTimer, Publish, limits, topics};
 use crate::model::point::{PointKind, TEXT_BYTES_MAX};
 
 /// The most relays, switches or buttons that the firmware supports.
@@ -206,10 +206,13 @@ impl<'a> Tasmota<'a> {
             self.state_inputs(&key, &key).into_iter().chain([bare])
         });
 
-        let command = CommandSpec::new(
-            format!("{}Power{n}", self.command_prefix),
-            ValueEncoder::on_off(on, off),
-        );
+        let command = CommandSpec {
+            timer: Some(DeviceTimer::PulseTime(format!("{}PulseTime{n}", self.command_prefix))),
+            ..CommandSpec::new(
+                format!("{}Power{n}", self.command_prefix),
+                ValueEncoder::on_off(on, off),
+            )
+        };
         let point = self.device.new_point(format!("{kind}.{n}"), name, PointKind::Bool);
         point
             .with_inputs(inputs, ValueDecoder::on_off(on, off))

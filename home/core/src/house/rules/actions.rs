@@ -5,14 +5,16 @@
 
 use super::conditions::Truth;
 use super::entry::RuleEntry;
+use super::status::bool_labels;
 use super::{CommandOrigin, CommandPurpose};
 use crate::house::House;
 use crate::house::commands::{CommandOutcome, NEVER_REPORTS, UnconfirmedReason};
+use crate::house::guards::{Duty, Sender};
 use crate::model::Now;
 use crate::model::channel::{Alert, Notification, NotificationCause};
-use crate::model::command::{Command, CommandState, DEFAULT_LIFETIME, Order, rule_sender};
-use crate::model::point::{Value, round_number};
-use crate::model::rule::{Action, Condition, PointDescriptions as _, PointTarget};
+use crate::model::command::{Automation, Command, CommandState, DEFAULT_LIFETIME, Order};
+use crate::model::point::{Description, Value, round_number};
+use crate::model::rule::{Action, Condition, PointDescriptions as _, PointIds, PointTarget, PointTest};
 use crate::model::status::RunOutcome;
 
 /// The detail of a run whose command stayed unconfirmed because the point already had the value.
@@ -58,6 +60,10 @@ impl RuleEntry {
                     Err(reason) => return self.fail_action(house, run.serial, &format!("{title}: {reason}"), now),
                 }
             }
+            Action::Copy { device, point, from } => match house.copied_target(device, point, &from, now) {
+                Ok(target) => target,
+                Err(detail) => return self.fail_action(house, run.serial, &detail, now),
+            },
             // Existing scenes have been replaced by their values, so this scene does not exist.
             Action::Scene(name) => {
                 return self.fail_action(house, run.serial, &format!("there is no scene {name}"), now);
@@ -66,6 +72,21 @@ impl RuleEntry {
                 return self.send_notification(house, text, channel.as_deref(), run, now);
             }
         };
+
+        // A person's press must not wait, but a schedule must not heat the street.
+        if !self.rule.keep
+            && !self.is_event_trigger(house, run.position)
+            && let Some(rule) = house.defer_behind_priority(&target)
+        {
+            let title = house.point_title(&target.device, &target.point);
+            let detail = format!(
+                "{title} gets this value when the rule {} ends",
+                house.settings.rule_title(&rule)
+            );
+            return self
+                .progress
+                .conclude_action(run.serial, RunOutcome::Done, Some(detail));
+        }
 
         let purpose = if self.rule.restore {
             CommandPurpose::Temporary
@@ -96,6 +117,10 @@ impl RuleEntry {
             trigger => Some(trigger),
         };
         if let Some(Condition::Point(test)) = cause {
+            notification.text = house.fill_message(&notification.text, test);
+            if house.is_alarm_test(test) {
+                notification.kind = NotificationCause::Alert(Alert::Alarm);
+            }
             notification.title = house.device_title(&test.device);
             notification.value = house.last_value(&test.device, &test.point).cloned();
             notification.device = Some(test.device.clone());
@@ -136,6 +161,18 @@ impl RuleEntry {
 
         let title = house.point_title(&command.device, &command.point);
         let target = command.target();
+        if let Some(refusal) = house
+            .refusal_of(&target, Sender::Rule)
+            .filter(|_| command.state == CommandState::Refused)
+        {
+            self.progress.is_postponed |= self
+                .duties
+                .iter()
+                .any(|it| it.target == target && it.duty != Duty::Promised);
+            let detail = format!("{title}: {refusal}");
+            return self.progress.conclude_action(serial, RunOutcome::Skipped, Some(detail));
+        }
+
         // An unconfirmed command still counts as done if its point never reports, or already had the value.
         let detail = match (&command.reason, unconfirmed) {
             (None, _) => None,
@@ -183,8 +220,31 @@ impl House {
         due: i64,
         now: Now,
     ) -> String {
+        let sender = Automation::Rule(origin.rule.clone());
+        self.issue_automatic_command(target, &sender, origin, due, now)
+    }
+
+    /// Issues a command that belongs to no run of a rule, and counts as later than all of them.
+    pub(in crate::house) fn issue_guard_command(&mut self, target: PointTarget, sender: &Automation, now: Now) {
+        let origin = CommandOrigin {
+            rule: String::new(),
+            serial: u64::MAX,
+            chain: Vec::new(),
+            purpose: CommandPurpose::Guard,
+        };
+        self.issue_automatic_command(target, sender, origin, now.wall, now);
+    }
+
+    fn issue_automatic_command(
+        &mut self,
+        target: PointTarget,
+        sender: &Automation,
+        origin: CommandOrigin,
+        due: i64,
+        now: Now,
+    ) -> String {
         self.rule_command_count += 1;
-        let id = format!("rule-{}-{}", self.boot_id(), self.rule_command_count);
+        let id = format!("{}-{}-{}", sender.kind(), self.boot_id(), self.rule_command_count);
 
         let PointTarget { device, point, value } = target;
         let order = Order {
@@ -193,12 +253,53 @@ impl House {
             value,
             expires_at: Some(due + DEFAULT_LIFETIME),
         };
-        let command = order.into_command(id.clone(), CommandState::Sent, rule_sender(&origin.rule), now.wall);
+        let command = order.into_command(id.clone(), CommandState::Sent, sender.sender(), now.wall);
 
         if let Err(error) = self.issue_command(command.clone(), Some(origin.clone()), now) {
             self.finish_command(command, Some(origin), CommandOutcome::Refused(&error.to_string()));
         }
         id
+    }
+
+    /// Replaces the placeholders of a message by the device and the value that a test is about.
+    fn fill_message(&self, text: &str, test: &PointTest) -> String {
+        let description = self.description(&test.device, &test.point).ok();
+        let value = match (self.last_value(&test.device, &test.point), description) {
+            (Some(Value::Bool(is_on)), _) => {
+                bool_labels(description.map(Description::class))[usize::from(*is_on)].to_owned()
+            }
+            (Some(Value::Number(number)), Some(description)) => {
+                let unit = self.settings.unit_of(description);
+                unit.map_or_else(|| number.to_string(), |unit| format!("{number} {unit}"))
+            }
+            (Some(Value::Text(text)), _) => text.clone(),
+            _ => "no value".to_owned(),
+        };
+
+        // The text is split first, so that braces in a device's name or value stay as they are.
+        let parts = text.split("{device}").map(|part| part.replace("{value}", &value));
+        Vec::from_iter(parts).join(&self.device_title(&test.device))
+    }
+
+    /// Returns the target that gives a point the present value of another, within its own range.
+    fn copied_target(&self, device: String, point: String, from: &PointIds, now: Now) -> Result<PointTarget, String> {
+        let source = self.find_point(&from.device, &from.point).ok();
+        let failure = |reason: &str| format!("{} {reason}", self.point_title(&from.device, &from.point));
+        let value = source.and_then(|(handle, _)| self.current_value(handle, now));
+        let mut value = value.ok_or_else(|| failure("has no current value"))?.clone();
+
+        if let (Value::Number(number), Some((_, source)), Ok(to)) =
+            (&mut value, source, self.description(&device, &point))
+        {
+            let factor = source
+                .description
+                .factor_to(to)
+                .ok_or_else(|| failure("is in another unit"))?;
+            *number = round_number(*number * factor)
+                .max(to.min.unwrap_or(f64::MIN))
+                .min(to.max.unwrap_or(f64::MAX));
+        }
+        Ok(PointTarget { device, point, value })
     }
 
     /// Returns the value that a step of `amount` gives a point within its range, or `None` if there is no room for one.

@@ -5,11 +5,12 @@
 
 use crate::house::House;
 use crate::model::Now;
+use crate::model::point::PointKind;
 use crate::model::rule::{Comparison, Condition, PointTest};
 
 /// The start of the year 2024 in Unix milliseconds. An earlier time means that the clock is not set: a machine without
 /// a clock battery starts earlier, until NTP corrects it.
-pub(super) const VALID_CLOCK_MIN: i64 = 1_704_067_200_000;
+pub(in crate::house) const VALID_CLOCK_MIN: i64 = 1_704_067_200_000;
 
 /// The time after a start of the module in which a point does not count as lost merely because its device has not
 /// reconnected yet, in milliseconds.
@@ -18,7 +19,7 @@ const LOSS_GRACE_PERIOD: i64 = 60_000;
 /// The result of a condition. The variants are ordered so that the minimum is the result of several conditions
 /// together.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Truth {
+pub(in crate::house) enum Truth {
     False,
     /// The point has no value or is unavailable, or the clock is not set.
     Unknown,
@@ -33,7 +34,7 @@ impl From<bool> for Truth {
 
 impl House {
     /// Evaluates a condition at the present time.
-    pub(super) fn evaluate_condition(&self, condition: &Condition, now: Now) -> Truth {
+    pub(in crate::house) fn evaluate_condition(&self, condition: &Condition, now: Now) -> Truth {
         match condition {
             Condition::Point(test) => self.evaluate_test(test, now),
             Condition::Any(any) => self.evaluate_alternatives(&any.alternatives, now),
@@ -43,14 +44,14 @@ impl House {
         }
     }
 
-    fn evaluate_test(&self, test: &PointTest, now: Now) -> Truth {
+    pub(in crate::house) fn evaluate_test(&self, test: &PointTest, now: Now) -> Truth {
         let found = self.find_point(&test.device, &test.point).ok();
         let is_current = || found.is_some_and(|(handle, _)| self.current_value(handle, now).is_some());
 
         if let Comparison::Lost(wanted) = test.comparison {
             let is_lost = !is_current();
             let may_reconnect = now.ticks < self.started_at + LOSS_GRACE_PERIOD
-                && !found.is_some_and(|(_, point)| point.exceeds_silence_max(now));
+                && !found.is_some_and(|(_, point)| point.has_fresh_report || point.exceeds_silence_max(now));
             return if is_lost && may_reconnect {
                 Truth::Unknown
             } else {
@@ -87,8 +88,13 @@ impl House {
             .any(|test| test.comparison == Comparison::Lost(true) && self.evaluate_test(test, now) == Truth::True)
     }
 
+    pub(super) fn is_event(&self, test: &PointTest) -> bool {
+        self.find_point(&test.device, &test.point)
+            .is_ok_and(|(_, point)| point.description.kind == PointKind::Event)
+    }
+
     /// Returns the class, such as `motion`, of the point that a condition tests, or that all its alternatives share.
-    pub(super) fn class_of(&self, condition: &Condition) -> Option<&str> {
+    pub(in crate::house) fn class_of(&self, condition: &Condition) -> Option<&str> {
         let mut classes = condition.point_tests().map(|test| {
             let (_, point) = self.find_point(&test.device, &test.point).ok()?;
             point.description.traits.class.as_deref()
@@ -117,7 +123,7 @@ impl House {
 
     /// Returns the next Unix time at which a condition may change although no device reports: a time window begins or
     /// ends, or a point becomes lost.
-    pub(super) fn next_silent_change(&self, condition: &Condition, now: Now) -> Option<i64> {
+    pub(in crate::house) fn next_silent_change(&self, condition: &Condition, now: Now) -> Option<i64> {
         match condition {
             Condition::Any(any) => {
                 let alternatives = any.alternatives.iter();
@@ -128,13 +134,18 @@ impl House {
                 let end = calendar.window_end_at(window, now.wall);
                 end.or_else(|| calendar.next_window(window, now.wall))
             }
-            Condition::Point(test) if test.is_loss() => {
-                let grace_end = now.wall + self.started_at + LOSS_GRACE_PERIOD - now.ticks;
-                let found = self.find_point(&test.device, &test.point).ok();
-                let silence_ends = found.into_iter().flat_map(|(_, point)| self.silence_deadlines(point));
-                silence_ends.chain([grace_end]).filter(|&time| time > now.wall).min()
-            }
+            Condition::Point(test) if test.is_loss() => self.next_loss(test, now),
             Condition::Point(_) | Condition::Moment(_) => None,
         }
+    }
+
+    /// Returns the next Unix time at which the point of a test may become lost, if its device stays silent.
+    pub(in crate::house) fn next_loss(&self, test: &PointTest, now: Now) -> Option<i64> {
+        let grace_end = now.wall + self.started_at + LOSS_GRACE_PERIOD - now.ticks;
+        let found = self.find_point(&test.device, &test.point).ok();
+        let silence_ends = found
+            .into_iter()
+            .flat_map(|(_, point)| self.silence_deadlines(point, now));
+        silence_ends.chain([grace_end]).filter(|&time| time > now.wall).min()
     }
 }

@@ -6,6 +6,7 @@
 
 use sha2::{Digest as _, Sha256};
 
+use super::duties::RuleDuty;
 use super::progress::{RuleProgress, TriggerState};
 use crate::devices::PointHandle;
 use crate::house::causes::RuleChain;
@@ -13,7 +14,7 @@ use crate::house::{House, LivePoint};
 use crate::model::Error;
 use crate::model::Now;
 use crate::model::point::{PointKind, Value};
-use crate::model::rule::{Action, Condition, Rule};
+use crate::model::rule::{Action, Comparison, Condition, Rule};
 
 /// A rule with its runtime state.
 ///
@@ -23,6 +24,8 @@ pub(super) struct RuleEntry {
     pub(super) rule: Rule,
     /// The rule's actions, with each scene replaced by the values that it sets.
     pub(super) steps: Vec<Action>,
+    /// What the rule owes to the points that it turns on.
+    pub(super) duties: Vec<RuleDuty>,
     /// The part of the state that is saved in the database.
     pub(super) progress: RuleProgress,
     /// True if `progress` has changed and must be saved.
@@ -41,7 +44,7 @@ pub(super) struct RuleEntry {
     pub(super) ending_chain: RuleChain,
     /// The time at which the rule last acted.
     pub(super) last_run_at: Option<i64>,
-    /// The error if a condition no longer fits its point.
+    /// The error if a point is gone, or a condition no longer fits its point.
     pub(super) defect: Option<String>,
     /// An explanation, if a point's unit is no longer the unit of the rule's number for that point.
     pub(super) changed_unit: Option<String>,
@@ -65,6 +68,7 @@ impl RuleEntry {
             name: name.to_owned(),
             rule: rule.behaviour(),
             steps: Vec::new(),
+            duties: Vec::new(),
             progress,
             is_dirty: false,
             due_at: now.ticks,
@@ -126,7 +130,11 @@ impl RuleEntry {
     /// Returns the device id and point id of each point that the rule's conditions and actions name.
     pub(super) fn points(&self) -> impl Iterator<Item = (&String, &String)> {
         let tests = self.rule.point_tests().map(|(_, test)| (&test.device, &test.point));
-        tests.chain(self.steps.iter().filter_map(Action::point))
+        let sources = self.steps.iter().filter_map(|step| match step {
+            Action::Copy { from, .. } => Some((&from.device, &from.point)),
+            _ => None,
+        });
+        tests.chain(sources).chain(self.steps.iter().filter_map(Action::point))
     }
 
     /// Checks the rule against the present points, and updates `defect` and `changed_unit`.
@@ -143,7 +151,21 @@ impl RuleEntry {
                 house.point_title(&test.device, &test.point)
             ))
         });
+
+        let is_untested =
+            |ids: &(&String, &String)| self.rule.point_tests().all(|(_, it)| (&it.device, &it.point) != *ids);
+        let missing = self
+            .points()
+            .filter(is_untested)
+            .find(|(device, point)| house.find_point(device, point).is_err());
+        let missing = missing.map(|(device, point)| format!("{}: it does not exist", house.point_title(device, point)));
+        self.defect = self.defect.take().or(missing);
         self.check_units(house);
+    }
+
+    /// Returns whether the trigger at `position` is an event, such as the press of a button.
+    pub(super) fn is_event_trigger(&self, house: &House, position: usize) -> bool {
+        self.rule.when[position].point_tests().any(|test| house.is_event(test))
     }
 
     pub(super) fn wake_at(&mut self, ticks: i64) {
@@ -156,7 +178,8 @@ impl RuleEntry {
         if let Some((position, test)) = self.rule.point_tests().nth(number)
             && self.rule.is_report_trigger(position)
         {
-            let becomes_true = test.holds(value) && !previous.is_some_and(|previous| test.holds(previous));
+            let is_new_value = test.comparison == Comparison::Changes && previous != Some(value);
+            let becomes_true = is_new_value || (test.holds(value) && !previous.is_some_and(|it| test.holds(it)));
             self.progress.trigger(position).is_armed |= becomes_true;
         }
     }
@@ -175,7 +198,8 @@ impl RuleEntry {
         };
         let [held_before, holds_now] =
             [previous, point.series.value.as_ref()].map(|value| value.map(|value| test.holds(value)));
-        let has_changed = held_before != holds_now;
+        let is_new_value = test.comparison == Comparison::Changes && previous != point.series.value.as_ref();
+        let has_changed = held_before != holds_now || is_new_value;
 
         // These rules and triggers follow the state of their conditions, so any change matters. Only a rule with
         // `restore` acts when a condition ends.

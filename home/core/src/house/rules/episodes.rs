@@ -20,7 +20,11 @@ use crate::model::rule::{Action, PointTest};
 impl RuleEntry {
     /// Begins and ends the episodes of a rule with `keep`. While a condition is unknown, an episode is only suspended.
     pub(super) fn update_episode(&mut self, house: &mut House, now: Now) -> EvaluationResult {
-        let truth = self.evaluate_conditions(house, now);
+        self.review_permissions(house, now);
+        let mut truth = self.evaluate_conditions(house, now);
+        if truth == Truth::Unknown && self.has_lost_its_sensor(house, now) {
+            truth = Truth::False;
+        }
         self.conditions_hold = truth == Truth::True && self.progress.running_timer(now).is_none();
 
         // Just after a start of the module, the rule waits for fresh values in place of the saved ones.
@@ -69,6 +73,15 @@ impl RuleEntry {
 
         self.end_episode(house, "its conditions ended");
         self.begin_episode(house, Episode { period, is_by_loss, ..Episode::default() }, now)
+    }
+
+    /// Returns whether the rule must undo what it has turned on, because nothing else would ever end its conditions.
+    fn has_lost_its_sensor(&self, house: &House, now: Now) -> bool {
+        let mut losses = self.rule.point_tests().map(|(_, test)| test.loss());
+        // Without the broker, nothing could be sent anyway.
+        house.is_connected()
+            && self.ends_on_loss(house)
+            && losses.any(|it| house.evaluate_test(&it, now) == Truth::True)
     }
 
     /// Returns the result of all the rule's conditions together.

@@ -2,8 +2,7 @@
 //!
 //! A goal is a value that the rule sets on a point (one value of a device). It is tried until the device confirms it,
 //! or until a later change takes its place. Goals belong to an episode, a period throughout which the rule's conditions
-//! hold. Ticks are milliseconds on the monotonic clock. A *chain* lists the rules that have led to a change, and a
-//! reached goal is *astray* if its device has returned from an absence with another value.
+//! hold. Ticks are milliseconds on the monotonic clock. A *chain* lists the rules that have led to a change.
 //!
 //! A *run* is one execution of a rule's actions, and has a `serial` number. A rule `is_dirty` if its progress must be
 //! saved.
@@ -19,6 +18,8 @@ use super::reached::ReachedGoal;
 use super::triggers::RUN_INTERVAL_MIN;
 use crate::house::causes::ChangeSource;
 use crate::house::commands::{NEVER_REPORTS, UnconfirmedReason};
+use crate::house::covers::has_arrived;
+use crate::house::guards::Sender;
 use crate::house::{House, LivePoint};
 use crate::model::Now;
 use crate::model::command::{Command, CommandState};
@@ -34,16 +35,16 @@ const RETRY_DELAY_MAX: i64 = 300_000;
 
 /// The number of unconfirmed tries after which a goal counts as reached if the point already has the value. Many
 /// devices report only changes, and so never confirm such a command.
-pub(super) const SILENT_TRIES_MAX: u32 = 3;
+pub(in crate::house) const SILENT_TRIES_MAX: u32 = 3;
 
 /// The time for which a rule may be unable to work before that is reported as a failure, in milliseconds.
-pub(super) const TROUBLE_GRACE_PERIOD: i64 = 60_000;
+pub(in crate::house) const TROUBLE_GRACE_PERIOD: i64 = 60_000;
 
 /// The interval at which a goal checks whether another command for its point has ended, in milliseconds.
 pub(super) const OPEN_COMMAND_POLL_INTERVAL: i64 = 1000;
 
 /// Returns the pause in milliseconds after the given number of failed tries.
-pub(super) fn retry_delay(tries: u32) -> i64 {
+pub(in crate::house) fn retry_delay(tries: u32) -> i64 {
     let doublings = tries.saturating_sub(1).min(16);
     (RETRY_DELAY_MIN << doublings).min(RETRY_DELAY_MAX)
 }
@@ -63,7 +64,7 @@ pub(super) struct Goal {
     /// The reason why the last try failed, or why the point cannot be reached.
     #[serde(skip)]
     pub(super) problem: Option<String>,
-    /// The rule with `restore` for whose end the goal waits.
+    /// Says for which guard, or which rule with `restore`, the goal waits.
     #[serde(skip)]
     pub(super) held_back_by: Option<String>,
     /// True if the point has reported since the first try.
@@ -132,7 +133,7 @@ impl RuleEntry {
         self.progress.episode.as_ref().map_or(&[], |episode| &episode.goals)
     }
 
-    /// Returns the rule with `restore` for which one of the goals waits, if there is one.
+    /// Returns an explanation if one of the goals waits for a guard or another rule.
     pub(super) fn held_back_by(&self) -> Option<&str> {
         self.goals().iter().find_map(|goal| goal.held_back_by.as_deref())
     }
@@ -202,8 +203,8 @@ impl RuleEntry {
         self.watch_trouble(house, now);
     }
 
-    /// Sends a command for a goal of `episode`, unless its point is unreachable, another rule's claim holds it back, or
-    /// it is too early.
+    /// Sends a command for a goal of `episode`, unless its point is unreachable, a guard or another rule's claim holds
+    /// it back, or it is too early.
     fn try_goal(&mut self, house: &mut House, goal: &mut Goal, episode: EpisodeFacts, now: Now) {
         let EpisodeFacts { serial, is_by_loss, earliest } = episode;
         // A rule that acts on the loss of a sensor is a safeguard, so it must not wait for a rule with priority.
@@ -212,9 +213,9 @@ impl RuleEntry {
         if let Some(reason) = house.unreachable_reason(&goal.target.device, &goal.target.point, now) {
             goal.retry = None;
             goal.problem = Some(reason.to_owned());
-        } else if let Some(rule) = house.rule_holding_back(&goal.target, serial, yields_to_priority) {
+        } else if let Some(reason) = house.reason_to_wait(&goal.target, serial, yields_to_priority) {
             goal.problem = None;
-            goal.held_back_by = Some(rule.to_owned());
+            goal.held_back_by = Some(reason);
             self.wake_at(now.ticks + RETRY_DELAY_MAX);
         } else if let Some(later) = goal.retry.max(earliest).filter(|&time| time > now.ticks) {
             self.wake_at(later);
@@ -397,13 +398,6 @@ impl RuleEntry {
                 .then(|| house.explain_unmet_condition(self.rule.conditions(), now))
                 .flatten()
         };
-        let astray = || {
-            let PointTarget { device, point, .. } = &episode?.reached.iter().find(|reached| reached.is_astray)?.target;
-            Some(format!(
-                "{} returned with another value, which stands: set it yourself",
-                house.point_title(device, point)
-            ))
-        };
 
         let unrestored = || {
             house.holds.restorations_of(&self.name).find_map(|(hold, restoration)| {
@@ -416,7 +410,6 @@ impl RuleEntry {
             .clone()
             .or_else(obstacle)
             .or_else(|| self.goals().iter().find_map(explain))
-            .or_else(astray)
             .or_else(unrestored)
     }
 
@@ -447,6 +440,15 @@ impl RuleEntry {
 }
 
 impl House {
+    /// Says why a goal of the run `serial` must wait, if it must. A goal that protects something never does.
+    fn reason_to_wait(&self, target: &PointTarget, serial: u64, yields_to_priority: bool) -> Option<String> {
+        self.refusal_of(target, Sender::Rule).or_else(|| {
+            let rule = self.rule_holding_back(target, serial, yields_to_priority);
+            let title = self.settings.rule_title(rule.filter(|_| !self.is_demanded(target))?);
+            Some(format!("the rule {title} has priority until its conditions end"))
+        })
+    }
+
     /// Returns the id of the lamp's point that a command for the target would also turn on, if there is one.
     pub(super) fn lamp_turned_on_by(&self, PointTarget { device, point, value }: &PointTarget) -> Option<String> {
         self.encode_command(device, point, value).ok()?.turns_on
@@ -459,8 +461,15 @@ impl House {
     }
 
     /// Returns whether a point's last value is the value that a command for the target would give it.
-    pub(super) fn has_value(&self, target @ PointTarget { device, point, value }: &PointTarget) -> bool {
-        let present = self.last_value(device, point);
+    pub(in crate::house) fn has_value(&self, target @ PointTarget { device, point, value }: &PointTarget) -> bool {
+        let Some((_, state)) = self.find_state_point(device, point) else {
+            return false;
+        };
+        let present = state.series.value.as_ref();
+        if state.description.point != *point {
+            return present.is_some_and(|present| has_arrived(value, present));
+        }
+
         let encoded = self.encode_command(device, point, value).ok();
         let is_reached = encoded
             .zip(present)
@@ -473,14 +482,14 @@ impl House {
         let is_undisturbed = |point: &LivePoint| point.series.value.iter().all(|value| point.causes.awaits_only(value));
         self.has_value(target)
             && self
-                .find_point(&target.device, &target.point)
-                .is_ok_and(|(_, point)| is_undisturbed(point))
+                .find_state_point(&target.device, &target.point)
+                .is_some_and(|(_, point)| is_undisturbed(point))
     }
 
     /// Works like `probably_has_value`, but also requires that the point has been reachable ever since its last report.
-    pub(super) fn certainly_has_value(&self, target: &PointTarget, now: Now) -> bool {
-        let point = self.find_point(&target.device, &target.point);
+    pub(in crate::house) fn certainly_has_value(&self, target: &PointTarget, now: Now) -> bool {
+        let point = self.find_state_point(&target.device, &target.point);
         self.probably_has_value(target)
-            && point.is_ok_and(|(_, point)| point.causes.reported_since_reachable && point.is_available(now))
+            && point.is_some_and(|(_, point)| point.causes.reported_since_reachable && point.is_available(now))
     }
 }

@@ -21,7 +21,7 @@ use crate::house::{House, UnsavedChanges};
 use crate::model::Now;
 use crate::model::command::Command;
 use crate::model::point::Value;
-use crate::model::rule::PointTarget;
+use crate::model::rule::{PointDescriptions as _, PointTarget};
 
 /// The prefix of the names under which holds are saved in the database.
 const STATE_PREFIX: &str = "hold/";
@@ -181,7 +181,7 @@ impl Hold {
 
 impl House {
     /// Returns what a command for the target sets: the target, and the lamp if the command also turns one on.
-    fn affected_targets(&self, target: &PointTarget) -> Vec<PointTarget> {
+    pub(in crate::house) fn affected_targets(&self, target: &PointTarget) -> Vec<PointTarget> {
         let lamp = self.lamp_turned_on_by(target).map(|lamp| PointTarget {
             device: target.device.clone(),
             point: lamp,
@@ -256,8 +256,8 @@ impl House {
 
     /// Returns the time on the monotonic clock until which to wait for the first report of a point that may have just
     /// returned. Devices usually report their state at once, which shows whether a person has changed it meanwhile.
-    pub(super) fn first_report_deadline(&self, device: &str, point: &str, now: Now) -> Option<i64> {
-        let (_, point) = self.find_point(device, point).ok()?;
+    pub(in crate::house) fn first_report_deadline(&self, device: &str, point: &str, now: Now) -> Option<i64> {
+        let (_, point) = self.find_state_point(device, point)?;
         let broker_returned_at = self.holds.broker_returned_at.unwrap_or(now.ticks);
         let deadline = broker_returned_at.max(point.causes.returned_at) + RECONNECT_WAIT;
 
@@ -315,11 +315,38 @@ impl House {
         !hold.earlier.iter().chain(&hold.sent).any(explains_present)
     }
 
-    /// Ends the claims that a command overrides. The command comes from a person or from a rule without `restore`.
+    /// Makes the target's value the one that returns when a rule with `priority` gives its point back. Returns the name
+    /// of that rule, or `None` if the value can be sent now.
+    pub(super) fn defer_behind_priority(&mut self, target: &PointTarget) -> Option<String> {
+        let index = self.holds.position(&target.device, &target.point)?;
+        let is_off = self
+            .description(&target.device, &target.point)
+            .is_ok_and(|it| it.is_off(&target.value));
+        let hold = &self.holds.holds[index];
+        let claim = hold
+            .ruling_claim()
+            .filter(|claim| claim.has_priority && !claim.value.matches(&target.value))?;
+        // Nothing that turns off has to wait.
+        if is_off || hold.sent.is_empty() || self.is_demanded(target) {
+            return None;
+        }
+
+        let rule = claim.rule.clone();
+        self.holds.holds[index].earlier = Some(target.value.clone());
+        self.holds.save(index, &mut self.unsaved);
+        Some(rule)
+    }
+
+    /// Ends the claims that a command overrides. It has no `origin` if it is a person's, and will not be undone.
     ///
-    /// `serial` is the number of the run that issued the command, or `u64::MAX` for a person's command. `turns_on` is
-    /// the id of the lamp's point that the command also turns on, if there is one.
-    pub(super) fn override_claims(&mut self, command: &Command, turns_on: Option<&String>, serial: u64) {
+    /// `turns_on` is the id of the lamp's point that the command also turns on, if there is one.
+    pub(super) fn override_claims(
+        &mut self,
+        command: &Command,
+        turns_on: Option<&String>,
+        origin: Option<&CommandOrigin>,
+    ) {
+        let serial = origin.map_or(u64::MAX, |origin| origin.serial);
         let lamp = turns_on.map(|lamp| (lamp, Value::Bool(true)));
 
         for (point, value) in lamp.into_iter().chain([(&command.point, command.value.clone())]) {
@@ -327,9 +354,19 @@ impl House {
                 continue;
             };
 
+            // Whoever agrees that a point is on leaves its end in force. Only a rule may take a lamp over like that.
+            let held = &self.holds.holds[index];
+            let is_light = self
+                .description(&command.device, point)
+                .is_ok_and(|it| it.is_component("light"));
+            let agrees = held.ruling_claim().is_some_and(|claim| claim.value.matches(&value));
+            if agrees && self.is_on_value(&held.target(&value)) && (origin.is_none() || !is_light) {
+                continue;
+            }
+
             // A claim that is later than the command's run stays, and will return the point to the command's value.
             // So does a claim with priority if another rule merely agrees with it.
-            let is_agreed = |claim: &Claim| serial != u64::MAX && claim.has_priority && claim.value.matches(&value);
+            let is_agreed = |claim: &Claim| origin.is_some() && claim.has_priority && claim.value.matches(&value);
             let hold = &mut self.holds.holds[index];
             hold.claims.retain(|claim| claim.serial > serial || is_agreed(claim));
             hold.restoration = None;
@@ -395,7 +432,7 @@ impl House {
         let is_lasting = origin.is_none_or(|origin| origin.purpose.is_lasting());
         if is_lasting && self.has_value(&command.target()) {
             let turns_on = None;
-            self.override_claims(command, turns_on, origin.map_or(u64::MAX, |origin| origin.serial));
+            self.override_claims(command, turns_on, origin);
         }
     }
 }

@@ -8,10 +8,13 @@
 //! *replayed* otherwise, like a retained MQTT message. A rule's `when` lists the conditions that trigger it.
 //!
 //! The module `reached` watches the goals that have been reached, and `units` stops a rule if a point that it uses
-//! changes its unit. `holds` and `restoring` undo what a rule with `restore` has done.
+//! changes its unit. `holds` and `restoring` undo what a rule with `restore` has done. `duties` and `endings` make
+//! rules fail safely.
 
 mod actions;
 mod conditions;
+mod duties;
+mod endings;
 mod entry;
 mod episodes;
 mod goals;
@@ -29,14 +32,18 @@ use std::mem;
 
 use super::causes::{ChangeSource, RuleChain};
 use super::commands::UnconfirmedReason;
+use super::guards::Sender;
 use super::{House, UnsavedChanges};
 use crate::devices::PointHandle;
-use crate::model::command::Command;
+use crate::model::command::{Automation, Command};
 use crate::model::point::{Description, Value};
 use crate::model::rule::{Action, PointDescriptions};
 use crate::model::{Error, Now};
+pub(super) use conditions::{Truth, VALID_CLOCK_MIN};
 use entry::RuleEntry;
+pub(super) use goals::{SILENT_TRIES_MAX, TROUBLE_GRACE_PERIOD, retry_delay};
 pub(super) use holds::HoldLedger;
+pub(super) use status::bool_labels;
 
 /// The prefix of the name under which a rule's progress is saved in the database.
 const STATE_PREFIX: &str = "rule/";
@@ -68,12 +75,24 @@ enum CommandPurpose {
     Temporary,
     /// The command undoes a temporary one.
     Restoration,
+    /// The command belongs to no run. It keeps a point safe, or is a thermostat's.
+    Guard,
+}
+
+impl CommandOrigin {
+    pub(super) fn sender(&self) -> Sender {
+        match self.purpose {
+            CommandPurpose::Restoration => Sender::Restoration,
+            CommandPurpose::Guard => Sender::Guard,
+            _ => Sender::Rule,
+        }
+    }
 }
 
 impl CommandPurpose {
     /// Returns whether the command is meant to last, unlike those that are undone or that undo.
     fn is_lasting(self) -> bool {
-        matches!(self, Self::Ordinary | Self::Safeguard)
+        matches!(self, Self::Ordinary | Self::Safeguard | Self::Guard)
     }
 }
 
@@ -166,6 +185,16 @@ impl RuleEngine {
         );
     }
 
+    /// Wakes the rules without `keep` that wait for a guard.
+    pub(super) fn wake_postponed(&mut self) {
+        let entries = self.entries.iter().enumerate();
+        self.awake.extend(
+            entries
+                .filter(|(_, entry)| entry.progress.is_postponed)
+                .map(|(index, _)| index),
+        );
+    }
+
     pub(super) fn wake_all(&mut self) {
         self.awake.extend(0..self.entries.len());
     }
@@ -223,15 +252,23 @@ impl RuleEngine {
         for event in mem::take(&mut house.rule_events) {
             match event {
                 CommandEvent::Issued { command, turns_on, origin } => {
+                    if origin.as_ref().is_none_or(|origin| origin.purpose.is_lasting()) {
+                        house.override_claims(&command, turns_on.as_ref(), origin.as_ref());
+                    }
+
                     // A command that comes from no rule counts as later than every run.
                     let (serial, purpose) = origin.map_or((u64::MAX, CommandPurpose::Ordinary), |origin| {
                         (origin.serial, origin.purpose)
                     });
-                    if purpose.is_lasting() {
-                        house.override_claims(&command, turns_on.as_ref(), serial);
-                    }
+                    let target = command.target();
+                    let is_protective = purpose == CommandPurpose::Guard || house.is_demanded(&target);
+                    let protector = Automation::parse(&command.by).filter(|_| is_protective);
 
                     for (index, entry) in self.entries.iter_mut().enumerate() {
+                        if protector.as_ref().is_some_and(|owner| entry.outlasts(&target, owner)) {
+                            continue;
+                        }
+
                         let has_yielded = entry.yield_to_command(house, &command, turns_on.as_ref(), serial, purpose);
                         let has_ended =
                             purpose == CommandPurpose::Safeguard && entry.yield_to_safeguard(house, &command, now);
@@ -240,6 +277,7 @@ impl RuleEngine {
                         }
                     }
                 }
+                CommandEvent::Ended(_, origin, _) if origin.purpose == CommandPurpose::Guard => {}
                 CommandEvent::Ended(command, origin, reason) if origin.purpose == CommandPurpose::Restoration => {
                     house.on_restoration_try_ended(&command, reason, now);
                     self.awake.extend(self.position(&origin.rule));
@@ -315,6 +353,7 @@ impl House {
     fn index_rules(&mut self) {
         if self.rules.is_index_stale {
             self.with_rules(|rules, house| rules.rebuild_index(house));
+            self.guards.outdate();
         }
     }
 
@@ -449,11 +488,14 @@ impl House {
             }
 
             self.index_rules();
+            self.review_guards(now);
             let is_idle = self.rules.awake.is_empty() && self.rule_events.is_empty() && self.holds.due_at > now.ticks;
-            if is_idle || round == ROUNDS_MAX {
+            if round == ROUNDS_MAX || (is_idle && !self.pursue_guards(now)) {
                 return;
             }
-            self.with_rules(|rules, house| rules.run(house, now));
+            if !is_idle {
+                self.with_rules(|rules, house| rules.run(house, now));
+            }
         }
     }
 
@@ -465,7 +507,9 @@ impl House {
             rules.entries.iter_mut().for_each(|entry| entry.on_clock_step(now));
             rules.wake_all();
             self.holds.wake();
+            self.guards.wake_all();
         }
+        self.guards.run_timers(now);
 
         if now.ticks >= rules.next_due_at {
             let due_times = rules.entries.iter().map(|entry| entry.due_at);
@@ -490,7 +534,7 @@ impl House {
                 .next_due_at
                 .min(self.holds.due_at)
                 .saturating_sub(now.ticks)
-                .max(0)
+                .clamp(0, self.guards.time_to_next_timer(now))
         } else {
             0
         }

@@ -42,6 +42,12 @@ pub(super) struct RuleProgress {
     /// True if the present change of a unit has been reported.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_unit_reported: bool,
+    /// True if the further conditions of a rule that heats or waters held when they were last tested.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) was_permitted: bool,
+    /// True if a rule without `keep` must run again, because a guard has undone or refused its value.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_postponed: bool,
     /// The latest runs, newest first.
     pub(super) runs: VecDeque<RunRecord>,
 }
@@ -77,6 +83,9 @@ pub(super) struct TriggerState {
     /// True if a report has made the trigger true, and the rule has not been evaluated since.
     #[serde(skip)]
     pub(super) is_triggered: bool,
+    /// True if the trigger came too soon after a run, and runs the rule later if it still holds then.
+    #[serde(skip)]
+    pub(super) is_deferred: bool,
 }
 
 impl TriggerState {
@@ -178,6 +187,14 @@ impl RuleProgress {
                 times: 1,
             },
         });
+    }
+
+    /// Adds a goal that had been reached to the episode again. The episode's run then has one more open action.
+    pub(super) fn reopen_goal(&mut self, goal: Goal) {
+        let Some(episode) = &mut self.episode else { return };
+        episode.goals.push(goal);
+        let own_runs = self.runs.iter_mut().filter(|record| record.serial == episode.serial);
+        own_runs.for_each(|record| record.open += 1);
     }
 
     /// Records a trigger that led to no action. Consecutive triggers with the same result and detail share one record.

@@ -9,15 +9,13 @@ use super::entry::RuleEntry;
 use super::goals::Goal;
 use crate::house::House;
 use crate::house::causes::ChangeSource;
+use crate::house::guards::Duty;
 use crate::model::rule::{PointDescriptions as _, PointTarget};
 
 /// A goal that has been reached, and whose point is still being watched.
 #[derive(Serialize, Deserialize)]
 pub(super) struct ReachedGoal {
     pub(super) target: PointTarget,
-    /// True if the device has returned from an absence with another value. That value is left as it is, because a power
-    /// cut cannot be distinguished from a change by a person.
-    pub(super) is_astray: bool,
     /// The source of the change that the point has just reported, until `review_reached` handles it.
     #[serde(skip)]
     pub(super) change: Option<ChangeSource>,
@@ -25,45 +23,47 @@ pub(super) struct ReachedGoal {
 
 impl ReachedGoal {
     pub(super) fn new(target: PointTarget) -> Self {
-        Self { target, is_astray: false, change: None }
+        Self { target, change: None }
     }
 }
 
 impl RuleEntry {
     /// Handles the changes that the points of reached goals have reported. If a point has lost its value, the source of
-    /// the change decides whether the goal is tried again, marked as astray or dropped.
+    /// the change decides whether the goal is tried again or dropped.
     pub(super) fn review_reached(&mut self, house: &House) {
         let Some(episode) = &mut self.progress.episode else {
             return;
         };
-        episode.reached.retain_mut(|ReachedGoal { target, is_astray, change }| {
-            let Some(source) = change.take() else { return true };
-            self.is_dirty = true;
-            *is_astray = false;
 
-            match source {
-                _ if house.has_value(target) => return true,
+        let mut reopened = Vec::new();
+        episode.reached.retain_mut(|ReachedGoal { target, change }| {
+            let Some(source) = change.take().filter(|_| !house.has_value(target)) else {
+                return true;
+            };
+            self.is_dirty = true;
+
+            let is_tried_again = match source {
                 // A later command would have ended the watch, so an earlier command must have taken effect after the
-                // confirmation. The goal is tried again.
-                ChangeSource::Command => {
-                    episode.goals.push(Goal::new(target.clone()));
-                    // The episode's run thus has one more action without an outcome, which `open` counts.
-                    self.progress
-                        .runs
-                        .iter_mut()
-                        .filter(|record| record.serial == episode.serial)
-                        .for_each(|record| record.open += 1);
-                }
-                // The value changed while the device was away, or to that of a command that has already ended. Lights
-                // are not marked as astray, because a lamp behind a wall switch returns with another value every day.
-                ChangeSource::Unknown => {
-                    let description = house.description(&target.device, &target.point);
-                    *is_astray = description.is_ok_and(|point| point.traits.component.as_deref() != Some("light"));
-                }
-                // A person at the device, or another controller, has made the change, so the goal is dropped.
-                ChangeSource::Device => {}
-            }
-            *is_astray
+                // confirmation.
+                ChangeSource::Command => true,
+                // The value changed while the device was away, as in a power cut. A lamp behind a wall switch does
+                // that every day, and nobody knows what else it is safe to turn on.
+                ChangeSource::Unknown => house.description(&target.device, &target.point).is_ok_and(|point| {
+                    let is_duty = self
+                        .duties
+                        .iter()
+                        .any(|it| it.target == *target && it.duty != Duty::Promised);
+                    !point.is_component("light") && (is_duty || point.is_off(&target.value))
+                }),
+                // A person at the device, or another controller, has made the change.
+                ChangeSource::Device => false,
+            };
+            reopened.extend(is_tried_again.then(|| Goal::new(target.clone())));
+            false
         });
+
+        for goal in reopened {
+            self.progress.reopen_goal(goal);
+        }
     }
 }

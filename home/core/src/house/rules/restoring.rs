@@ -13,6 +13,7 @@ use super::{CommandOrigin, CommandPurpose, RuleEngine};
 use crate::house::House;
 use crate::house::causes::RuleChain;
 use crate::house::commands::{NEVER_REPORTS, UnconfirmedReason};
+use crate::house::guards::Sender;
 use crate::model::Now;
 use crate::model::command::{Command, CommandState};
 use crate::model::point::Value;
@@ -257,6 +258,9 @@ impl Restoration {
 
         if house.has_foreign_value(hold) {
             return RestorationStep::End(RunOutcome::Overridden, Some("it was set otherwise, which stands"));
+        }
+        if !house.has_value(&target) && house.refusal_of(&target, Sender::Restoration).is_some() {
+            return RestorationStep::End(RunOutcome::Overridden, Some("it is kept at its safe value"));
         }
         if house.would_light_dark_lamp(&target) {
             return RestorationStep::End(RunOutcome::Done, None);

@@ -13,8 +13,8 @@ use super::conditions::{Truth, VALID_CLOCK_MIN};
 use super::entry::RuleEntry;
 use super::progress::{RUNS_MAX, RunRecord};
 use crate::house::House;
-use crate::model::point::{PointKind, Value};
-use crate::model::rule::{Action, Comparison, Condition, PointDescriptions as _, PointTest};
+use crate::model::point::Value;
+use crate::model::rule::{Action, Comparison, Condition, PointTest};
 use crate::model::settings::Settings;
 use crate::model::status::{RuleState, RuleStatus, RunOutcome};
 use crate::model::{Error, Now};
@@ -48,7 +48,7 @@ fn join_reasons(mut reasons: Vec<String>) -> String {
 }
 
 /// Returns the words that describe the values `false` and `true` of a point with the given class.
-fn bool_labels(class: Option<&str>) -> [&'static str; 2] {
+pub(in crate::house) fn bool_labels(class: Option<&str>) -> [&'static str; 2] {
     match class.unwrap_or_default() {
         "door" | "garage_door" | "window" | "opening" => ["closed", "open"],
         "motion" | "occupancy" | "presence" | "moisture" | "smoke" | "gas" => ["clear", "detected"],
@@ -88,7 +88,7 @@ impl RuleEntry {
     }
 
     /// Returns the rule's state, and an explanation for the user.
-    fn state(&self, house: &House, now: Now) -> (RuleState, String) {
+    pub(super) fn state(&self, house: &House, now: Now) -> (RuleState, String) {
         let last_run = self
             .progress
             .runs
@@ -96,11 +96,6 @@ impl RuleEntry {
             .map(RunRecord::view)
             .find(|run| run.result != RunOutcome::Skipped);
         let (result, detail) = last_run.map_or((None, None), |run| (Some(run.result), run.detail));
-        let is_event = |test: &PointTest| {
-            house
-                .description(&test.device, &test.point)
-                .is_ok_and(|description| description.kind == PointKind::Event)
-        };
 
         let (state, text) = if self.rule.paused {
             (RuleState::Paused, "it is paused")
@@ -112,14 +107,13 @@ impl RuleEntry {
         } else if let Some(change) = &self.changed_unit {
             // A point's unit is no longer that of the rule's number for it.
             return (RuleState::Stopped, change.clone());
-        } else if let Some(trouble) = self.describe_trouble(house, now) {
+        } else if let Some(trouble) = house
+            .watch_trouble_of(&self.name)
+            .or_else(|| self.describe_trouble(house, now))
+        {
             return (RuleState::Failing, trouble);
-        } else if let Some(rule) = self.held_back_by() {
-            let title = house.settings.rule_title(rule);
-            return (
-                RuleState::Waiting,
-                format!("the rule {title} has priority until its conditions end"),
-            );
+        } else if let Some(reason) = self.held_back_by() {
+            return (RuleState::Waiting, reason.to_owned());
         } else if result == Some(RunOutcome::Running) {
             (RuleState::Acting, "it waits for its devices to confirm")
         } else if house.holds.restorations_of(&self.name).next().is_some() {
@@ -142,7 +136,7 @@ impl RuleEntry {
             );
         } else if !self.rule.keep && self.progress.next_time().is_some() && now.wall >= VALID_CLOCK_MIN {
             (RuleState::Waiting, "it waits for its time")
-        } else if matches!(&*self.rule.when, [Condition::Point(test)] if is_event(test)) {
+        } else if matches!(&*self.rule.when, [Condition::Point(test)] if house.is_event(test)) {
             let obstacle = house.explain_unmet_condition(self.rule.only_if.iter(), now);
             return (
                 RuleState::Idle,
@@ -150,6 +144,12 @@ impl RuleEntry {
             );
         } else if let Some(obstacle) = house.explain_unmet_condition(self.rule.conditions(), now) {
             return (RuleState::Idle, obstacle);
+        } else if self
+            .rule
+            .point_tests()
+            .any(|(_, test)| test.comparison == Comparison::Changes)
+        {
+            (RuleState::Idle, "it waits for a change")
         } else if !self.rule.keep {
             (
                 RuleState::Idle,
@@ -260,7 +260,7 @@ impl House {
             (_, Truth::False, Comparison::Lost(false)) => format!("{title} is lost"),
             (.., Comparison::Lost(_)) => format!("the module has just started, and waits for {title}"),
             (Some(absence), ..) => format!("{title}: {absence}"),
-            (_, Truth::Unknown, _) => format!("{title} has no current value"),
+            (_, Truth::Unknown, _) | (.., Comparison::Changes) => format!("{title} has no current value"),
             (.., Comparison::Above(limit)) => format!("{title} is not above {limit}"),
             (.., Comparison::Below(limit)) => format!("{title} is not below {limit}"),
             (.., Comparison::Is(Value::Bool(wanted))) => {

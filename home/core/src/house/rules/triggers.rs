@@ -19,7 +19,7 @@ use crate::house::House;
 use crate::house::causes::RuleChain;
 use crate::model::Now;
 use crate::model::command::DEFAULT_LIFETIME;
-use crate::model::rule::Condition;
+use crate::model::rule::{Action, Condition};
 use crate::model::status::RunOutcome;
 
 /// The shortest time between two runs of a rule without `min_interval`, in milliseconds.
@@ -56,6 +56,7 @@ impl RuleEntry {
             self.chain = chain.cloned().unwrap_or_default();
         }
 
+        self.resume_if_postponed(house, now);
         let mut result = Ok(());
         for position in 0..self.rule.when.len() {
             result = result.and(self.evaluate_trigger(house, position, now));
@@ -69,10 +70,11 @@ impl RuleEntry {
         let is_triggered = mem::take(&mut self.progress.trigger(position).is_triggered)
             || self.has_begun_to_hold(house, position, now);
         self.update_timer(house, position, is_triggered, now);
+        let is_deferred = self.is_deferred_run_due(house, position, now);
 
         let result = if self.rule.keep {
             self.update_episode(house, now)
-        } else if is_triggered && self.rule.when[position].duration().is_none() {
+        } else if is_deferred || (is_triggered && self.rule.when[position].duration().is_none()) {
             self.run_once(house, position, now.wall, now)
         } else {
             self.run_if_due(house, position, now)
@@ -80,6 +82,20 @@ impl RuleEntry {
 
         self.schedule_next_time(house, position, now);
         result
+    }
+
+    /// Returns whether a trigger that came too soon after the last run may now run the rule.
+    fn is_deferred_run_due(&mut self, house: &House, position: usize, now: Now) -> bool {
+        let Some(last_run) = self.last_run_at.filter(|_| self.progress.trigger(position).is_deferred) else {
+            return false;
+        };
+        if now.ticks < last_run + RUN_INTERVAL_MIN {
+            self.wake_at(last_run + RUN_INTERVAL_MIN);
+            return false;
+        }
+
+        self.progress.trigger(position).is_deferred = false;
+        house.evaluate_condition(&self.rule.when[position], now) == Truth::True
     }
 
     /// Records the state of a derived trigger of an ordinary rule. Returns whether it has just changed to true.
@@ -160,14 +176,20 @@ impl RuleEntry {
     /// Schedules a wake-up for the next moment at which a condition that the rule follows may change without a report.
     ///
     /// An ordinary rule follows only its derived triggers. A rule with `keep` needs the end of a plain time window only
-    /// if it has something to restore then.
+    /// if it has something to restore or to turn off then.
     fn schedule_silent_change(&mut self, house: &House, now: Now) {
         let rule = &self.rule;
         let further_conditions = rule.only_if.iter().filter(|_| rule.keep);
         let conditions = rule.when.iter().chain(further_conditions);
-        let followed = conditions.filter(|condition| rule.restore || condition.is_derived());
+        let has_an_end = rule.restore || self.progress.was_permitted;
+        let followed = conditions.filter(|condition| has_an_end || condition.is_derived());
+        let changes = followed.filter_map(|it| house.next_silent_change(it, now));
 
-        if let Some(time) = followed.filter_map(|it| house.next_silent_change(it, now)).min() {
+        let needed = rule
+            .point_tests()
+            .filter(|_| rule.restore && self.progress.episode.is_some());
+        let losses = needed.filter_map(|(_, test)| house.next_loss(test, now));
+        if let Some(time) = changes.chain(losses).min() {
             self.wake_at(now.ticks + time - now.wall);
         }
     }
@@ -209,12 +231,20 @@ impl RuleEntry {
             return Ok(());
         }
 
+        // A timer that ends nothing starts again, because its condition may have been interrupted meanwhile.
+        if is_missed && !is_time_of_day && self.endings(house).next().is_none() {
+            let is_triggered = true;
+            self.update_timer(house, position, is_triggered, now);
+            return Ok(());
+        }
+
         if is_missed {
             self.record_missed_run(house, position, due, now);
             return self.run_if_due(house, position, now);
         }
 
         if is_time_of_day {
+            let trigger = self.progress.trigger(position);
             if trigger.served.contains(&due) {
                 return Ok(());
             }
@@ -239,7 +269,10 @@ impl RuleEntry {
             house.settings.format_time(due)
         );
         self.progress.trigger(position).next = house.next_time_true(when, missed_until);
-        self.report_failure(house, &detail, now);
+
+        if self.make_up_for_endings(house, position, due, now) < self.steps.len() {
+            self.report_failure(house, &detail, now);
+        }
         self.progress.record_inaction(RunOutcome::Missed, detail, due);
     }
 
@@ -270,7 +303,7 @@ impl RuleEntry {
 
         let interval = self.rule.min_interval.unwrap_or(RUN_INTERVAL_MIN);
         if self.last_run_at.is_some_and(|last| now.ticks - last < interval) {
-            return self.skip_early_run(house, now);
+            return self.skip_early_run(house, position, now);
         }
         self.check_loop(house, LOOP_ROUNDS_MAX, now)?;
 
@@ -280,11 +313,12 @@ impl RuleEntry {
         for step in self.steps.clone() {
             self.run_action(house, step, RunContext { serial, position, due }, now);
         }
+        self.secure_endings(house, position);
         Ok(())
     }
 
     /// Records a trigger that came too soon after the last run.
-    fn skip_early_run(&mut self, house: &mut House, now: Now) -> EvaluationResult {
+    fn skip_early_run(&mut self, house: &mut House, position: usize, now: Now) -> EvaluationResult {
         // An interval that the owner has chosen is meant to drop triggers, so only the default one is worth a warning.
         let detail = if self.rule.min_interval.is_some() {
             "its last run was too recent"
@@ -297,6 +331,17 @@ impl RuleEntry {
         // A loop that is faster than the interval never gets to a second round.
         let rounds = 1;
         self.check_loop(house, rounds, now)?;
+
+        // A rule that mirrors a state would otherwise be left with the wrong one.
+        let is_mirror = self
+            .steps
+            .iter()
+            .all(|step| matches!(step, Action::Set(_) | Action::Copy { .. }));
+        if is_mirror && self.rule.min_interval.is_none() && !self.is_event_trigger(house, position) {
+            self.progress.trigger(position).is_deferred = true;
+            self.wake_at(self.last_run_at.unwrap_or(now.ticks) + RUN_INTERVAL_MIN);
+        }
+
         self.progress
             .record_inaction(RunOutcome::Skipped, detail.to_owned(), now.wall);
         Ok(())

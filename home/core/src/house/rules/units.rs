@@ -131,7 +131,7 @@ impl RuleEntry {
             Comparison::Above(number) | Comparison::Below(number) | Comparison::Is(Value::Number(number)) => {
                 Some((&test.device, &test.point, number))
             }
-            Comparison::Is(_) | Comparison::Lost(_) => None,
+            Comparison::Is(_) | Comparison::Lost(_) | Comparison::Changes => None,
         });
 
         let set = self.steps.iter().filter_map(|action| match action {

@@ -231,7 +231,7 @@ fn run_chaos(seed: u64) -> Vec<CommandState> {
                 if random.random_bool(0.5) {
                     world.write_to_disk();
                 }
-                world.house.on_save_failed();
+                world.house.on_save_failed(world.now);
             }
             10 => {
                 if random.random_bool(0.5) {

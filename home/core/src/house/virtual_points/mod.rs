@@ -156,8 +156,10 @@ impl House {
         let settings = Arc::clone(&self.settings);
         let definitions = &settings.virtual_points;
 
+        // The thermostats are run with the guards.
+        let is_gone = |name: &String| definitions.get(name).is_none_or(|it| it.thermostat.is_some());
         let handles = &mut self.virtual_points.handles;
-        let removed = Vec::from_iter(handles.extract_if(.., |name, _| !definitions.contains_key(name)));
+        let removed = Vec::from_iter(handles.extract_if(.., |name, _| is_gone(name)));
         for (_, handle) in removed {
             // The history stays, but a later point of the same name must not begin with this one's value.
             self.on_replay(handle, None);
@@ -177,10 +179,10 @@ impl House {
         let mut former = mem::take(&mut self.virtual_points.computed);
         self.virtual_points.dependents.clear();
         let mut computed = Vec::new();
-        for (name, definition) in definitions {
+        for (name, definition) in definitions.iter().filter(|(name, _)| !is_gone(name)) {
             let handle = self.describe_virtual_point(name, definition, now);
             if definition.is_stored() {
-                self.prepare_stored_point(handle, definition, now);
+                self.prepare_stored_point(handle, definition.initial_value(), now);
                 continue;
             }
 
@@ -214,7 +216,7 @@ impl House {
     }
 
     /// Makes a stored point available, with its saved value. If it has none that fits, it gets its initial value.
-    fn prepare_stored_point(&mut self, handle: PointHandle, definition: &VirtualPoint, now: Now) {
+    pub(super) fn prepare_stored_point(&mut self, handle: PointHandle, initial: Value, now: Now) {
         self.set_online(handle, true, now);
         let Some(point) = &mut self.points[handle.0] else {
             return;
@@ -225,7 +227,7 @@ impl House {
 
         let value = point.series.value.as_ref();
         if value.is_none_or(|value| point.description.check(value).is_err()) {
-            self.on_report(handle, Some(definition.initial_value()), now);
+            self.on_report(handle, Some(initial), now);
         } else if value != point.series.stored_value.as_ref() {
             // The module has crashed between the commit of a command and that of its reading.
             let value = value.cloned();

@@ -3,9 +3,11 @@
 //! confirmed, for as long as its conditions hold. A device confirms a command by reporting the new value, which it does
 //! only for points whose description has `reports`.
 
-use super::{Action, AnyCondition, Comparison, Condition, PointDescriptions, PointTarget, PointTest, Rule, Scene};
-use crate::model::place::{Moment, TimeOfDay, Window};
-use crate::model::point::{PointKind, Value};
+use super::{
+    Action, AnyCondition, Comparison, Condition, PointDescriptions, PointIds, PointTarget, PointTest, Rule, Scene,
+};
+use crate::model::place::{Moment, Place, TimeOfDay, Window};
+use crate::model::point::{Description, PointKind, Value};
 use crate::model::settings::Settings;
 use crate::model::{DAY, Error, check_name, check_text, invalid};
 
@@ -23,7 +25,7 @@ const TARGETS_MAX: usize = 80;
 const DURATION_MAX: i64 = 30 * DAY;
 
 /// Prefixes the field that an error names with `part`, so that `for` becomes `when.for`, for example.
-fn prefix_field(part: &str, error: Error) -> Error {
+pub(in crate::model) fn prefix_field(part: &str, error: Error) -> Error {
     let field = error
         .field()
         .map_or_else(|| part.to_owned(), |field| format!("{part}.{field}"));
@@ -133,10 +135,14 @@ impl Rule {
         }
         let obstacle = match &*self.when {
             [_, _, ..] => Some("it follows one condition, and not several triggers: join them with `any`"),
+            [Condition::Point(PointTest { comparison: Comparison::Changes, .. })] => {
+                Some("a change does not last: omit `keep`")
+            }
             [Condition::Moment(_)] => Some("a moment does not last: use `after` and `before` in place of `at`"),
             _ => self.then.iter().find_map(|action| match action {
                 Action::Toggle { .. } => Some("a toggle has no goal, and a repeat would undo it: use `value`"),
                 Action::Step { .. } => Some("a step has no goal, and a repeat would add to it: use `value`"),
+                Action::Copy { .. } => Some("another point's value is no fixed goal: trigger the rule by `changes`"),
                 _ => None,
             }),
         };
@@ -160,11 +166,15 @@ impl Rule {
             ));
         }
         self.check_options()?;
+        if let Some(Value::Text(text)) = &self.safe {
+            check_text("safe", text)?;
+        }
 
         self.check_parts(Condition::check_form, |action| match action {
             Action::Set(target) => target.check_form(),
             Action::Step { amount, .. } if *amount == 0.0 => Err(invalid("step", "use a number other than 0")),
             Action::Toggle { device, point } | Action::Step { device, point, .. } => check_ids(device, point),
+            Action::Copy { device, point, from } => check_ids(device, point).and_then(|()| from.check_form()),
             Action::Scene(scene) => check_text("scene", scene),
             Action::Notify { text, .. } if text.trim().is_empty() => Err(invalid("notify", "write the message")),
             Action::Notify { text, channel } => {
@@ -176,27 +186,7 @@ impl Rule {
     /// Checks that the place (the home's time zone and coordinates), the scenes and the notification channels that the
     /// rule needs exist.
     pub(crate) fn check_references(&self, settings: &Settings) -> Result<(), Error> {
-        let check_place = |is_solar: bool| match settings.place.calendar() {
-            None => Err(unworkable(
-                None,
-                "it needs the home's time zone",
-                "set that at /api/place",
-            )),
-            Some(calendar) if is_solar && !calendar.has_coordinates() => Err(unworkable(
-                None,
-                "it needs the home's latitude and longitude",
-                "set them at /api/place",
-            )),
-            Some(_) => Ok(()),
-        };
-        let check_condition = |condition: &Condition, _| match condition {
-            Condition::Point(_) | Condition::Any(_) => Ok(()),
-            Condition::Moment(moment) => check_place(moment.at.is_solar()),
-            Condition::Window(window) => {
-                check_place(window.after.into_iter().chain(window.before).any(TimeOfDay::is_solar))
-            }
-        };
-
+        let check_condition = |condition: &Condition, _| condition.check_place(&settings.place);
         self.check_parts(check_condition, |action| match action {
             Action::Scene(scene) if !settings.scenes.contains_key(scene) => {
                 Err(invalid("scene", format!("it needs the scene {scene:?}")))
@@ -226,7 +216,34 @@ impl Rule {
         self.check_form(name)?;
         self.check_references(settings)?;
         self.check_points_where(|_| true, points)?;
+        self.check_values(settings, points)?;
         self.check_keep(settings, points)
+    }
+
+    /// Checks that the rule gives no point two values, and that its points take its safe value.
+    fn check_values(&self, settings: &Settings, points: &dyn PointDescriptions) -> Result<(), Error> {
+        // An action after a scene may replace one of its values, so only the rule's own actions are compared.
+        for (index, action) in self.then.iter().enumerate() {
+            let mut earlier = self.then[..index].iter().filter_map(Action::target);
+            if action
+                .target()
+                .is_some_and(|target| earlier.any(|other| other.contradicts(target)))
+            {
+                let detail = "the rule sets this point to another value at the same time: keep one of them";
+                return Err(invalid(&format!("then[{index}]"), detail));
+            }
+        }
+
+        let Some(safe) = &self.safe else { return Ok(()) };
+        let steps = self.expanded_actions(settings);
+        let mut set_points = steps.iter().filter_map(Action::point).peekable();
+        if set_points.peek().is_none() {
+            return Err(invalid("safe", "the rule sets no point: omit it"));
+        }
+        set_points.try_for_each(|(device, point)| {
+            let checked = points.check_command(device, point, safe);
+            checked.map_err(|error| invalid("safe", format!("{point} of {device}: {error}")))
+        })
     }
 
     /// Checks the rule's use of one device, whatever has become of its other devices.
@@ -246,6 +263,9 @@ impl Rule {
         };
 
         self.check_parts(check_condition, |action| match action {
+            Action::Copy { device, point, from } if is_chosen(device) || is_chosen(&from.device) => {
+                from.check_source_of(points.description(device, point)?, points)
+            }
             _ if action.point().is_some_and(|(device, _)| !is_chosen(device)) => Ok(()),
             Action::Set(PointTarget { device, point, value }) => points.check_command(device, point, value),
             Action::Toggle { device, point } => {
@@ -268,7 +288,7 @@ impl Rule {
                 }
                 Ok(())
             }
-            Action::Scene(_) | Action::Notify { .. } => Ok(()),
+            Action::Copy { .. } | Action::Scene(_) | Action::Notify { .. } => Ok(()),
         })
     }
 
@@ -319,11 +339,45 @@ impl Rule {
                 steps.push(step);
             }
         }
+
+        let targets = Vec::from_iter(steps.iter().filter_map(Action::target).cloned());
+        steps.retain(|step| {
+            step.target()
+                .is_none_or(|target| !targets.iter().any(|other| other.darkens(target)))
+        });
         steps
     }
 }
 
 impl Condition {
+    /// Checks that the home's place has the time zone and the coordinates that the condition needs.
+    pub(in crate::model) fn check_place(&self, place: &Place) -> Result<(), Error> {
+        let is_solar = match self {
+            Self::Point(_) | Self::Any(_) => return Ok(()),
+            Self::Moment(moment) => moment.at.is_solar(),
+            Self::Window(window) => window.after.into_iter().chain(window.before).any(TimeOfDay::is_solar),
+        };
+
+        match place.calendar() {
+            None => Err(unworkable(
+                None,
+                "it needs the home's time zone",
+                "set that at /api/place",
+            )),
+            Some(calendar) if is_solar && !calendar.has_coordinates() => Err(unworkable(
+                None,
+                "it needs the home's latitude and longitude",
+                "set them at /api/place",
+            )),
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Checks the form of a condition that stands on its own, and may have `for`.
+    pub(in crate::model) fn check_lasting_form(&self) -> Result<(), Error> {
+        self.check_form(ConditionPlace::When)
+    }
+
     fn check_form(&self, place: ConditionPlace) -> Result<(), Error> {
         match (self.duration(), place) {
             (Some(_), ConditionPlace::If) => return Err(invalid("for", "only `when` takes it")),
@@ -353,6 +407,14 @@ impl Condition {
                 if days.is_empty() =>
             {
                 Err(invalid("days", "list at least one day, or omit them for all days"))
+            }
+            Self::Window(Window { months: Some(months), .. })
+                if months.is_empty() || !months.iter().all(|month| (1..=12).contains(month)) =>
+            {
+                Err(invalid(
+                    "months",
+                    "list numbers from 1 (January) to 12, or omit them for all months",
+                ))
             }
             Self::Moment(Moment { offset, .. })
                 if *offset != 0 && !(1000..=DAY / 2).contains(&offset.saturating_abs()) =>
@@ -391,7 +453,11 @@ impl PointTest {
                 "lost",
                 "an event has no value to lose: test another point of the device",
             )),
-            (Comparison::Lost(_), _) => Ok(()),
+            (Comparison::Changes, _) if !is_trigger || self.duration.is_some() => Err(invalid(
+                "changes",
+                "a change does not last: use it in a rule's `when`, without `for` and outside `any`",
+            )),
+            (Comparison::Lost(_) | Comparison::Changes, _) => Ok(()),
             (_, PointKind::Event) if !is_trigger => Err(invalid(
                 "point",
                 "an event does not last: use it in `when`, and outside `any`",
@@ -408,13 +474,39 @@ impl PointTest {
     }
 }
 
-impl PointTarget {
-    /// Returns whether both targets set the same point.
-    pub(crate) fn has_same_point(&self, other: &Self) -> bool {
-        (&self.device, &self.point) == (&other.device, &other.point)
+impl PointIds {
+    pub(in crate::model) fn check_form(&self) -> Result<(), Error> {
+        check_ids(&self.device, &self.point)
     }
 
-    fn check_form(&self) -> Result<(), Error> {
+    /// Checks that this point's values suit the point with the description `to`.
+    fn check_source_of(&self, to: &Description, points: &dyn PointDescriptions) -> Result<(), Error> {
+        let from = points.description(&self.device, &self.point);
+        let from = from.map_err(|error| invalid("from", error))?;
+        if !to.writable {
+            return Err(invalid(
+                "point",
+                format!("{} is read-only: use a writable point", to.point),
+            ));
+        }
+        if !from.reports || from.kind != to.kind {
+            return Err(invalid(
+                "from",
+                format!("use a point that reports {}", to.kind.describe_expected()),
+            ));
+        }
+        match from.factor_to(to) {
+            Some(_) => Ok(()),
+            None => Err(invalid(
+                "from",
+                "its unit differs, and cannot be converted: use a computed point",
+            )),
+        }
+    }
+}
+
+impl PointTarget {
+    pub(in crate::model) fn check_form(&self) -> Result<(), Error> {
         check_ids(&self.device, &self.point)?;
         if let Value::Text(text) = &self.value {
             check_text("value", text)

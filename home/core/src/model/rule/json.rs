@@ -4,9 +4,11 @@
 //! The JSON has no tag: the fields that are present determine the kind of a condition or action. Each is first read
 //! into a flat struct of optional fields, so that an error can name the field that is missing or misplaced.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
-use super::{Action, AnyCondition, Comparison, Condition, PointTarget, PointTest};
+use super::{Action, AnyCondition, Comparison, Condition, PointIds, PointTarget, PointTest};
 use crate::model::place::{Moment, TimeOfDay, Weekdays, Window};
 use crate::model::point::Value;
 use crate::model::view::serialize_number;
@@ -27,6 +29,8 @@ pub(super) struct ConditionFields {
     below: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     lost: Option<bool>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    changes: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     any: Option<Vec<Condition>>,
     /// The milliseconds for which the condition must hold.
@@ -43,6 +47,8 @@ pub(super) struct ConditionFields {
     before: Option<TimeOfDay>,
     #[serde(skip_serializing_if = "Option::is_none")]
     days: Weekdays,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    months: Option<BTreeSet<i8>>,
 }
 
 impl TryFrom<ConditionFields> for Condition {
@@ -56,6 +62,7 @@ impl TryFrom<ConditionFields> for Condition {
             above,
             below,
             lost,
+            changes,
             any,
             duration,
             at,
@@ -63,16 +70,18 @@ impl TryFrom<ConditionFields> for Condition {
             after,
             before,
             days,
+            months,
         } = fields;
         let comparisons = [
             is.map(Comparison::Is),
             above.map(Comparison::Above),
             below.map(Comparison::Below),
             lost.map(Comparison::Lost),
+            changes.then_some(Comparison::Changes),
         ];
         let mut comparisons: Vec<_> = comparisons.into_iter().flatten().collect();
         let is_window = after.is_some() || before.is_some();
-        let tests_time = is_window || at.is_some() || offset.is_some() || days.is_some();
+        let tests_time = is_window || at.is_some() || offset.is_some() || days.is_some() || months.is_some();
         let tests_point = device.is_some() || point.is_some() || !comparisons.is_empty();
 
         if let Some(alternatives) = any {
@@ -86,7 +95,7 @@ impl TryFrom<ConditionFields> for Condition {
             let device = device.ok_or("missing field `device`")?;
             let point = point.ok_or("missing field `point`")?;
             let comparison = comparisons.pop().filter(|_| comparisons.is_empty());
-            let comparison = comparison.ok_or("use exactly one of `is`, `above`, `below` and `lost`")?;
+            let comparison = comparison.ok_or("use exactly one of `is`, `above`, `below`, `lost` and `changes`")?;
             return Ok(Self::Point(PointTest { device, point, comparison, duration }));
         }
 
@@ -96,9 +105,10 @@ impl TryFrom<ConditionFields> for Condition {
 
         match at {
             Some(_) if is_window => Err("use either `at`, or `after` and `before`"),
+            Some(_) if months.is_some() => Err("only a window takes `months`: put them into `if`"),
             Some(at) => Ok(Self::Moment(Moment { at, offset: offset.unwrap_or(0), days })),
             None if offset.is_some() => Err("`offset` needs `at`"),
-            None => Ok(Self::Window(Window { after, before, days })),
+            None => Ok(Self::Window(Window { after, before, days, months })),
         }
     }
 }
@@ -118,6 +128,7 @@ impl From<Condition> for ConditionFields {
                     Comparison::Above(number) => Self { above: Some(number), ..fields },
                     Comparison::Below(number) => Self { below: Some(number), ..fields },
                     Comparison::Lost(is_lost) => Self { lost: Some(is_lost), ..fields },
+                    Comparison::Changes => Self { changes: true, ..fields },
                 }
             }
             Condition::Any(AnyCondition { alternatives, duration }) => Self {
@@ -125,7 +136,9 @@ impl From<Condition> for ConditionFields {
                 duration,
                 ..Self::default()
             },
-            Condition::Window(Window { after, before, days }) => Self { after, before, days, ..Self::default() },
+            Condition::Window(Window { after, before, days, months }) => {
+                Self { after, before, days, months, ..Self::default() }
+            }
             Condition::Moment(Moment { at, offset, days }) => Self {
                 at: Some(at),
                 offset: (offset != 0).then_some(offset),
@@ -151,6 +164,8 @@ pub(super) struct ActionFields {
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     step: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    from: Option<PointIds>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     scene: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     notify: Option<String>,
@@ -168,6 +183,7 @@ impl TryFrom<ActionFields> for Action {
             value,
             toggle,
             step,
+            from,
             scene,
             notify,
             channel,
@@ -181,6 +197,13 @@ impl TryFrom<ActionFields> for Action {
         };
 
         match (value, toggle, step, scene, notify) {
+            (None, false, None, None, None)
+                if channel.is_none()
+                    && let Some(from) = from.clone() =>
+            {
+                ids().map(|(device, point)| Self::Copy { device, point, from })
+            }
+            _ if from.is_some() => Err("`from` takes only `device` and `point` beside it"),
             (.., None) if channel.is_some() => Err("`channel` needs `notify`"),
             (Some(value), false, None, None, None) => {
                 ids().map(|(device, point)| Self::Set(PointTarget { device, point, value }))
@@ -192,7 +215,7 @@ impl TryFrom<ActionFields> for Action {
             (None, false, None, Some(scene), None) if !has_point => Ok(Self::Scene(scene)),
             (None, false, None, None, Some(text)) if !has_point => Ok(Self::Notify { text, channel }),
             _ => Err(
-                "an action is a point with `value`, `toggle` or `step`, a `scene`, or `notify`: \
+                "an action is a point with `value`, `from`, `toggle` or `step`, a `scene`, or `notify`: \
                 list several in an array",
             ),
         }
@@ -219,6 +242,12 @@ impl From<Action> for ActionFields {
                 device: Some(device),
                 point: Some(point),
                 step: Some(amount),
+                ..none
+            },
+            Action::Copy { device, point, from } => Self {
+                device: Some(device),
+                point: Some(point),
+                from: Some(from),
                 ..none
             },
             Action::Scene(scene) => Self { scene: Some(scene), ..none },

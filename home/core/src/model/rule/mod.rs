@@ -6,9 +6,14 @@ mod json;
 
 use serde::{Deserialize, Serialize};
 
+use super::meaning::COVER_STATE_SUFFIXES;
 use super::place::{Moment, Window};
 use super::point::{Description, Value};
 use crate::model::Error;
+pub(super) use check::prefix_field;
+
+/// The ends of the ids of the points that light a lamp when they are set, after the id of the lamp.
+const LAMP_SETTINGS: [&str; 4] = [".brightness", ".color", ".color_temp", ".effect"];
 
 /// An automation that carries out actions when a condition becomes true.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -45,6 +50,9 @@ pub struct Rule {
     pub(crate) min_interval: Option<i64>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) paused: bool,
+    /// The value that the rule's points get when it loses its sensor, or is paused or deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) safe: Option<Value>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -75,6 +83,10 @@ impl Condition {
             Self::Any(any) => any.duration,
             Self::Window(_) | Self::Moment(_) => None,
         }
+    }
+
+    pub(crate) fn is_time(&self) -> bool {
+        matches!(self, Self::Window(_) | Self::Moment(_))
     }
 
     /// Returns the alternatives of "any of". Any other condition is its own only alternative.
@@ -121,9 +133,25 @@ pub(crate) enum Comparison {
     Below(f64),
     /// Tests whether the point is lost (`true`), or has a current value (`false`).
     Lost(bool),
+    /// Holds for any value, and triggers its rule whenever the point reports another one.
+    Changes,
 }
 
 impl PointTest {
+    pub(crate) fn new(device: &str, point: &str, comparison: Comparison) -> Self {
+        Self {
+            device: device.to_owned(),
+            point: point.to_owned(),
+            comparison,
+            duration: None,
+        }
+    }
+
+    /// Returns the test for the loss of this test's point.
+    pub(crate) fn loss(&self) -> Self {
+        Self::new(&self.device, &self.point, Comparison::Lost(true))
+    }
+
     pub(crate) fn is_loss(&self) -> bool {
         matches!(self.comparison, Comparison::Lost(_))
     }
@@ -135,6 +163,7 @@ impl PointTest {
             (Comparison::Above(above), Value::Number(number)) => number > above,
             (Comparison::Below(below), Value::Number(number)) => number < below,
             (Comparison::Lost(is_lost), _) => !is_lost,
+            (Comparison::Changes, _) => true,
             _ => false,
         }
     }
@@ -153,6 +182,12 @@ pub(crate) enum Action {
         device: String,
         point: String,
         amount: f64,
+    },
+    /// Sets the point to the value of another.
+    Copy {
+        device: String,
+        point: String,
+        from: PointIds,
     },
     Scene(String),
     /// Sends a text to one notification channel, or to all of them if none is named.
@@ -176,10 +211,19 @@ impl Action {
         match self {
             Self::Set(PointTarget { device, point, .. })
             | Self::Toggle { device, point }
-            | Self::Step { device, point, .. } => Some((device, point)),
+            | Self::Step { device, point, .. }
+            | Self::Copy { device, point, .. } => Some((device, point)),
             Self::Scene(_) | Self::Notify { .. } => None,
         }
     }
+}
+
+/// Names a point.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PointIds {
+    pub(crate) device: String,
+    pub(crate) point: String,
 }
 
 /// A point, and the value to set it to.
@@ -204,6 +248,35 @@ pub struct Scene {
     pub set: Vec<PointTarget>,
 }
 
+impl Scene {
+    /// Returns the values to send.
+    pub fn targets(&self) -> Vec<PointTarget> {
+        let is_wanted = |target: &&PointTarget| !self.set.iter().any(|other| other.darkens(target));
+        self.set.iter().filter(is_wanted).cloned().collect()
+    }
+}
+
+impl PointTarget {
+    /// Returns whether both targets set the same point.
+    pub(crate) fn has_same_point(&self, other: &Self) -> bool {
+        (&self.device, &self.point) == (&other.device, &other.point)
+    }
+
+    /// Returns whether both targets set the same point, to different values.
+    pub(crate) fn contradicts(&self, other: &Self) -> bool {
+        self.has_same_point(other) && !self.value.matches(&other.value)
+    }
+
+    /// Returns whether this target turns off the lamp whose brightness or colour `other` sets, which would light it.
+    fn darkens(&self, other: &Self) -> bool {
+        let setting = other
+            .point
+            .strip_prefix(&self.point)
+            .filter(|_| other.device == self.device);
+        self.value == Value::Bool(false) && setting.is_some_and(|setting| LAMP_SETTINGS.contains(&setting))
+    }
+}
+
 /// Gives access to the descriptions of a home's points, against which rules and scenes are checked.
 pub trait PointDescriptions {
     fn description(&self, device: &str, point: &str) -> Result<&Description, Error>;
@@ -211,6 +284,21 @@ pub trait PointDescriptions {
     /// Checks that a point can be set to a value.
     fn check_command(&self, device: &str, point: &str, value: &Value) -> Result<(), Error> {
         self.description(device, point)?.check_command(value)
+    }
+
+    /// Returns the point whose reports show the effect of commands for a point, if there is one. That is the point
+    /// itself, except for the action of a cover.
+    fn state_point(&self, device: &str, point: &str) -> Option<&Description> {
+        let description = self.description(device, point).ok()?;
+        if description.reports {
+            return Some(description);
+        }
+
+        let suffixes = COVER_STATE_SUFFIXES
+            .iter()
+            .filter(|_| description.is_component("cover"));
+        let mut states = suffixes.filter_map(|suffix| self.description(device, &format!("{point}{suffix}")).ok());
+        states.find(|state| state.reports)
     }
 }
 

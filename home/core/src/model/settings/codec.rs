@@ -16,9 +16,10 @@ use super::keys::OWNER_KEY_NAME;
 use super::{DeviceSettings, Key, PointSettings, Settings};
 use crate::model::channel::Channel;
 use crate::model::energy::EnergySettings;
+use crate::model::guard::Guard;
 use crate::model::heartbeat::Heartbeat;
 use crate::model::place::Place;
-use crate::model::rule::{Action, Condition, PointTest, Rule, Scene};
+use crate::model::rule::{Action, Comparison, Condition, PointTest, Rule, Scene};
 use crate::model::virtual_point::VirtualPoint;
 use crate::model::{entries_lost_to, is_default};
 
@@ -60,6 +61,8 @@ pub(super) struct Section {
     /// The titles of the rules of the levels 1 to 3.
     #[serde(skip_serializing_if = "is_default")]
     rule_titles: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "is_default")]
+    guards: BTreeMap<String, Guard>,
     #[serde(skip_serializing_if = "is_default")]
     scenes: BTreeMap<String, Scene>,
     #[serde(skip_serializing_if = "is_default")]
@@ -122,7 +125,9 @@ impl From<Settings> for StoredSettings {
         }
 
         extended.place = settings.place;
-        level3.virtual_points = settings.virtual_points;
+        let definitions = settings.virtual_points.into_iter();
+        (level4.virtual_points, level3.virtual_points) = definitions.partition(|(_, it)| it.thermostat.is_some());
+        level4.guards = settings.guards;
         level3.heartbeat = settings.heartbeat;
         level3.energy = settings.energy;
         level4.energy = level3.energy.split_off_level4();
@@ -174,6 +179,7 @@ impl From<StoredSettings> for Settings {
             version: stored.version,
             devices,
             rules,
+            guards: level4.guards,
             scenes: extended.scenes,
             virtual_points: unite_levels([level4.virtual_points, level3.virtual_points]),
             channels: extended.channels,
@@ -189,6 +195,18 @@ impl From<StoredSettings> for Settings {
 
 /// Returns the lowest level that can express a rule, apart from its title.
 fn rule_level(rule: &Rule) -> usize {
+    let is_of_level4 = |condition: &Condition| match condition {
+        Condition::Point(test) => test.comparison == Comparison::Changes,
+        Condition::Window(window) => window.months.is_some(),
+        _ => false,
+    };
+    let needs_level4 = rule.safe.is_some()
+        || rule.conditions().flat_map(Condition::alternatives).any(is_of_level4)
+        || rule.then.iter().any(|action| matches!(action, Action::Copy { .. }));
+    if needs_level4 {
+        return 4;
+    }
+
     let needs_level3 = rule.when.len() != 1
         || rule.conditions().any(Condition::is_derived)
         || rule.then.iter().any(|action| matches!(action, Action::Step { .. }))
@@ -276,6 +294,7 @@ impl Section {
         let named = [
             self.rules.len(),
             self.rule_titles.len(),
+            self.guards.len(),
             self.scenes.len(),
             self.scene_titles.len(),
             self.virtual_points.len(),
@@ -293,6 +312,7 @@ impl Section {
             origin: None,
             rules: entries_lost_to(&self.rules, &next.rules),
             rule_titles: entries_lost_to(&self.rule_titles, &next.rule_titles),
+            guards: entries_lost_to(&self.guards, &next.guards),
             scenes: entries_lost_to(&self.scenes, &next.scenes),
             scene_titles: entries_lost_to(&self.scene_titles, &next.scene_titles),
             virtual_points: entries_lost_to(&self.virtual_points, &next.virtual_points),
@@ -308,6 +328,7 @@ impl Section {
     pub(super) fn merge(&mut self, other: Self) {
         self.rules.extend(other.rules);
         self.rule_titles.extend(other.rule_titles);
+        self.guards.extend(other.guards);
         self.scenes.extend(other.scenes);
         self.scene_titles.extend(other.scene_titles);
         self.virtual_points.extend(other.virtual_points);

@@ -13,8 +13,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::channel::Channel;
-use super::command::{Command, sending_rule};
+use super::command::{Automation, Command};
 use super::energy::EnergySettings;
+use super::guard::Guard;
 use super::heartbeat::Heartbeat;
 use super::place::Place;
 use super::rule::{Action, PointDescriptions, Rule, Scene};
@@ -29,6 +30,9 @@ pub use reconcile::{REPLACED_MAX, ReplacedSettings, reconcile};
 /// The maximum size of the settings as JSON, in bytes.
 pub(super) const SETTINGS_BYTES_MAX: usize = 256 << 10;
 
+/// The milliseconds that a cover has to confirm a command, unless the owner has given it another time.
+const COVER_TRAVEL_TIME: i64 = 60_000;
+
 /// The settings of a home. Unless stated, a map's keys are the names of its entries.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "codec::StoredSettings", into = "codec::StoredSettings")]
@@ -38,6 +42,7 @@ pub struct Settings {
     /// By device id.
     pub devices: BTreeMap<String, DeviceSettings>,
     pub rules: BTreeMap<String, Rule>,
+    pub guards: BTreeMap<String, Guard>,
     pub scenes: BTreeMap<String, Scene>,
     pub virtual_points: BTreeMap<String, VirtualPoint>,
     pub channels: BTreeMap<String, Channel>,
@@ -85,9 +90,25 @@ impl Settings {
 
     /// Returns the words by which a message names the sender in `Command::by`.
     pub(crate) fn describe_sender(&self, by: &str) -> String {
-        match sending_rule(by) {
-            Some(rule) => format!("the rule {}", self.rule_title(rule)),
-            None => by.to_owned(),
+        Automation::parse(by).map_or_else(|| by.to_owned(), |automation| self.describe_automation(&automation))
+    }
+
+    /// Returns words such as "the guard Nursery".
+    pub(crate) fn describe_automation(&self, automation: &Automation) -> String {
+        let title = self.title_of(automation).map_or(automation.name(), String::as_str);
+        format!("the {} {title}", automation.kind())
+    }
+
+    /// Works like `describe_automation`, for the start of a sentence.
+    pub(crate) fn automation_heading(&self, automation: &Automation) -> String {
+        self.describe_automation(automation).replacen('t', "T", 1)
+    }
+
+    fn title_of(&self, automation: &Automation) -> Option<&String> {
+        match automation {
+            Automation::Rule(name) => self.rules.get(name)?.title.as_ref(),
+            Automation::Thermostat(name) => self.virtual_points.get(name)?.title.as_ref(),
+            Automation::Guard(name) => self.guards.get(name)?.title.as_ref(),
         }
     }
 
@@ -155,34 +176,34 @@ impl Settings {
     pub fn set_place(&mut self, place: Place) -> Result<Place, Error> {
         self.place = place.checked()?;
         self.check_dependent_rules(|rule| rule.check_references(self))?;
+        for (name, guard) in &self.guards {
+            let checked = guard.check_place(self);
+            checked.map_err(|error| in_use(format!("guard {}", self.guard_title(name)), error))?;
+        }
+        for (name, thermostat) in self.thermostats() {
+            let checked = thermostat.check_place(&self.place);
+            checked.map_err(|error| in_use(format!("thermostat {}", self.virtual_title(name)), error))?;
+        }
         Ok(self.place.clone())
     }
 
     /// Applies `check` to every rule, and fails with a conflict if a change has taken away something that a rule needs.
     fn check_dependent_rules(&self, check: impl Fn(&Rule) -> Result<(), Error>) -> Result<(), Error> {
         for (name, rule) in &self.rules {
-            if let Err(error) = check(rule) {
-                let reason = match error {
-                    // The remedy is meant for the rule's author, so it is left out.
-                    Error::UnworkableRule { reason, .. } => reason,
-                    other => other.to_string(),
-                };
-                let rule = self.rule_title(name).to_owned();
-                return Err(Error::InUse { rule, reason });
-            }
+            check(rule).map_err(|error| in_use(format!("rule {}", self.rule_title(name)), error))?;
         }
         Ok(())
     }
 
     /// Sets the fields of a command that follow from the settings: `by_title` and `confirm_by`.
     ///
-    /// A command has `confirm_by` while it awaits its result, if the owner has given its device a time to confirm that
-    /// ends after the command's deadline.
+    /// A command has `confirm_by` while it awaits its result, if its device has a time to confirm that ends after the
+    /// command's deadline.
     pub fn complete_command(&self, command: Command) -> Command {
-        let by_title = sending_rule(&command.by).and_then(|rule| self.rules.get(rule)?.title.as_ref());
-        let end = self
-            .confirm_within(&command.device)
-            .map(|time| command.at.saturating_add(time));
+        let by_title = Automation::parse(&command.by).and_then(|automation| self.title_of(&automation));
+        let travel_time = command.point.starts_with("cover.").then_some(COVER_TRAVEL_TIME);
+        let time = self.confirm_within(&command.device).or(travel_time);
+        let end = time.map(|time| command.at.saturating_add(time));
         Command {
             confirm_by: end.filter(|&end| end > command.expires_at && command.state.is_open()),
             by_title: by_title.cloned(),
@@ -191,8 +212,18 @@ impl Settings {
     }
 }
 
+/// Returns the conflict for a change after which `user` would have this error.
+fn in_use(user: String, error: Error) -> Error {
+    let reason = match error {
+        // The remedy is meant for the author of `user`, so it is left out.
+        Error::UnworkableRule { reason, .. } => reason,
+        other => other.to_string(),
+    };
+    Error::InUse { user, reason }
+}
+
 /// Removes the spaces around a title. A blank title is none.
-fn tidy_title(title: Option<String>) -> Option<String> {
+pub(super) fn tidy_title(title: Option<String>) -> Option<String> {
     title
         .map(|title| title.trim().to_owned())
         .filter(|title| !title.is_empty())

@@ -10,6 +10,7 @@ use super::codec::{Section, complete_device};
 use super::keys::OWNER_KEY_NAME;
 use super::{DeviceSettings, Key, Settings};
 use crate::model::channel::Channel;
+use crate::model::guard::Guard;
 use crate::model::heartbeat::Heartbeat;
 use crate::model::rule::{Rule, Scene};
 use crate::model::virtual_point::VirtualPoint;
@@ -138,6 +139,7 @@ impl Settings {
     /// Validates the entries that `before` lacks, because they were not added through their own API routes.
     fn check_changes_from(&self, before: &Self) -> Result<(), Error> {
         check_changed("devices", &self.devices, &before.devices, DeviceSettings::check)?;
+        check_changed("guards", &self.guards, &before.guards, Guard::check_form)?;
         check_changed("scenes", &self.scenes, &before.scenes, Scene::check_form)?;
         check_changed("channels", &self.channels, &before.channels, Channel::check)?;
         check_changed(

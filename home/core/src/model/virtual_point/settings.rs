@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Computation, ENERGY_UNIT, POINT_ID, POWER_UNIT, VirtualPoint, device_id, virtual_name};
 use crate::model::command::Order;
 use crate::model::point::{CounterKind, Description, PointKind, Value};
-use crate::model::rule::PointDescriptions;
+use crate::model::rule::{PointDescriptions, prefix_field};
 use crate::model::settings::Settings;
+use crate::model::thermostat::Thermostat;
 use crate::model::unit::conversion_factor;
-use crate::model::{Error, Named, invalid, named_entries, no_device};
+use crate::model::{Error, Named, invalid, named_entries, no_device, no_point};
 
 /// The maximum number of virtual points of a home.
 const VIRTUAL_POINTS_MAX: usize = 200;
@@ -21,7 +22,7 @@ const VIRTUAL_POINTS_MAX: usize = 200;
 /// view, a rule can use a virtual point as soon as that is saved.
 pub(crate) struct WithVirtualPoints<'a> {
     /// The descriptions of the virtual points, by name.
-    virtual_points: BTreeMap<String, Description>,
+    virtual_points: BTreeMap<String, Vec<Description>>,
     others: &'a dyn PointDescriptions,
 }
 
@@ -29,7 +30,7 @@ impl<'a> WithVirtualPoints<'a> {
     pub(crate) fn new(settings: &Settings, others: &'a dyn PointDescriptions) -> Self {
         let definitions = settings.virtual_points.iter();
         let virtual_points = definitions
-            .map(|(name, definition)| (name.clone(), definition.description(name)))
+            .map(|(name, definition)| (name.clone(), definition.descriptions(name)))
             .collect();
         Self { virtual_points, others }
     }
@@ -38,7 +39,10 @@ impl<'a> WithVirtualPoints<'a> {
 impl PointDescriptions for WithVirtualPoints<'_> {
     fn description(&self, device: &str, point: &str) -> Result<&Description, Error> {
         match virtual_name(device, point) {
-            Some(name) => self.virtual_points.get(name).ok_or_else(|| no_device(device)),
+            Some(name) => {
+                let mut descriptions = self.virtual_points.get(name).ok_or_else(|| no_device(device))?.iter();
+                descriptions.find(|it| it.point == point).ok_or_else(|| no_point(point))
+            }
             None => self.others.description(device, point),
         }
     }
@@ -61,6 +65,12 @@ impl Settings {
         }
     }
 
+    /// Returns the name of a virtual point for messages to people: its title if it has one.
+    pub(crate) fn virtual_title<'a>(&'a self, name: &'a str) -> &'a str {
+        let title = self.virtual_points.get(name).and_then(|point| point.title.as_deref());
+        title.unwrap_or(name)
+    }
+
     pub fn list_virtual_points(&self) -> Vec<Named<VirtualPoint>> {
         named_entries(&self.virtual_points)
     }
@@ -77,6 +87,10 @@ impl Settings {
             *text = text.take().map(|text| text.trim().to_owned());
             text.take_if(|text| text.is_empty());
         }
+        if let Some(thermostat) = &definition.thermostat {
+            let unit = self.check_thermostat(name, thermostat, &WithVirtualPoints::new(self, points));
+            definition.unit = Some(unit.map_err(|error| prefix_field("thermostat", error))?);
+        }
         definition.check_form(name)?;
         definition.name = None;
 
@@ -86,6 +100,14 @@ impl Settings {
         let former = self.virtual_points.insert(name.to_owned(), definition.clone());
         self.check_virtual_point_count()?;
         self.check_users_of(name, &WithVirtualPoints::new(self, points))?;
+
+        if let Some(thermostat) = &definition.thermostat {
+            for (guard_name, guard) in &self.guards {
+                if thermostat.has_heater(&guard.device, &guard.point) && !guard.keeps_off() {
+                    return Err(Error::Contradiction(format!("guard {}", self.guard_title(guard_name))));
+                }
+            }
+        }
 
         Ok((Named { name: name.to_owned(), entry: definition }, former.is_none()))
     }
@@ -102,22 +124,22 @@ impl Settings {
     fn check_for_cycle(&self, name: &str, definition: &VirtualPoint) -> Result<(), Error> {
         let mut visited = BTreeSet::new();
 
-        for (index, input) in definition.inputs.iter().enumerate() {
-            let mut pending = Vec::from_iter(virtual_name(&input.device, &input.point));
+        let inputs = definition.inputs.iter().enumerate();
+        let inputs = inputs.map(|(index, input)| (format!("inputs[{index}]"), &input.device, &input.point));
+        let used = definition.thermostat.iter().flat_map(Thermostat::used_points);
+
+        for (field, device, point) in inputs.chain(used.map(|ids| ("thermostat".to_owned(), &ids.device, &ids.point))) {
+            let mut pending = Vec::from_iter(virtual_name(device, point));
             while let Some(source) = pending.pop() {
                 if source == name {
-                    let detail = format!(
-                        "{} depends on this point, which makes a cycle: use another",
-                        input.device
-                    );
-                    return Err(invalid(&format!("inputs[{index}]"), detail));
+                    let detail = format!("{device} depends on this point, which makes a cycle: use another");
+                    return Err(invalid(&field, detail));
                 }
 
                 if visited.insert(source)
                     && let Some(source) = self.virtual_points.get(source)
                 {
-                    let inputs = source.inputs.iter();
-                    pending.extend(inputs.filter_map(|input| virtual_name(&input.device, &input.point)));
+                    pending.extend(source.virtual_sources());
                 }
             }
         }
@@ -206,7 +228,7 @@ impl Settings {
         }
     }
 
-    /// Fails with a conflict if a rule, scene or computed point does not work with the virtual point `name` as `points`
+    /// Fails with a conflict if a rule, guard, scene or virtual point does not work with the virtual point `name` as `points`
     /// now has it.
     fn check_users_of(&self, name: &str, points: &dyn PointDescriptions) -> Result<(), Error> {
         let device = device_id(name);
@@ -217,12 +239,29 @@ impl Settings {
             } else {
                 reason
             };
-            Error::VirtualPointInUse { user, reason }
+            Error::InUse { user, reason }
         };
 
         for (rule_name, rule) in &self.rules {
             rule.check_use_of(&device, points)
                 .map_err(|error| conflict(format!("rule {}", self.rule_title(rule_name)), error.to_string()))?;
+        }
+
+        for (guard_name, guard) in &self.guards {
+            guard
+                .check_points_where(|other| other == device, points)
+                .map_err(|error| conflict(format!("guard {}", self.guard_title(guard_name)), error.to_string()))?;
+        }
+
+        for (user_name, thermostat) in self.thermostats() {
+            thermostat
+                .check_points_where(|other| other == device, points)
+                .map_err(|error| {
+                    conflict(
+                        format!("thermostat {}", self.virtual_title(user_name)),
+                        error.to_string(),
+                    )
+                })?;
         }
 
         for (scene_name, scene) in &self.scenes {
