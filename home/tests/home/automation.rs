@@ -408,7 +408,8 @@ fn stored_settings_goals_timers_and_queues_open_whole() {
         alarm["times"] == 1 && dump.contains(alarm["id"].as_str().unwrap()),
         "{alarm}"
     );
-    assert_eq!(module.api.get("/api/status/rules/timer")["runs"][0]["result"], "missed");
+    // The timer has passed, and starts again.
+    assert_eq!(module.api.get("/api/status/rules/timer")["state"], "waiting");
 
     let mut devices = FakeDevices::connect(&module);
     devices.0.publish("heater/online", "online");

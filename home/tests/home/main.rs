@@ -14,6 +14,8 @@ mod client;
 mod deletion;
 mod durability;
 mod energy;
+mod failsafe;
+mod guards;
 mod health;
 mod history;
 mod homes;

@@ -36,6 +36,7 @@ pub(in crate::house) struct Cause {
 
 /// What an automation owes to a point that it turns on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
 pub(in crate::house) enum Duty {
     /// Another rule is meant to turn it off again. It goes off if this rule had turned it on and then fails or ends.
     Promised,

@@ -11,7 +11,7 @@ use super::vetoes::{Sender, Veto};
 use super::{IssuedCommand, Since};
 use crate::house::House;
 use crate::house::causes::ChangeSource;
-use crate::house::rules::{TROUBLE_GRACE_PERIOD, Truth};
+use crate::house::rules::{RECONNECT_WAIT, TROUBLE_GRACE_PERIOD, Truth};
 use crate::model::command::Automation;
 use crate::model::point::Value;
 use crate::model::rule::{Comparison, Condition, PointDescriptions as _, PointTarget};
@@ -202,10 +202,11 @@ impl Watch {
             .chain(by_cause)
             .max_by_key(|(firmness, _)| *firmness);
         let hold = hold.filter(|_| applies && self.state.lift.is_none());
+        let is_wanted_on = || !is_safe || house.would_restore_otherwise(&self.plan.target);
         if hold.is_none() {
             self.state.has_yielded = false;
             self.pursuit = Pursuit::default();
-        } else if (former.is_none() && !is_safe) || (self.state.was_cut && !was_cut) {
+        } else if (former.is_none() && is_wanted_on()) || (self.state.was_cut && !was_cut) {
             house.postpone_duties(&self.plan.target, &self.plan.owner);
         }
 
@@ -452,6 +453,10 @@ impl Watch {
         } else {
             self.pursuit = Pursuit::default();
         }
+
+        if is_rule_acting {
+            self.wake_in(house.started_at + RECONNECT_WAIT - now.ticks, now);
+        }
         self.watch_trouble(house, now);
     }
 
@@ -507,10 +512,12 @@ impl Watch {
         }
 
         let owner = &self.plan.owner;
+        let is_rule = matches!(owner, Automation::Rule(_));
         let is_blind_to_frost = self.blindness.is_some() && house.is_on_value(&self.plan.target);
-        if is_vital || is_blind_to_frost || (self.pursuit.problem.is_some() && !matches!(owner, Automation::Rule(_))) {
+        if is_vital || is_blind_to_frost || (self.pursuit.problem.is_some() && !is_rule) {
             house.raise_alarm(owner, &self.plan.target, &trouble, now);
-        } else {
+        } else if !(is_rule && self.plan.changed_unit.is_some()) {
+            // A rule reports a changed unit itself.
             house.report_trouble(owner, &self.plan.target, &trouble, now);
         }
     }

@@ -156,14 +156,14 @@ impl House {
         }
     }
 
-    /// Returns whether a rule is itself trying to reach the target.
+    /// Returns whether a rule is itself trying to reach the target, or waits for fresh values after a start.
     pub(in crate::house) fn is_rule_pursuing(&self, rule: &str, target: &PointTarget) -> bool {
         self.rules
             .position(rule)
             .map(|index| &self.rules.entries[index])
             .is_some_and(|entry| {
                 let has_goal = entry.goals().iter().any(|goal| goal.target == *target);
-                entry.conditions_hold && has_goal
+                entry.awaits_fresh_values || (entry.conditions_hold && has_goal)
             })
     }
 
@@ -357,10 +357,13 @@ impl RuleEntry {
     fn postpone(&mut self, safe: &PointTarget) {
         self.is_dirty = true;
         self.progress.is_postponed = !self.rule.keep;
-        if let Some(episode) = &mut self.progress.episode {
-            let undone = Vec::from_iter(episode.reached.extract_if(.., |it| it.target.contradicts(safe)));
-            for reached in undone {
-                self.progress.reopen_goal(Goal::new(reached.target));
+
+        for RuleDuty { target, .. } in self.duties.iter().filter(|it| it.target.contradicts(safe)) {
+            if let Some(episode) = &mut self.progress.episode
+                && episode.goals.iter().all(|goal| goal.target != *target)
+            {
+                episode.reached.retain(|reached| reached.target != *target);
+                self.progress.reopen_goal(Goal::new(target.clone()));
             }
         }
     }

@@ -226,6 +226,13 @@ impl House {
         }
     }
 
+    /// Returns whether the target's point is held, and would get another value than the target's back.
+    pub(in crate::house) fn would_restore_otherwise(&self, target: &PointTarget) -> bool {
+        let index = self.holds.position(&target.device, &target.point);
+        let earlier = index.and_then(|index| self.holds.holds[index].earlier.as_ref());
+        earlier.is_some_and(|earlier| !earlier.matches(&target.value))
+    }
+
     /// Returns whether a rule has a claim on the point of a target.
     pub(super) fn has_claim(&self, rule: &str, target: &PointTarget) -> bool {
         let index = self.holds.position(&target.device, &target.point);

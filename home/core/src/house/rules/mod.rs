@@ -44,6 +44,7 @@ use entry::RuleEntry;
 pub(super) use goals::{SILENT_TRIES_MAX, TROUBLE_GRACE_PERIOD, retry_delay};
 pub(super) use holds::HoldLedger;
 pub(super) use status::bool_labels;
+pub(super) use triggers::RECONNECT_WAIT;
 
 /// The prefix of the name under which a rule's progress is saved in the database.
 const STATE_PREFIX: &str = "rule/";

@@ -19,14 +19,14 @@ use crate::house::House;
 use crate::house::causes::RuleChain;
 use crate::model::Now;
 use crate::model::command::DEFAULT_LIFETIME;
-use crate::model::rule::{Action, Condition};
+use crate::model::rule::{Action, Condition, PointTarget};
 use crate::model::status::RunOutcome;
 
 /// The shortest time between two runs of a rule without `min_interval`, in milliseconds.
 pub(super) const RUN_INTERVAL_MIN: i64 = 1000;
 
 /// The time after a start of the module for which a rule waits for its devices to reconnect, in milliseconds.
-pub(super) const RECONNECT_WAIT: i64 = 5000;
+pub(in crate::house) const RECONNECT_WAIT: i64 = 5000;
 
 /// The shortest `for` or `linger` with which rules that trigger each other count as an intended cycle, such as that of
 /// a pump, in milliseconds.
@@ -333,10 +333,13 @@ impl RuleEntry {
         self.check_loop(house, rounds, now)?;
 
         // A rule that mirrors a state would otherwise be left with the wrong one.
-        let is_mirror = self
-            .steps
-            .iter()
-            .all(|step| matches!(step, Action::Set(_) | Action::Copy { .. }));
+        let sets_state = |step: &Action| match step {
+            Action::Set(PointTarget { device, point, .. }) | Action::Copy { device, point, .. } => {
+                house.find_state_point(device, point).is_some()
+            }
+            _ => false,
+        };
+        let is_mirror = self.steps.iter().all(sets_state);
         if is_mirror && self.rule.min_interval.is_none() && !self.is_event_trigger(house, position) {
             self.progress.trigger(position).is_deferred = true;
             self.wake_at(self.last_run_at.unwrap_or(now.ticks) + RUN_INTERVAL_MIN);

@@ -66,7 +66,11 @@ pub(super) struct Household {
     pub(super) crash_point: Option<u8>,
     /// The number of starts so far.
     pub(super) boots: u64,
+    /// Is called each time that `run_for` has advanced the time, before the house acts.
+    pub(super) observer: Option<Observer>,
 }
+
+type Observer = Box<dyn Fn(&Household)>;
 
 /// Parses a timestamp into Unix milliseconds.
 pub(super) fn unix_millis(text: &str) -> i64 {
@@ -133,6 +137,7 @@ impl Household {
             step_max: 1000,
             crash_point: None,
             boots: 0,
+            observer: None,
         };
         home.restart(0);
         home
@@ -162,6 +167,27 @@ impl Household {
         let topic = format!("homeassistant/{kind}/{id}/p/config");
         self.report(&topic, &fields.to_string());
         self.disk.descriptions.push((topic, fields.to_string().into()));
+    }
+
+    /// Adds a plug like those of `PLUGS`.
+    pub(super) fn add_plug(&mut self, id: &'static str) {
+        let fields = json!({"cmd_t": format!("{id}/set"), "avty_t": format!("{id}/online")});
+        self.add_device(id, "switch", fields);
+        self.plugs.insert(id, Plug { delay: 50, ..Plug::default() });
+        self.set_offline(id, false);
+    }
+
+    /// Adds or replaces a guard.
+    pub(super) fn put_guard(&mut self, name: &str, guard: Json) {
+        let guard = serde_json::from_value(guard).unwrap();
+        self.edit_settings(|settings, house| settings.put_guard(name, guard, house))
+            .unwrap();
+    }
+
+    pub(super) fn lift_guard(&mut self, name: &str, duration: i64) {
+        let lift = Inquiry::Lift { name: name.to_owned(), duration };
+        self.house.inquire(&lift, self.now).unwrap();
+        self.commit();
     }
 
     /// Adds the device `radiator`, whose set-point of 21 obeys commands like a plug.
@@ -321,6 +347,7 @@ impl Household {
             let until_tick = self.step_max - self.now.ticks % self.step_max;
             let step = until_report.min(until_tick).min(self.house.next_deadline(self.now));
             self.now = self.now.after(step.max(0));
+            self.observer.iter().for_each(|observe| observe(self));
             self.house.advance(self.now);
             self.house.expire_points(self.now);
             self.commit();
@@ -368,6 +395,10 @@ impl Household {
         }
 
         for outgoing in self.house.take_outbox().into_iter().filter(|_| crash != Some(1)) {
+            assert!(
+                outgoing.deadline.is_none_or(|deadline| self.now.until(deadline) > 0),
+                "{outgoing:?} is late"
+            );
             let id = outgoing.message.topic.trim_end_matches("/set");
             let payload = outgoing.message.payload;
             if let Some(plug) = self

@@ -6,16 +6,20 @@
 //! request for a command.
 
 mod alarms;
+mod duties;
+mod guards;
 mod household;
 mod likeness;
 mod notifications;
 mod precedence;
 mod restoring;
 mod rules;
+mod thermostat;
 mod triggers;
 mod units;
 mod virtual_points;
 mod year;
+mod year_guards;
 mod year_heating;
 
 use std::collections::BTreeMap;

@@ -70,7 +70,7 @@ fn devices_that_die_together_get_one_notification_and_a_short_absence_none() {
         home.take_notifications(),
         [
             "241 Not responding: heater, lamp, porch",
-            "3841 Not responding: The MQTT broker"
+            "3840 Not responding: The MQTT broker"
         ]
     );
 }

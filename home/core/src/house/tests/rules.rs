@@ -244,19 +244,20 @@ fn a_duration_restarts_with_its_condition_and_survives_a_clock_step_and_a_restar
 }
 
 #[test]
-fn a_duration_that_ends_during_an_outage_is_missed_unless_it_is_kept() {
+fn a_duration_that_ends_during_an_outage_ends_afterwards() {
     for (keep, sent, results) in [
-        (false, &[][..], "failing: missed"),
-        (true, &["3605 lamp OFF"], "done: done"),
+        (false, "3601 lamp OFF", "idle: done missed"),
+        (true, "3605 lamp OFF", "done: done"),
     ] {
         let mut home = motion_light(keep);
+        home.press("lamp", true);
         // The machine has no battery-backed clock, so the outage shows only when NTP corrects the time.
         home.now.wall -= HOUR;
         home.restart(HOUR);
         home.now.wall += HOUR;
         home.run_for(HOUR);
 
-        assert_eq!(home.take_commands(), sent);
+        assert_eq!(home.take_commands(), [sent]);
         assert_eq!(home.run_results("off"), results);
     }
 }
@@ -451,12 +452,15 @@ fn an_earlier_command_that_overtakes_the_confirmation_is_undone() {
     home.plug("heater").ignores_commands = false;
 
     home.run_for(MINUTE);
-    assert_eq!(home.take_commands(), ["0 heater ON", "0 heater OFF", "6 heater OFF"]);
+    assert_eq!(
+        home.take_commands(),
+        ["0 heater ON", "0 heater OFF", "0 heater OFF", "6 heater OFF"]
+    );
     assert_eq!(home.run_results("warm"), "done: done");
 }
 
 #[test]
-fn a_plug_that_returns_with_another_value_and_a_broken_probe_are_reported() {
+fn a_plug_that_returns_on_is_turned_off_again_and_a_broken_probe_is_reported() {
     let mut home = thermostat();
     home.report("temperature", "22");
     home.run_for(MINUTE);
@@ -464,19 +468,18 @@ fn a_plug_that_returns_with_another_value_and_a_broken_probe_are_reported() {
     home.plug("heater").is_on = true;
     home.restart(0);
     home.run_for(2 * MINUTE);
+    assert!(!home.plug("heater").is_on);
     assert_eq!(
         home.take_notifications(),
-        ["120 heater returned with another value, which stands: set it yourself"]
+        ["60 heater changed by itself or by hand, and is kept off: temperature is above 21"]
     );
-
-    home.press("heater", false);
     assert_eq!(home.run_results("warm"), "done: done");
 
     home.report("temperature", "nan");
     home.run_for(HOUR);
-    assert_eq!(
-        (home.take_commands().len(), home.take_notifications()),
-        (1, vec!["240 temperature has no current value".to_owned()])
+    assert!(
+        home.take_notifications()
+            .contains(&"240 temperature is lost, so it keeps heater off".to_owned())
     );
 }
 

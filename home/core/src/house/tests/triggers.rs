@@ -53,13 +53,13 @@ fn a_heater_goes_off_with_its_sensor_and_on_again_when_that_returns() {
 }
 
 #[test]
-fn a_loss_turns_off_a_heater_that_a_person_turned_on_while_it_was_warm() {
+fn a_heater_that_a_person_turns_on_while_it_is_warm_goes_off_again() {
     let mut home = home_with_thermostat();
     home.report_and_wait("temperature", "22");
     home.press("heater", true);
 
-    home.run_for(HOUR);
-    assert_eq!(home.take_commands(), ["0 heater OFF", "600 heater OFF"]);
+    home.run_for(MINUTE);
+    assert_eq!(home.take_commands(), ["0 heater OFF", "10 heater OFF"]);
 }
 
 #[test]
@@ -69,7 +69,10 @@ fn silence_counts_while_the_module_is_down() {
 
     home.restart(HOUR - 10_000);
     home.run_for(MINUTE);
-    assert_eq!(home.take_commands(), ["0 heater ON", "3605 heater OFF"]);
+    assert_eq!(
+        home.take_commands(),
+        ["0 heater ON", "3600 heater OFF", "3605 heater OFF"]
+    );
 }
 
 #[test]
@@ -149,28 +152,26 @@ fn add_temporary_rule(home: &mut Household, sensor: &str, is_on: bool, mut optio
 #[test]
 fn a_thermostat_that_had_to_wait_acts_in_the_end() {
     // A second rule, and a second episode of the first, begin while the thermostat waits.
-    for (is_on, temperature) in [(false, "18"), (true, "22")] {
-        let mut home = home_with_thermostat();
-        home.press("heater", is_on);
-        add_temporary_rule(&mut home, "motion", is_on, json!({"priority": true, "linger": MINUTE}));
-        add_temporary_rule(&mut home, "moisture", is_on, json!({"priority": true}));
+    let mut home = home_with_thermostat();
+    home.press("heater", false);
+    add_temporary_rule(&mut home, "motion", false, json!({"priority": true, "linger": MINUTE}));
+    add_temporary_rule(&mut home, "moisture", false, json!({"priority": true}));
 
-        home.report_and_wait("motion", "ON");
-        home.report_and_wait("temperature", temperature);
-        for (sensor, state) in [
-            ("moisture", "ON"),
-            ("motion", "OFF"),
-            ("motion", "ON"),
-            ("moisture", "OFF"),
-        ] {
-            home.report_and_wait(sensor, state);
-            assert_eq!(home.plug("heater").is_on, is_on);
-        }
-
-        home.report("motion", "OFF");
-        home.run_for(2 * MINUTE);
-        assert_eq!(home.plug("heater").is_on, !is_on);
+    home.report_and_wait("motion", "ON");
+    home.report_and_wait("temperature", "18");
+    for (sensor, state) in [
+        ("moisture", "ON"),
+        ("motion", "OFF"),
+        ("motion", "ON"),
+        ("moisture", "OFF"),
+    ] {
+        home.report_and_wait(sensor, state);
+        assert!(!home.plug("heater").is_on);
     }
+
+    home.report("motion", "OFF");
+    home.run_for(2 * MINUTE);
+    assert!(home.plug("heater").is_on);
 
     // The heater is away when it gets cold, and returns during a later rule without priority.
     let mut home = home_with_thermostat();

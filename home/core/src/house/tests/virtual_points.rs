@@ -348,10 +348,13 @@ fn a_rule_that_sets_its_own_trigger_off_and_on_is_stopped() {
     let mut home = Household::new();
     home.put_virtual_point("flag", json!({"type": "bool"}));
     let then = [false, true].map(|value| on_virtual("flag", json!({"value": value})));
-    home.put_rule(
-        "blink",
-        json!({"when": on_virtual("flag", json!({"is": true})), "then": then, "min_interval": 0}),
-    );
+    let rule = json!({"when": on_virtual("flag", json!({"is": true})), "then": then, "min_interval": 0});
+    // The API refuses such a rule, but an earlier release may have stored one.
+    home.disk
+        .settings
+        .rules
+        .insert("blink".to_owned(), serde_json::from_value(rule).unwrap());
+    home.install_settings();
 
     home.submit_order(on_virtual("flag", json!({"value": true})));
     assert_eq!(home.commands.len(), 5);

@@ -2,7 +2,8 @@
 //!
 //! The `check_` functions judge the outcome. They compute local time on their own, and share no calendar code with the
 //! house under test. A *goal* is the value that a rule with `keep` tries to set until the device confirms it.
-//! `year_heating` adds the rules that undo what they did, and those that notice a silent sensor.
+//! `year_heating` adds the rules that undo what they did, and those that notice a silent sensor, and
+//! `year_guards` the guards and a thermostat.
 
 use std::ops::Range;
 
@@ -12,6 +13,7 @@ use serde_json::json;
 use test_support::size;
 
 use super::household::{HOUR, Household, MINUTE, PLUGS, condition, set_plug, unix_millis};
+use super::year_guards::Guarding;
 use super::year_heating::Heating;
 use crate::model::DAY;
 
@@ -136,8 +138,8 @@ impl SimulatedYear {
         }
     }
 
-    /// Checks that each working plug is in the state that its rules ask for. Sometimes a person then switches the
-    /// heater the other way.
+    /// Checks that each working plug is in the state that its rules ask for. Sometimes a person then turns the heater
+    /// off while it is cold.
     fn check_goals(&mut self) {
         let now = self.home.now.wall;
         let heater = self.heater_goal().map(|goal| goal != self.is_overruled);
@@ -152,7 +154,7 @@ impl SimulatedYear {
             assert_eq!(plug.is_on, goal, "{id} at {now}");
             self.goals_checked += 1;
 
-            if id == "heater" && !self.is_overruled && self.random.random_bool(0.2) {
+            if id == "heater" && goal && !self.is_overruled && self.random.random_bool(0.2) {
                 self.is_overruled = true;
                 self.home.press(id, !goal);
             }
@@ -206,6 +208,8 @@ impl SimulatedYear {
             }
         }
 
+        // An end that was missed or lost is made up for, but nothing is turned on late.
+        sent.retain(|&(_, payload)| payload == "ON");
         assert_eq!(sent, [], "commands at other times");
         missed
     }
@@ -224,9 +228,11 @@ fn in_a_year_no_command_is_late_or_twice_and_each_goal_is_reached() {
         println!("seed {seed}");
         let mut year = SimulatedYear::new(seed);
         let mut heating = Heating::new(&mut year.home, seed);
+        let mut guarding = Guarding::new(&mut year.home, seed);
         while year.home.now.wall < last_noon {
             year.disturb();
             heating.disturb(&mut year.home);
+            guarding.disturb(&mut year.home);
             let first = year.home.published.len();
             let longest = [500, 20_000, 8 * HOUR][year.random.random_range(0..3)];
             let pause = year.random.random_range(0..longest);
@@ -238,6 +244,7 @@ fn in_a_year_no_command_is_late_or_twice_and_each_goal_is_reached() {
         }
 
         heating.assert_coverage();
+        guarding.assert_coverage(&year.home);
         let missed = year.check_schedule(days);
         let SimulatedYear { home, goals_checked: goals, .. } = year;
         let reported = home
