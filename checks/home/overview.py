@@ -209,6 +209,7 @@ def taps(scene: Scene) -> None:
     for control in page.run("return [...document.querySelectorAll('.device :is(button, input, option)')]"):
         page.run("arguments[0].scrollIntoView({ block: 'center' })", control)
         page.act(control, "click", {})
+    page.click("Yes, unlock")
     passive = ("sensor", "binary_sensor", "event")
     wanted = {(device, it.name) for device, shown in SHOWN.items() for it in shown if it.kind not in passive}
     # A slider sends after a pause.

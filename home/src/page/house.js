@@ -91,7 +91,7 @@ export const isDead = thing => session.connected && thing.members.some(member =>
 export function pointTitle(device, point) {
   const [whole, part] = [thingOf(device)?.name ?? device, findPoint(device, point)?.name ?? point]
   const isOnlyValue = isVirtual(device) && point === 'value'
-  return whole === part || isOnlyValue || part === 'Light' || part === 'Switch' ? whole : `${whole} (${part})`
+  return isOnlyValue || [whole, 'Light', 'Switch', 'Lock', 'Cover'].includes(part) ? whole : `${whole} (${part})`
 }
 
 // The stream does not name the devices that were removed before it began. The list does, but may be older.
