@@ -5,7 +5,7 @@ The variable HOME_PICTURES names a folder that keeps a picture of each step.
 """
 # programs: hearsay-home
 # needs: apt:chromedriver=chromium-driver isolated
-# minutes: 4
+# minutes: 3
 
 import contextlib
 import re
@@ -76,7 +76,7 @@ def guard(name: str) -> str:
 
 
 def thermostat(scene: Scene) -> None:
-    """a thermostat heats to a member's dial, but not against an open window, its limit, or without its thermometer"""
+    """a thermostat heats to a member's dial, but not with an open window, above its limit, or without its sensor"""
     page, home = begin(scene)
     home.add("skylight", detector("window"))
     page.find(card("skylight"))
@@ -125,6 +125,8 @@ def thermostat(scene: Scene) -> None:
     home.awaits(HEATER, "OFF", "ON", "OFF", seconds=70)
     page.see("Thermometer lost", THERMOSTAT)
     page.visit("virtual:nursery")
+    page.click("Off", "[data-point=mode] option")
+    page.see("Off", "[data-point=action] .value")
     page.look_twice("thermostat-page")
 
 
@@ -138,7 +140,7 @@ def leak(scene: Scene) -> None:
     page.fill({"appliance": "Water supply"})
     page.look_twice("form-guard")
     page.click("Save guard")
-    entry = guard("leak-protection-mains")
+    entry = guard("mains-leak-protection")
     page.see("Mains (Valve) stays Closed while any detector reports Leak.", entry)
     page.see("Watching", entry)
     until(lambda: "Mains" in page.text(".unguarded"), False, "the valve is listed as unguarded")
@@ -155,11 +157,11 @@ def leak(scene: Scene) -> None:
     page.save_rule("schedule", "set Mains (Valve) to Open.")
     page.see("Last run", rule("schedule"), seconds=100)
     page.click(None, f"{rule('schedule')} .disclose")
-    page.see("Leak protection: Mains", ".runs")
+    page.see("Mains leak protection", ".runs")
 
     page.visit("mains")
     page.click(None, "[role=switch]")
-    page.see("Leak protection: Mains", ".outcome.failed")
+    page.see("Mains leak protection", ".outcome.failed")
     page.look_twice("guard-refuses")
     equal(home.got(MAINS), ["closed"], "the valve's commands during the leak")
 
@@ -187,11 +189,11 @@ def longest_time(scene: Scene) -> None:
     page.fill(seconds("longest", longest) | {"shortest_pause": "\ue003"})
     page.look_twice("form-heater")
     page.click("Save guard")
-    page.see(f"after at most {longest} seconds", guard("fire-protection-stove"))
+    page.see(f"after at most {longest} seconds", guard("stove-fire-protection"))
 
     saved = module.get("/api/guards")
     page.go("Edit", "Save guard")
-    page.see("Watching", guard("fire-protection-stove"))
+    page.see("Watching", guard("stove-fire-protection"))
     equal(module.get("/api/guards"), saved, "the guard that was saved without a change")
 
     page.click("Devices")

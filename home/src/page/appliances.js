@@ -8,7 +8,7 @@ import { isThermometer } from './traits.js'
  * @typedef {import('./traits.js').Point} Point
  * @typedef {object} Appliance
  * @property {string} title
- * @property {string} purpose Begins the guard's title.
+ * @property {string} purpose Follows the device's name in the guard's title.
  * @property {boolean} [isValve] True if it is also an answer for a valve.
  * @property {(point: Point) => Record<string, any>} guard Returns fields of the API's JSON. `safe` is off by default.
  */
@@ -25,27 +25,27 @@ function overheating(point) {
 /** @type {Map<string, Appliance>} */
 export const APPLIANCES = new Map(Object.entries({
   heater: {
-    title: 'Heater', purpose: 'Fire protection',
+    title: 'Heater', purpose: 'fire protection',
     guard: point =>
       ({ while: [{ alarm: 'smoke' }, ...overheating(point)], longest: 3 * HOUR, shortest_pause: 5 * MINUTE }),
   },
   iron: {
-    title: 'Iron or hob', purpose: 'Fire protection',
+    title: 'Iron or hob', purpose: 'fire protection',
     guard: () => ({ while: [{ alarm: 'smoke' }], longest: 30 * MINUTE }),
   },
   water: {
-    title: 'Water supply', purpose: 'Leak protection', isValve: true,
+    title: 'Water supply', purpose: 'leak protection', isValve: true,
     guard: () => ({ while: [{ alarm: 'moisture' }] }),
   },
   garden: {
-    title: 'Garden valve or pump', purpose: 'Watering limit', isValve: true,
+    title: 'Garden valve or pump', purpose: 'watering limit', isValve: true,
     guard: () => ({ longest: HOUR }),
   },
   freezer: {
-    title: 'Freezer or sump pump', purpose: 'Always on',
+    title: 'Freezer or sump pump', purpose: 'always on',
     guard: () => ({ safe: true, while: [{ days: DAYS }] }),
   },
-  other: { title: 'Something else', purpose: 'Guard', isValve: true, guard: () => ({}) },
+  other: { title: 'Something else', purpose: 'guard', isValve: true, guard: () => ({}) },
 }))
 
 /** Returns the answers that suit a point. @param {Point} point */

@@ -65,7 +65,8 @@ const alarms = computed(() => [...unpinned.value, ...alarmsByUrgency(point => !i
 function gaps() {
   const known = findings.failure ? [] : findings.data ?? []
   const failing = known.filter(it => it.kind === 'failing' && !isTroubled(statusOf(ruleStatus, it.rule)))
-  const unheard = known.some(it => it.kind === 'unheard') ? [{ what: 'Alarms reach nobody', where: 'See Safety' }] : []
+  const isUnheard = known.some(it => it.kind === 'unheard')
+  const unheard = isUnheard ? [{ what: 'No messages', where: 'Alarms reach nobody' }] : []
   return [...failing.map(it => ({ what: 'Protection fails', where: sentence(it.text) })), ...unheard]
     .map(notice => ({ ...notice, href: '#/safety' }))
 }

@@ -127,7 +127,7 @@ export const ConditionFields = {
     const point = computed(() => findPoint(clause.device, clause.point))
 
     const kinds = computed(() => [
-      ['alarm', 'An alarm is on, anywhere in the home', props.place === 'guard'],
+      ['alarm', 'Any detector has an alarm', props.place === 'guard'],
       ['point', isTrigger ? 'A device reports something' : 'A device has a value', true],
       ['changes', 'A value changes', isTrigger],
       ['moment', 'A time of day comes', isTrigger],
@@ -153,8 +153,9 @@ export const ConditionFields = {
       ? point.value && point.value.type !== 'event'
       : clause.kind === 'lost' || clause.kind === 'any')
     const hasDuration = computed(() => (isTrigger || props.place === 'guard') && isState.value)
+    const isDetected = computed(() => things.value.flatMap(pointsOf).some(it => it.alarm === clause.alarm))
     return {
-      point, kinds, hasDuration, addMember, setKind, watchPoint, ALARM_NAMES, DURATION_MAX, MEMBERS_MAX,
+      point, kinds, hasDuration, isDetected, addMember, setKind, watchPoint, ALARM_NAMES, DURATION_MAX, MEMBERS_MAX,
       accepts: it => canConfirm(it) && (it.type !== 'event' || (isTrigger && clause.kind === 'point')),
     }
   },
@@ -181,7 +182,8 @@ export const ConditionFields = {
         <option :value="true">Lost</option><option :value="false">Not lost</option>
       </select>
     </field>
-    <field v-else-if="clause.kind === 'alarm'" :path="path + '.alarm'" label="Alarm">
+    <field v-else-if="clause.kind === 'alarm'" :path="path + '.alarm'" label="Alarm"
+      :hint="isDetected ? '' : 'No device in this home detects that yet.'">
       <select v-model="clause.alarm" :name="path + '.alarm'">
         <option v-for="(name, alarm) in ALARM_NAMES" :value="alarm">{{ name }}</option>
       </select>

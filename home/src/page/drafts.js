@@ -1,5 +1,5 @@
 // A rule as its form holds it, and the way from and to the API's JSON. A clause has the fields of all its kinds.
-import { canConfirm, isColour, isVirtual, optionsOf } from './traits.js'
+import { canConfirm, isColour, isThermometer, isVirtual, optionsOf } from './traits.js'
 
 /**
  * @typedef {import('./traits.js').Point} Point
@@ -163,9 +163,16 @@ export function lasting(draft) {
   return { ...draft, triggers: [{ ...first, kind: 'window', after: first.at, before: until.at, months: MONTHS }] }
 }
 
+/** Tells whether a condition is an alarm or a limit of temperature. @param {Condition} it @param {FindPoint} find */
+function isDanger({ kind, test, device, point, value, members }, find) {
+  if (kind === 'any') return members.every(member => isDanger(member, find))
+  const sensor = kind === 'point' && find(device, point)
+  return Boolean(sensor) && (test === 'is' ? value === true && Boolean(sensor.alarm) : isThermometer(sensor))
+}
+
 /**
  * Tells whether the API allows `keep`, and whether it is the default: a lock or a cover must not move unexpectedly.
- * A protective rule turns off or closes at an alarm or a limit, and the module keeps trying that in any case.
+ * A protective rule turns off or closes at a danger, and the module keeps trying that in any case.
  * @param {Draft} draft @param {{ name: string, set: any[] }[]} scenes @param {FindPoint} find
  */
 export function keeping(draft, scenes, find) {
@@ -179,11 +186,9 @@ export function keeping(draft, scenes, find) {
   // Keeping would merge several triggers into one, so it is not their default.
   const isDefault = isHarmless && points.length > 0 && draft.triggers.length === 1
 
-  const isDanger = ({ kind, test, device, point, value, members }) => kind === 'any'
-    ? members.every(isDanger)
-    : kind === 'point' && (test !== 'is' || (value === true && Boolean(find(device, point)?.alarm)))
-  const isProtective = points.length > 0 && triggers.every(isDanger) && isHarmless &&
-    targets.every(it => [false, 'off'].includes(it.value)) && points.every(point => point.component !== 'light')
+  const isProtective = isHarmless && points.length > 0 && triggers.every(it => isDanger(it, find)) &&
+    targets.every(it => [false, 'off'].includes(it.value)) &&
+    points.every(point => !['light', 'fan'].includes(point.component) && !isVirtual(point.device))
   return { isAllowed, isHarmless, isDefault, isProtective }
 }
 

@@ -61,7 +61,7 @@ export const GuardForm = {
     function proposeTitle() {
       if (naming.title.value !== proposedTitle) return
       const { purpose } = APPLIANCES.get(appliance.value || 'other')
-      proposedTitle = freeTitle(`${purpose}: ${shortName(thingOf(draft.device).name)}`, guards.data)
+      proposedTitle = freeTitle(`${shortName(thingOf(draft.device).name)} ${purpose}`, guards.data)
       naming.title.value = proposedTitle
     }
 
@@ -136,7 +136,7 @@ export const GuardForm = {
         <prerequisite-fields :needs="needs" />
         <div class="card fields">
           <guard-sentence v-if="hasPreview" :guard="json" />
-          <small>No rule, scene, person or button can override a guard. Only an owner can lift it for a while.</small>
+          <small>A guard ranks above rules, scenes and people. Only an owner can lift it for a while.</small>
           <title-field v-model="title" is-free />
         </div>
       </template>

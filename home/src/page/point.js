@@ -125,8 +125,8 @@ function stepped(point, value, direction) {
 
 /** Returns what stands before a value that has no line of its own. @param {import('./traits.js').Point} point */
 function briefLabel(point) {
-  if (point.component === 'climate' && point.class === 'temperature') return 'Now'
   if (isThermostat(point)) return ''
+  if (point.component === 'climate' && point.class === 'temperature') return 'Now'
   if (point.class === 'brightness') return 'Brightness'
   if (point.class === 'position') return [0, 100].includes(point.value) ? '' : 'Position'
 
@@ -208,7 +208,7 @@ export const Point = {
             {{ valueText(point, option) }}
           </option>
         </select>
-        <div v-else-if="control === 'stepper'" class="inline stepper" role="group" :aria-label="label">
+        <div v-else-if="control === 'stepper'" class="inline dial" role="group" :aria-label="label">
           <button class="second" aria-label="Less" @click="step(-1)"><icon name="minus" /></button>
           <bdi class="value">{{ text }}</bdi>
           <button class="second" aria-label="More" @click="step(1)"><icon name="plus" /></button>

@@ -88,7 +88,8 @@ export function inferTraits({ id, name, type, unit, writable, value }) {
 const ROLES = ['actuator', 'relay', 'switch', 'detector', 'event', 'measure', 'part', 'reading', 'scene', 'control',
   'setting', 'diagnostic']
 
-const THERMOSTAT_ROLES = { value: 'actuator', mode: 'switch', action: 'measure', temperature: 'measure' }
+// These roles put all points of a thermostat on its card, with the dial first.
+const THERMOSTAT_ROLES = { value: 'actuator', mode: 'relay', action: 'measure', temperature: 'measure' }
 
 /** The role of a point by itself. @param {Point} point */
 function roleOf(point) {

@@ -3,7 +3,7 @@ import { computed, nextTick, onMounted, ref, watch, watchPostEffect } from './ve
 import { session, signIn, useTask } from './api.js'
 
 // The second half of a double click would repeat a request, undo it, or hit whatever has taken the button's place.
-const REPEATABLE = '[role=switch], .stepper button, .disclose, .earlier, .later'
+const REPEATABLE = '[role=switch], .dial button, .stepper button, .disclose'
 addEventListener('click', event => {
   const button = event.target.closest?.('button')
   if (event.detail < 2 || !button || button.matches(REPEATABLE)) return
