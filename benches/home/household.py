@@ -1,11 +1,11 @@
 #!/usr/bin/env -S python3 -B
-"""Measures a module with 200 rules and 50 computed points, and a year's chart beside a day's.
+"""Measures a module with 200 rules and 50 guards or computed points, and a year's chart beside a day's.
 
-The peer is release 0.1.4 (76bf4200) with the same rules, but without the computed points.
+The peer is release 0.1.4 (76bf4200) with the same rules, but with neither guards nor computed points.
 HEARSAY_RELEASED names that release's program, which is otherwise built from git. A missed goal is no error.
 """
 # programs: hearsay-home
-# minutes: 4
+# minutes: 6
 
 import contextlib
 import itertools
@@ -15,7 +15,7 @@ import sqlite3
 import statistics
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from beside_assistant import (  # type: ignore[import-not-found]
@@ -35,7 +35,7 @@ from home.scene import DAY, HOUR, RELAY, Module, add_past, plug, sensor
 from lib.harness import Scene, equal, expect, main, run, until
 
 RELEASE = "76bf4200"
-RULES, COMPUTED_POINTS, PLUGS, RUNS = 200, 50, 50, 5
+RULES, GUARDS, COMPUTED_POINTS, PLUGS, RUNS = 200, 50, 50, 50, 5
 # Each has over 50,000 readings in all runs together, so that it includes the work on summaries.
 LOADS = {f"{RATE} messages a second": (7 * RATE, RATE), "full speed": (50_000, None)}
 MINUTE, YEAR, REQUESTS = 60_000, 365 * DAY, 300
@@ -71,6 +71,18 @@ def rule(number: int) -> dict[str, object]:
         {"when": current | {"below": number / 20}, "then": relay | {"toggle": True}},
     ]
     return kinds[number % len(kinds)]
+
+
+def guard(number: int) -> dict[str, object]:
+    """Returns one of four kinds of guards, for a plug that rules turn on and off."""
+    power, voltage, _ = ({"device": DEVICES[number % len(DEVICES)], "point": f"sensor.{it}"} for it in FIELDS)
+    kinds: list[dict[str, object]] = [
+        {"while": [power | {"above": 1800}, power | {"lost": True}, {"alarm": "smoke"}]},
+        {"while": [voltage | {"above": 230, "for": MINUTE}], "longest": HOUR},
+        {"longest": 5000, "shortest_pause": 2000},
+        {"while": [{"after": "01:00", "before": "02:00"}, power | {"below": 100}]},
+    ]
+    return {"device": f"plug{number % PLUGS}", "point": RELAY, "safe": False} | kinds[number % len(kinds)]
 
 
 def computed_point(number: int) -> dict[str, object]:
@@ -131,15 +143,26 @@ def rate_row(label: str, new: Sequence[float], old: Sequence[float]) -> None:
     row(label, spread(new), spread(old), f"{ratio:.2f}", verdict("0.9", ratio >= 0.9))
 
 
-def rules(scene: Scene) -> None:
-    """readings per CPU second and idle memory"""
+def guards(scene: Scene) -> None:
+    """readings per CPU second and idle memory, with guards"""
+    module = compare(scene, "guards", {f"guards/guard-{it}": guard(it) for it in range(GUARDS)})
+    expect(module.query("SELECT count(*) FROM commands WHERE issuer LIKE 'guard:%'"), "no guard has acted")
+
+
+def computed_points(scene: Scene) -> None:
+    """readings per CPU second and idle memory, with computed points"""
+    compare(scene, "computed points", {f"virtual/point-{it}": computed_point(it) for it in range(COMPUTED_POINTS)})
+
+
+def compare(scene: Scene, kind: str, additions: Mapping[str, object]) -> Module:
+    """Measures today's module with the additions, by their paths in the API, beside the release's without them."""
     module, ours = start(scene, "today")
-    for number in range(COMPUTED_POINTS):
-        module.call("PUT", f"/api/virtual/point-{number}", computed_point(number), 201)
+    for path, addition in additions.items():
+        module.call("PUT", f"/api/{path}", addition, 201)
     scene.program = released(scene)
     _, theirs = start(scene, RELEASE)
 
-    row("", f"today, with {COMPUTED_POINTS} computed points", RELEASE, "ratio", "goal")
+    row("", f"today, with {len(additions)} {kind}", RELEASE, "ratio", "goal")
     row(*"-----")
     memory = [system.idle_memory() for system in (ours, theirs)]
     row("idle memory, MiB resident", *(f"{it:.1f}" for it in memory), "", verdict("under 26", memory[0] < 26))
@@ -155,10 +178,12 @@ def rules(scene: Scene) -> None:
         computed = module.query(count_readings("value")) - computed_before
         share = computed / sum(it.stored for it in runs[::2])
         rate_row(f"readings per CPU second, {label}", [it * (1 + share) for it in new], old)
-        rate_row("the same, without the readings of computed points", new, old)
+        if computed:
+            rate_row("the same, without the readings of computed points", new, old)
         row("commands of rules meanwhile", f"{module.query('SELECT count(*) FROM commands') - commands_before:,}")
 
     expect(module.query("SELECT count(*) FROM commands WHERE state = 'confirmed'"), "no rule has acted")
+    return module
 
 
 def charts(scene: Scene) -> None:
@@ -198,4 +223,4 @@ def charts(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(rules, charts)
+    main(guards, computed_points, charts)
