@@ -298,7 +298,7 @@ def leak_message(scene: Scene) -> None:
     page.save_rule("leak-message", "shows Leak, send “Water at {device}” and set Mains (Valve) to Closed.")
     home.report("mains/link", "offline")
     home.report("cellar/moisture", "ON")
-    until(lambda: receiver.texts("message"), ["Water at Cellar"], "the messages")
+    until(lambda: receiver.texts("alarm").count("Water at Cellar"), 1, "the rule's messages")
     home.report("mains/link", "online")
     home.awaits("mains/valve", "closed", seconds=60)
 

@@ -148,6 +148,8 @@ def unlocking(scene: Scene) -> None:
     equal(home.commands, [], "the commands without an answer")
     page.click("Yes, open")
     home.awaits("carport/cover", "OPEN")
+    home.report("carport/cover/position", 100)
+    page.see("Confirmed: Open", card("carport"))
 
     page.click(None, switch)
     page.click("Yes, unlock")

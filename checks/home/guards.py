@@ -13,11 +13,12 @@ import threading
 import time
 from datetime import datetime, timedelta
 
-from home.automations import HEATER, LOCAL, Phone, Receiver, begin, rule
+from home.automations import HEATER, LOCAL, Phone, Receiver, begin, furnish, rule
 from home.browser import card
 from home.memory import seconds, stays
 from home.scene import Module, detector
 from lib.harness import Scene, equal, expect, main, until
+from provider.roles import Single, add_home
 
 MAINS = "mains/valve"
 THERMOSTAT = card("virtual:nursery")
@@ -237,5 +238,28 @@ def gaps(scene: Scene) -> None:
     until(lambda: page.texts(".finding:is(.unheard, .failing)"), [], "the gaps after their remedies")
 
 
+def through_provider(scene: Scene) -> None:
+    """a guard that is made at a provider holds at home, and its state is unknown without the module"""
+    page, provider = Phone(scene), Single(scene)
+    module = Module(scene, "--provider", add_home(provider, "smith")["token"])
+    home = furnish(module)
+    until(lambda: provider.request("GET", "/api/devices/cellar", key=module.key)[0], 200, "the provider's devices", 60)
+
+    page.enter(provider, module.key)
+    page.visit("mains")
+    page.go("Water supply", "Save guard")
+    entry = guard("mains-leak-protection")
+    page.see("Watching", entry)
+    home.report("cellar/moisture", "ON")
+    home.awaits(MAINS, "closed")
+    page.go("Lift for…", "1 hour")
+    page.see("Lifted", entry)
+
+    module.process.stop()
+    page.see("Unknown", f"{entry} .tag", seconds=90)
+    page.see("Whether the home is protected is unknown.", seconds=90)
+    page.look_twice("safety-unknown")
+
+
 if __name__ == "__main__":
-    main(thermostat, leak, longest_time, gaps)
+    main(thermostat, leak, longest_time, gaps, through_provider)

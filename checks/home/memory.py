@@ -282,27 +282,20 @@ def mirror(scene: Scene) -> None:
     home.awaits(LAMP, "ON", "OFF", "ON")
 
 
-def other_radiator(scene: Scene) -> None:
-    """a rule that gets other devices says which mode and set-point it leaves behind, and offers their controls"""
+def other_heater(scene: Scene) -> None:
+    """rules that get another heater turn the former one off"""
     page, home = begin(scene)
-    home.add("radiator", Entity("climate", "climate", None, HEATING))
-    home.report("radiator/climate/mode", "heat")
-    home.report(SET_POINT, 28)
-    page.see("28\u00a0°C", f"{card('radiator')} .value")
+    home.add("stove", SWITCH)
+    page.find(card("stove"))
+    heat_between_limits(page, 19, 21)
+    page.click("Save rule")
+    home.awaits(HEATER, "ON")
 
-    mode = {"device": "radiator", "point": "climate.climate", "value": "heat"}
-    set_point = {"device": "radiator", "point": "climate.climate.target", "value": 28}
-    boost = {"when": {"device": "hall", "point": "sensor.temperature", "below": 5}, "then": [mode, set_point]}
-    home.module.call("PUT", "/api/rules/boost", boost, 201)
-
-    page.click("Rules")
-    page.on_rule("boost", "Edit")
-    page.fill({"then[0].device": "Heater", "then[1].device": "Lamp"})
-    page.see("stays “Heat”", ".advice")
-    page.see("stays “28\u00a0°C”", ".advice")
-    page.look_twice("left-heating")
-    page.click(None, ".advice [aria-label=Less]")
-    home.awaits(SET_POINT, "27")
+    page.click("Edit")
+    page.fill({"then.device": "Stove"})
+    page.click("Save rule")
+    home.awaits("stove/switch", "ON")
+    home.awaits(HEATER, "ON", "OFF")
 
 
 def window_and_limits(scene: Scene) -> None:
@@ -512,6 +505,6 @@ def editing(scene: Scene) -> None:
 
 if __name__ == "__main__":
     automations = [washer, windows, fan, away, away_through_provider]
-    heaters = [lost_probe, other_radiator, window_and_limits]
+    heaters = [lost_probe, other_heater, window_and_limits]
     options = [own_safe_value, mirror, dimmer, several_triggers]
     main(*automations, *heaters, *options, virtual_points, faulty_formula, editing)

@@ -26,9 +26,12 @@ export const Collection = {
     // The entry may have been deleted elsewhere. Its form stays, and says so when it is saved.
     const edited = shallowRef(null)
     watch(editing, name => { edited.value = entries.value?.find(entry => entry.name === name) }, { flush: 'sync' })
-    const shown = computed(() => edited.value && !entries.value?.some(entry => entry.name === editing.value)
-      ? [edited.value, ...entries.value ?? []]
-      : entries.value)
+    const shown = computed(() => {
+      // A form that an address has opened stands alone, so that it is in sight.
+      const others = verb && editing.value !== null ? [] : entries.value
+      const isMissing = edited.value && !others?.some(entry => entry.name === editing.value)
+      return isMissing ? [edited.value, ...others ?? []] : others
+    })
 
     function close() {
       if (verb) return location.replace(address)

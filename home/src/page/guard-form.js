@@ -11,7 +11,7 @@ import { PrerequisiteFields, usePrerequisites } from './prerequisites.js'
 import { useSaving } from './saving.js'
 import { GuardSentence } from './sentence.js'
 import { guards } from './stored.js'
-import { valueText } from './texts.js'
+import { safeValueText } from './texts.js'
 import { canConfirm } from './traits.js'
 
 /** @typedef {import('./traits.js').Point} Point */
@@ -101,7 +101,7 @@ export const GuardForm = {
       draft, json, needs, chosen: point, answer: appliance, appliances, applianceQuestion, pick, propose, save,
       CONDITIONS_MAX, DURATION_MAX,
       title: naming.title,
-      safeText: computed(() => valueText(point.value, draft.value)),
+      safeText: computed(() => safeValueText(point.value, draft.value)),
       hasPreview: computed(() => canHold.value && draft.conditions.every(it => isComplete(it, findPoint))),
       newCondition: () => conditionDraft({ alarm: 'smoke' }),
       accepts: it => it.writable && (canConfirm(it) || it.component === 'cover'),
@@ -119,7 +119,7 @@ export const GuardForm = {
             <option v-for="[id, { title }] in appliances" :value="id">{{ title }}</option>
           </select>
         </field>
-        <value-field :clause="draft" path="safe" label="It is safe when it is" is-bounded />
+        <value-field :clause="draft" path="safe" label="Safe value" is-bounded />
       </fieldset>
       <template v-if="draft.device">
         <fieldset-list v-slot="{ item, index }" :items="draft.conditions" noun="condition"

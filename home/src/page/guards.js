@@ -40,8 +40,7 @@ export const GuardDetails = {
   template: `
     <guard-sentence :guard="guard" />
     <p v-if="status?.detail" :class="['failing', 'lifted'].includes(status.state) ? 'warning' : 'quiet'" role="status">
-      {{ sentence(status.detail) }}
-      <template v-if="status.until">Until {{ moment(status.until) }}.</template>
+      {{ sentence(status.detail + (status.until ? ', until ' + moment(status.until) : '')) }}
     </p>`,
 }
 

@@ -2,18 +2,16 @@
 import { computed, reactive, watch } from './vendor/vue.js'
 import { ActionFields, ConditionFields, DURATION_MAX } from './clauses.js'
 import {
-  INTERVAL_DEFAULT, actionDraft, conditionDraft, isComplete, keeping, ruleDraft, ruleJson, targetsOf, timesOf,
+  INTERVAL_DEFAULT, actionDraft, conditionDraft, isComplete, keeping, ruleDraft, ruleJson, timesOf,
 } from './drafts.js'
 import { EndingFields } from './endings.js'
 import { DurationField, Field, FieldsetList, SaveForm, TitleField, fieldError, freeTitle } from './forms.js'
-import { findPoint, pointTitle } from './house.js'
+import { findPoint } from './house.js'
 import { useNaming } from './naming.js'
-import { Point } from './point.js'
 import { PrerequisiteFields, usePrerequisites } from './prerequisites.js'
 import { useSaving } from './saving.js'
 import { RuleSentence } from './sentence.js'
 import { rules, scenes } from './stored.js'
-import { valueText } from './texts.js'
 import { wishDraft } from './wishes.js'
 
 /** @typedef {import('./drafts.js').Draft} Draft */
@@ -31,33 +29,6 @@ function keepOf(draft) {
 function canRestore(draft) {
   const setsSomething = draft.actions.some(action => action.kind !== 'notify')
   return keeping({ ...draft, restore: true }, scenes.data, findPoint).isAllowed && (draft.restore || setsSomething)
-}
-
-/**
- * Returns the points that the saved rule sets but the draft does not, unless they are off. Nothing will change them.
- * @param {any} rule @param {Draft} draft
- */
-function abandonedBy(rule, draft) {
-  const pointsSetBy = ({ actions }) => targetsOf(actions, scenes.data).map(it => findPoint(it.device, it.point))
-  // A rule with `restore` gives back what it holds.
-  const former = rule && !rule.restore ? pointsSetBy(ruleDraft(rule)) : []
-  const isActive = ({ type, value }) => type !== 'action' && ![null, undefined, false, 'off'].includes(value)
-  return [...new Set(former)].filter(point => point && isActive(point) && !pointsSetBy(draft).includes(point))
-}
-
-// The point's buttons stand inside the rule's form, and must not submit it.
-const LeftOn = {
-  components: { Point },
-  props: { point: Object },
-  setup: () => ({ pointTitle, valueText }),
-  template: `
-    <div class="card fields advice">
-      <p role="status">
-        <b><bdi>{{ pointTitle(point.device, point.id) }}</bdi></b> stays “{{ valueText(point, point.value) }}”, because
-        this rule will no longer set it. You can change it here.
-      </p>
-      <ul @click.prevent><point :point="point" is-compact /></ul>
-    </div>`,
 }
 
 /** Works out which options the choices in a draft allow. @param {Draft} draft @param {boolean} isNew */
@@ -92,8 +63,8 @@ function useOptions(draft, isNew) {
 // must be loaded.
 export const RuleForm = {
   components: {
-    ActionFields, ConditionFields, DurationField, EndingFields, Field, FieldsetList, LeftOn, PrerequisiteFields,
-    RuleSentence, SaveForm, TitleField,
+    ActionFields, ConditionFields, DurationField, EndingFields, Field, FieldsetList, PrerequisiteFields, RuleSentence,
+    SaveForm, TitleField,
   },
   props: { rule: Object, wish: Object, subject: Object },
   setup({ rule, wish, subject }) {
@@ -129,7 +100,6 @@ export const RuleForm = {
       ...options, draft, json, needs, save, close, actionDraft, conditionDraft,
       ACTIONS_MAX, CONDITIONS_MAX, DURATION_MAX, INTERVAL_DEFAULT, TRIGGERS_MAX,
       title: naming.title,
-      abandoned: computed(() => abandonedBy(rule, draft)),
       hasPreview: computed(() =>
         [...draft.triggers, ...draft.conditions, ...draft.actions].every(it => isComplete(it, findPoint))),
       pathOf: (field, items, index) => items.length > 1 ? `${field}[${index}]` : field,
@@ -168,6 +138,5 @@ export const RuleForm = {
           :model-value="whole.interval ?? INTERVAL_DEFAULT" @update:model-value="draft.interval = $event" />
         <title-field v-model="title" is-free />
       </div>
-      <left-on v-for="point in abandoned" :key="point.key" :point="point" />
     </save-form>`,
 }

@@ -4,7 +4,7 @@ import { ALARM_NAMES } from './alarms.js'
 import { DAYS, INTERVAL_DEFAULT, actionsOf, testOf } from './drafts.js'
 import { findPoint, pointTitle } from './house.js'
 import { sceneTitle } from './stored.js'
-import { boolWords, durationText, monthName, numberText, titleOf, valueText } from './texts.js'
+import { boolWords, durationText, monthName, numberText, safeValueText, titleOf, valueText } from './texts.js'
 import { formulaOf, kindOf, letterOf } from './virtual-drafts.js'
 
 const CHANGES = { above: 'rises above', below: 'falls below', is: 'changes to' }
@@ -112,11 +112,11 @@ export const SceneSentence = {
 export const GuardSentence = {
   props: { guard: Object },
   render({ guard }) {
-    const safe = () => strong(valueText(findPoint(guard.device, guard.point), guard.safe))
+    const safe = () => strong(safeValueText(findPoint(guard.device, guard.point), guard.safe))
     const isAlways = it => Object.keys(it).join() === 'days' && it.days.length === DAYS.length
     const causes = guard.while?.some(isAlways)
       ? ' at all times'
-      : guard.while && [' while ', listed(guard.while.map(it => condition(it, STATES)), 'or')]
+      : guard.while?.map((it, index) => [index ? ', or while ' : ' while ', condition(it, STATES)])
 
     const duties = [
       causes && ['stays ', safe(), causes],

@@ -89,6 +89,9 @@ export function valueText(point, value) {
   return isKeyword && /^[a-z_]+$/.test(value) ? titleOf(value) : value
 }
 
+// A cover's safe value is its action, which stands for the state that it leads to.
+export const safeValueText = (point, value) => value === 'close' ? 'Closed' : valueText(point, value)
+
 export function alertText(point) {
   const text = valueText(point, point.value)
   if (point.alert === 'battery') return `Battery ${point.type === 'number' ? text : 'low'}`
