@@ -74,7 +74,7 @@ def several_alarms(scene: Scene) -> None:
         home.add(device, detector(kind))
     page.enter(home.module)
     page.see("Study")
-    page.click("Activity")
+    page.click("Logbook")
 
     def awaits_banner(*places: str) -> None:
         until(lambda: page.texts(".notices .notice bdi"), list(places), "the alarms in the banner")

@@ -104,7 +104,7 @@ def washer(scene: Scene) -> None:
     draw((1900, 2), (0.4, 0))
     until(lambda: receiver.texts("message")[1:], ["Hang it up"], "the messages after a second run")
     page.look_twice("washer")
-    page.click("Activity")
+    page.click("Logbook")
     page.see("by the rule “Wäsche”")
     page.go("Rules", "Delete", "Yes, delete")
     page.see("No rules yet.")

@@ -226,6 +226,35 @@ def plans(scene: Scene) -> None:
     expect(pages[1] < 2 * pages[0], "the chart reads the rows of other homes")
 
 
+def dump(scene: Scene) -> None:
+    """a key that was revoked after a dump of PostgreSQL stays refused, and the module confirms the other keys"""
+    postgres, file = Postgres(scene), scene.folder / "dump"
+    provider = Single(scene, "--database", postgres.url)
+    home = Home(provider, "first", "default")
+    keys = [home.remote("/api/keys", "POST", {"name": name, "role": "member"})[1]["key"] for name in ("ex", "mia")]
+
+    def statuses(server: Module) -> list[int]:
+        return [server.request("GET", "/api/session", key=key)[0] for key in keys]
+
+    run("pg_dump", "--format=custom", "--file", file, postgres.url)
+    home.remote("/api/keys/ex", "DELETE")
+    until(lambda: statuses(home.module), [401, 200], "the keys at the module")
+    home.module.process.stop()
+
+    provider.process.stop()
+    run("psql", postgres.url, "--command", "VACUUM (FULL, FREEZE)")
+    provider.start()
+    equal(statuses(provider), [401, 200], "the keys after a restart")
+
+    provider.process.stop()
+    run("pg_restore", "--exit-on-error", "--dbname", restored := database(postgres, "restored"), file)
+    provider.command_line[provider.command_line.index(postgres.url)] = restored
+    provider.start()
+    equal(statuses(provider), [401, 401], "the restored keys")
+    home.module.start()
+    until(lambda: statuses(provider), [401, 200], "the keys that the module has confirmed", PATIENCE)
+
+
 def restore(scene: Scene) -> None:
     """a provider goes from SQLite to PostgreSQL with all history and the same tokens"""
     postgres, provider, backup = Postgres(scene), Single(scene), scene.folder / "backup"
@@ -237,6 +266,7 @@ def restore(scene: Scene) -> None:
     provider.call("POST", "/api/keys", {"name": "v", "role": "member"}, 201, home.module.key)
     run(scene.program, "backup", unrevoked := scene.folder / "unrevoked", "--data", provider.data)
     provider.call("DELETE", "/api/keys/v", None, 204, home.module.key)
+    member = provider.call("POST", "/api/keys", {"name": "m", "role": "member"}, 201, home.module.key)["key"]
     before = export(home)
     provider.process.stop()
     run(scene.program, "backup", backup, "--data", provider.data)
@@ -250,7 +280,11 @@ def restore(scene: Scene) -> None:
     run(scene.program, "restore", backup, "--database", postgres.url)
     fails("not empty", scene.program, "restore", backup, "--database", postgres.url)
     provider.command_line += ["--database", postgres.url]
+    home.module.process.stop()
     provider.start()
+    equal(provider.request("GET", "/api/session", key=member)[0], 401, "a restored key without its module")
+    home.module.start()
+    until(lambda: provider.request("GET", "/api/session", key=member)[0], 200, "a key that its module confirms")
     expect(repr(export(home)) == repr(before), "the export differs")
     equal([it["suspended"] for it in provider.get("/api/homes")], [False, True], "the suspensions")
     equal(provider.metric("readings_total"), 0, "the readings that were sent again")
@@ -276,4 +310,4 @@ def samples(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(stores, kills, old_history, index_limits, plans, restore, samples)
+    main(stores, kills, old_history, index_limits, plans, dump, restore, samples)

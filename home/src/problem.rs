@@ -69,7 +69,7 @@ impl IntoResponse for Problem {
 fn status_and_title(error: &Error) -> (u16, &'static str) {
     match error {
         Error::Invalid { .. } | Error::UnworkableRule { .. } => (400, "not valid"),
-        Error::UnknownKey | Error::ExpiredKey => (401, "no valid key"),
+        Error::UnknownKey | Error::ExpiredKey | Error::RestoredKey => (401, "no valid key"),
         Error::NotAllowed { .. } => (403, "not allowed"),
         Error::NoDevice(_) => (404, "no such device"),
         Error::NoPoint(_) => (404, "no such point"),
@@ -91,7 +91,8 @@ fn status_and_title(error: &Error) -> (u16, &'static str) {
         Error::InUse { .. } => (409, "in use"),
         Error::Contradiction(_) => (409, "contradiction"),
         Error::TooManyGuards => (409, "too many guards"),
-        Error::UnknownInquiry => (409, "older release"),
+        Error::UnknownInquiry | Error::ModuleTooOld => (409, "older release"),
+        Error::ManagedByProvider => (409, "managed by the provider"),
         Error::TooManyChannels => (409, "too many channels"),
         Error::QueueFull => (409, "queue full"),
         Error::SettingsTooLarge => (413, "settings too large"),

@@ -49,8 +49,8 @@ pub(crate) trait HomeAccess: Clone + Send + Sync + 'static {
         std::future::ready(Err(Problem::new(409, "only at the provider", detail)))
     }
 
-    /// Submits a command under an id, unless that id exists already. Returns the command, and whether this call created
-    /// it.
+    /// Submits a command of a scene under an id, unless that id exists already. Returns the command, and whether this
+    /// call created it.
     fn submit(self, id: String, order: Order) -> impl Future<Output = Result<(Command, bool), Problem>> + Send;
 }
 
@@ -116,6 +116,7 @@ pub(crate) fn operation_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + S
     };
 
     Router::new()
+        .route("/api/log", get(super::logbook::get_log::<A>))
         .route("/api/skipped", list_route(Inquiry::Skipped))
         .route("/api/status/rules", list_route(Inquiry::Rules))
         .route(

@@ -6,6 +6,7 @@ mod convert;
 pub(crate) mod energy;
 pub(crate) mod grpc;
 mod guards;
+mod logbook;
 mod safety;
 mod virtual_points;
 pub(crate) mod web;

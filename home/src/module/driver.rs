@@ -17,6 +17,7 @@ use home_core::model::Now;
 use home_core::model::command::{Command, CommandState, Order};
 use home_core::model::rule::PointDescriptions;
 use home_core::model::settings::{Key, Settings};
+use home_core::model::status::Inquiry;
 use tokio::sync::{Notify, broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
@@ -415,7 +416,7 @@ impl Driver {
     }
 
     /// Converts the result of a database write. An error is recorded, so that the database counts as failing.
-    fn check_write<T>(&mut self, result: rusqlite::Result<T>) -> Result<T, Problem> {
+    pub(super) fn check_write<T>(&mut self, result: rusqlite::Result<T>) -> Result<T, Problem> {
         result.map_err(|error| {
             let failure = self
                 .write_error
@@ -475,15 +476,29 @@ impl Driver {
         Ok((command, is_new))
     }
 
-    /// Applies `change` to the settings, which take effect once they are committed. Fails if the module has a provider,
-    /// because settings are then edited there.
+    /// Answers a request about the running home.
+    pub(super) fn inquire(&mut self, inquiry: &Inquiry) -> Result<serde_json::Value, Problem> {
+        let Inquiry::Log { query } = inquiry else {
+            return Ok(self.house.inquire(inquiry, clock::now())?);
+        };
+
+        // A caller who has seen a change expects its entry. If the commit fails, older entries can still be read.
+        let _ = self.require_writable().and_then(|()| self.commit());
+        let scope = self.house.log_scope(query);
+        let page = self
+            .store
+            .log_page(scope.as_ref(), query.before.unwrap_or(i64::MAX), self.house.settings());
+        Ok(serde_json::json!(page.map_err(read_failure)?))
+    }
+
+    /// Applies `change` to the settings, which take effect once they are committed. A module with a provider takes only
+    /// a few kinds of change.
     pub(crate) fn edit_settings<T>(
         &mut self,
         change: impl FnOnce(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error>,
     ) -> Result<T, Problem> {
-        if self.provider_session.is_some() {
-            let detail = "this home has a provider: change names, rooms, rules and keys there, with the same key";
-            return Err(Problem::new(409, "managed by the provider", detail));
+        if let Some(session) = &self.provider_session {
+            return self.edit_beside_provider(session.local_edits.clone(), change);
         }
 
         let mut settings = Settings::clone(self.house.settings());
@@ -511,7 +526,9 @@ impl Driver {
         let json = settings
             .to_json()
             .inspect_err(|error| self.limits.count_exceeded_limit("settings_size", error))?;
-        let saved = self.store.save_settings(&json);
+        let new_guests = settings.new_guests(self.house.settings());
+        let retired = new_guests.iter().try_for_each(|name| self.store.retire_sender(name));
+        let saved = retired.and_then(|()| self.store.save_settings(&json));
         self.check_write(saved)?;
 
         self.house.set_settings(settings, clock::now());

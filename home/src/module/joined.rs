@@ -8,10 +8,10 @@
 use std::collections::VecDeque;
 
 use home_core::house::{House, ProviderMirror};
-use home_core::model::Now;
 use home_core::model::command::{Command, RemoteCommand};
-use home_core::model::settings::Settings;
-use home_core::model::settings::reconcile;
+use home_core::model::rule::PointDescriptions;
+use home_core::model::settings::{LocalEdits, Settings};
+use home_core::model::{self, Now};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
@@ -39,7 +39,7 @@ const CLOCK_TOLERANCE_SECONDS: u64 = 60;
 /// The progress of reconciling the module's settings with the provider's.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum SettingsAgreement {
-    /// The settings have not been compared yet. The module reports version 0, so that the provider sends its settings.
+    /// The present settings have not been compared. The module reports version 0, so that the provider sends its settings.
     Unknown,
     /// The settings have been compared, but the module may have edits that the provider lacks.
     Compared,
@@ -57,6 +57,7 @@ pub(super) struct ProviderSession {
     /// True if the provider has said that the home is suspended, and has not taken the module's state since.
     is_suspended: bool,
     agreement: SettingsAgreement,
+    pub(super) local_edits: LocalEdits,
     /// The state of the points (the values of the devices) as it was last reported to the provider.
     mirror: ProviderMirror,
     /// The latest state of each command that has not been reported to the provider yet.
@@ -77,6 +78,7 @@ impl ProviderSession {
             has_responded: false,
             is_suspended: false,
             agreement: SettingsAgreement::Unknown,
+            local_edits: store.local_edits()?,
             mirror: ProviderMirror::default(),
             reports: VecDeque::new(),
             answers: Vec::new(),
@@ -98,7 +100,8 @@ impl ProviderSession {
     fn on_level(&mut self, level: u32) -> Result<(), OlderRelease> {
         let verdict = check_level("provider", level);
         let was_refused = std::mem::replace(&mut self.is_refused, verdict.is_err());
-        if was_refused && !self.is_refused {
+        let has_risen = self.local_edits.provider_level.is_some_and(|former| former < level);
+        if (was_refused || has_risen) && !self.is_refused {
             self.agreement = SettingsAgreement::Unknown;
             self.sender.receive(&DownMessage::resend(), clock::now().ticks);
         }
@@ -183,21 +186,45 @@ impl Driver {
         sender.next_poll_at(now.ticks)
     }
 
-    /// Revokes a key. A module with a provider does that only while the home is suspended, because the household must
-    /// be able to lock somebody out even then.
-    pub(super) fn revoke_key(&mut self, name: &str) -> Result<(), Problem> {
-        let Some(session) = self.provider_session.as_mut().filter(|session| session.is_suspended) else {
-            return self.edit_settings(|settings, _| settings.remove_key(name));
-        };
-
+    /// Applies `change` to the settings if it is one of the few that need no provider. `edits` is the session's record.
+    pub(super) fn edit_beside_provider<T>(
+        &mut self,
+        mut edits: LocalEdits,
+        change: impl FnOnce(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error>,
+    ) -> Result<T, Problem> {
         let mut settings = Settings::clone(self.house.settings());
-        settings.remove_key(name)?;
-        // The version rises by the least amount, so that an edit at the provider that has not arrived yet still wins.
-        // The key stays revoked whichever copy does.
-        settings.version = settings.version.saturating_add(1);
+        let result = edits.edit(&mut settings, |settings| change(settings, &self.house))?;
+        if settings == **self.house.settings() {
+            return Ok(result);
+        }
 
-        session.sender.hurry_live();
-        self.install_settings(settings)
+        // The record goes first, because it has no effect without the settings.
+        let saved = self.store.save_local_edits(&edits);
+        self.check_write(saved)?;
+        self.install_settings(settings)?;
+
+        if let Some(session) = &mut self.provider_session {
+            session.local_edits = edits;
+            // The provider may have given the new version to an edit of its own, so equal versions prove nothing.
+            session.agreement = SettingsAgreement::Unknown;
+            session.sender.hurry_live();
+        }
+        Ok(result)
+    }
+
+    /// Changes the record of the module's own edits, and saves it if it differs then.
+    fn update_local_edits(&mut self, change: impl FnOnce(&mut LocalEdits)) {
+        let Some(session) = &mut self.provider_session else {
+            return;
+        };
+        let before = session.local_edits.clone();
+        change(&mut session.local_edits);
+
+        if session.local_edits != before {
+            let saved = self.store.save_local_edits(&session.local_edits);
+            // A failure is logged. After a restart, the next comparison with the provider mends the record.
+            let _ = self.check_write(saved);
+        }
     }
 
     pub(super) fn handle_uplink(&mut self, event: UplinkEvent) {
@@ -257,6 +284,9 @@ impl Driver {
                 if down.stored.is_some() {
                     self.store.set_position(session.position());
                 }
+                if let Some(seen) = &down.seen {
+                    self.update_local_edits(|edits| edits.provider_level = Some(seen.level));
+                }
                 self.on_provider_message(*down);
             }
         }
@@ -285,38 +315,43 @@ impl Driver {
             } else {
                 SettingsAgreement::Compared
             });
+            if is_same {
+                self.update_local_edits(LocalEdits::on_agreement);
+            }
         }
 
         if let Some(remote) = command {
             self.submit_remote_order(remote);
         }
 
-        let session = self
+        let has_room = self
             .provider_session
-            .as_mut()
-            .filter(|session| session.answers.len() < ANSWERS_MAX);
-        if let Some((session, Question { id, inquiry })) = session.zip(question) {
-            let result = self.house.inquire(&inquiry, clock::now()).map_err(Problem::from);
-            session.answers.push(Answer::new(id, result));
+            .as_ref()
+            .is_some_and(|session| session.answers.len() < ANSWERS_MAX);
+        if let Some(Question { id, inquiry }) = question.filter(|_| has_room) {
+            let answer = Answer::new(id, self.inquire(&inquiry));
+            if let Some(session) = &mut self.provider_session {
+                session.answers.push(answer);
+            }
         }
     }
 
     /// Reconciles the provider's settings with the module's, and installs the result. If that replaces entries that the
     /// provider may never have had, they are first saved in a file.
     fn adopt_settings(&mut self, theirs: &Settings) -> Result<(), Problem> {
+        let Some(session) = &self.provider_session else {
+            return Ok(());
+        };
         let ours = self.house.settings();
-        let reconciled = reconcile(ours, theirs);
+        let reconciled = session.local_edits.reconcile(ours, theirs);
         if reconciled == **ours {
             return Ok(());
         }
 
         // Entries that an edit at the provider removes need not be saved. A difference counts as such an edit if both
         // sides have agreed on this connection, and have the same key for the home's owner.
-        let is_provider_edit = self
-            .provider_session
-            .as_ref()
-            .is_some_and(|session| session.agreement == SettingsAgreement::Reached)
-            && ours.owner_hash() == theirs.owner_hash();
+        let is_provider_edit =
+            session.agreement == SettingsAgreement::Reached && ours.owner_hash() == theirs.owner_hash();
         if let Some(lost) = ours.lost_to(&reconciled).filter(|_| !is_provider_edit) {
             let file = self
                 .store
@@ -383,7 +418,7 @@ impl UplinkSource for UplinkHomeView<'_> {
         let mut commands: Vec<_> = self.reports.drain(..).collect();
         if full {
             *self.mirror = ProviderMirror::default();
-            // With `full`, the whole state is sent, including the latest commands of all devices (`None`).
+            // With `full`, the whole state is sent, including the latest commands of all senders (`None`).
             let mut recent = self.store.recent_commands(None).unwrap_or_default();
             recent.retain(|stored| commands.iter().all(|newer| newer.id != stored.id));
             commands.extend(recent);

@@ -7,7 +7,7 @@
 use axum::Router;
 use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
-use axum::routing::{delete, get};
+use axum::routing::{delete, get, post};
 use gossip_node::http::{Body, Parameters, Segment};
 use home_core::model::command::Order;
 use home_core::model::history::HistoryQuery;
@@ -16,6 +16,7 @@ use home_core::model::settings::{DevicePatch, Key, Role};
 use home_core::model::summary::consumption;
 
 use super::service::{Caller, HomeHandle};
+use crate::api::automation::HomeAccess as _;
 use crate::api::web::{self, DeferredExtraction, RestResult, json_response, no_content_response, put_response};
 use crate::api::{automation, energy};
 use crate::problem::Problem;
@@ -50,6 +51,7 @@ pub(super) fn router(home: HomeHandle) -> Router {
             get(async |caller: Caller| json_response(caller.keys().await)).post(add_key),
         )
         .route("/api/keys/{name}", delete(delete_key))
+        .route("/api/keys/{name}/confirm", post(confirm_key))
         .route(
             "/api/settings/replaced",
             get(async |caller: Caller| json_response(caller.replaced_settings().await)).post(recover_settings),
@@ -123,7 +125,18 @@ async fn add_key(caller: Caller, key: DeferredExtraction<Body<Key>>) -> RestResu
 }
 
 async fn delete_key(caller: Caller, Segment(name): Segment) -> RestResult {
-    caller.delete_key(name).await.map(no_content_response)
+    caller
+        .edit_settings(move |settings, _| settings.remove_key(&name))
+        .await
+        .map(no_content_response)
+}
+
+/// Makes a key from a backup valid again.
+async fn confirm_key(caller: Caller, Segment(name): Segment) -> RestResult {
+    caller
+        .edit_settings(move |settings, _| settings.confirm_key(&name))
+        .await
+        .map(no_content_response)
 }
 
 /// Puts back settings that were replaced when the copies of module and provider differed.

@@ -19,7 +19,7 @@ use home_core::model::energy::overview::{EnergyOverview, OverviewCount};
 use home_core::model::history::{History, HistoryQuery};
 use home_core::model::rule::PointDescriptions;
 use home_core::model::settings::ReplacedSettings;
-use home_core::model::settings::{DevicePatch, Key, NewKey, Role, Settings};
+use home_core::model::settings::{DevicePatch, Key, ListedKey, NewKey, Role, Settings};
 use home_core::model::status::Inquiry;
 use home_core::model::summary::Sample;
 use home_core::model::summary::consumption::{self, Consumption};
@@ -194,6 +194,10 @@ impl Caller {
                 server: "module",
                 uplink: driver.provider_session.as_ref().map(ProviderSession::has_responded),
                 level: model::settings::SETTINGS_LEVEL,
+                older_provider: driver
+                    .provider_session
+                    .as_ref()
+                    .is_some_and(|it| it.local_edits.is_provider_older()),
                 suspended: driver
                     .provider_session
                     .as_ref()
@@ -257,7 +261,7 @@ impl Caller {
 
     pub(crate) async fn command(&self, id: String) -> Result<Command, Problem> {
         self.run_with_role(Role::Guest, move |driver, key| {
-            let command = driver.find_command(&id)?.filter(|command| key.can_see(&command.device));
+            let command = driver.find_command(&id)?.filter(|command| key.can_see_command(command));
             Ok(command.ok_or(model::Error::NoCommand)?)
         })
         .await
@@ -266,13 +270,12 @@ impl Caller {
     /// Returns the recent commands that the key may see, each in its latest state.
     pub(crate) async fn commands(&self) -> Result<Vec<Command>, Problem> {
         self.run_with_role(Role::Guest, |driver, key| {
-            let stored = driver
-                .store
-                .recent_commands(key.devices.as_ref())
-                .map_err(read_failure)?;
+            let sender = (key.role == Role::Guest).then_some(key.name.as_str());
+            let stored = driver.store.recent_commands(sender).map_err(read_failure)?;
             // `complete_command` adds the later deadline of a device that the owner has given more time to confirm.
             Ok(stored
                 .into_iter()
+                .filter(|stored| key.can_see_command(stored))
                 .map(|stored| driver.house.settings().complete_command(stored))
                 .map(|stored| driver.house.unsaved_command(&stored.id).cloned().unwrap_or(stored))
                 .collect())
@@ -342,7 +345,7 @@ impl Caller {
         .await
     }
 
-    pub(crate) async fn keys(&self) -> Result<Vec<Key>, Problem> {
+    pub(crate) async fn keys(&self) -> Result<Vec<ListedKey>, Problem> {
         self.run_with_role(Role::Owner, |driver, _| Ok(driver.house.settings().list_keys()))
             .await
     }
@@ -355,11 +358,6 @@ impl Caller {
             Ok(NewKey { key, rights })
         })
         .await
-    }
-
-    pub(crate) async fn delete_key(&self, name: String) -> Result<(), Problem> {
-        self.run_with_role(Role::Owner, move |driver, _| driver.revoke_key(&name))
-            .await
     }
 }
 
@@ -378,14 +376,14 @@ impl HomeAccess for Caller {
     }
 
     async fn inquire(self, inquiry: Inquiry) -> Result<serde_json::Value, Problem> {
-        self.run_with_role(inquiry.required_role(), move |driver, _| {
-            Ok(driver.house.inquire(&inquiry, clock::now())?)
-        })
-        .await
+        self.run_with_role(inquiry.required_role(), move |driver, _| driver.inquire(&inquiry))
+            .await
     }
 
     async fn submit(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
-        self.submit_order(id, order).await
+        let key = self.key.clone().for_scene();
+        self.run_with_role(Role::Member, move |driver, _| driver.submit_order(&id, order, &key))
+            .await
     }
 }
 

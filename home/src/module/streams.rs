@@ -116,7 +116,7 @@ impl UpdateStream {
                 _ = changed => self.fetch_changes().await?,
                 command = self.commands.recv() => {
                     let command = command.map_err(|_| model::Error::StreamTooSlow)?;
-                    if self.caller.key.can_see(&command.device) {
+                    if self.caller.key.can_see_command(&command) {
                         // Fetch devices first, so that the value that confirms a command comes before the confirmation.
                         self.fetch_changes().await?;
                         self.queued_updates.push_back(StreamUpdate::Command(command));

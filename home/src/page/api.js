@@ -10,6 +10,7 @@ access.refused = 'This key is not valid. It may have expired or been revoked.'
 
 const NO_SESSION = {
   name: '', role: '', connected: true, writable: true, uplink: null, suspended: false, isBorrowed: false,
+  older_provider: false,
 }
 
 // `role` is empty until the server has accepted the key. `problem` says why the user was signed out.
@@ -18,9 +19,12 @@ const NO_SESSION = {
 export const session = reactive({ ...NO_SESSION, key: '', problem: '', server: 'server' })
 
 export const isProvider = computed(() => session.server === 'provider')
-// A module that has a provider refuses changes of the settings.
+// A module that has a provider changes no settings, except that it pauses rules and revokes keys.
 export const isManaged = computed(() => !isProvider.value && session.uplink !== null)
 export const canChangeSettings = computed(() => session.role === 'owner' && !isManaged.value)
+// It does change guards and thermostats while its provider is too old for them.
+export const canChangeGuards = computed(() =>
+  canChangeSettings.value || (session.role === 'owner' && session.older_provider))
 
 watch(() => session.server, server => { access.silent = `The ${server} does not respond.` }, { immediate: true })
 
@@ -128,7 +132,7 @@ export async function refreshSession() {
   const isBorrowed = session.role ? session.isBorrowed : !await mayReplaceStored(key, state.role)
   if (key !== session.key) return
   if (!session.role && !isBorrowed) withStorage(storage => storage.setItem(STORED_KEY, key))
-  Object.assign(session, { suspended: false, isBorrowed }, state)
+  Object.assign(session, { suspended: false, older_provider: false, isBorrowed }, state)
 }
 
 // The state of a form: `act` runs one task at a time, and keeps its error in `failure`.

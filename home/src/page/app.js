@@ -1,6 +1,5 @@
 // The frame of the page. The address behind # is a key, or names a view, such as #/devices/lamp.
 import { computed, createApp, nextTick, shallowRef, watch } from './vendor/vue.js'
-import { Activity } from './activity.js'
 import { isProvider, session, signIn, signOut, storedKey } from './api.js'
 import { PinnedAlarms } from './attention.js'
 import { Channels } from './channels.js'
@@ -11,6 +10,7 @@ import { Energy } from './energy.js'
 import { isLockedOut, link, thingOf } from './house.js'
 import { Install } from './install.js'
 import { Keys } from './keys.js'
+import { Logbook } from './logbook.js'
 import { Place } from './place.js'
 import { Outcome, PointName, shownPoints } from './point.js'
 import { Rules } from './rules.js'
@@ -29,7 +29,7 @@ const VIEWS = [
   { path: 'scenes', title: 'Scenes', tab: 'Rules', component: Scenes, roles: OWNER },
   { path: 'thermostats', title: 'Thermostats', tab: 'Rules', component: Thermostats, roles: OWNER },
   { path: 'virtual', title: 'Virtual points', tab: 'Rules', component: Virtuals, roles: OWNER },
-  { path: 'activity', title: 'Activity', component: Activity },
+  { path: 'activity', title: 'Logbook', component: Logbook },
   { path: 'notifications', title: 'Notifications', tab: 'Settings', component: Channels, roles: OWNER },
   { path: 'place', title: 'Place', tab: 'Settings', component: Place, roles: OWNER },
   { path: 'keys', title: 'Keys', tab: 'Settings', component: Keys, roles: OWNER },

@@ -2,8 +2,9 @@
 import { computed, reactive, ref, watch } from './vendor/vue.js'
 import { isProvider, request, sentence, session, useTask } from './api.js'
 import { Collection } from './collection.js'
-import { Field, SaveForm, TitleField, ensureFree, freeTitle } from './forms.js'
+import { Field, SaveForm, TitleField, fieldError, freeTitle } from './forms.js'
 import { Heartbeat, hostOf } from './heartbeat.js'
+import { useSaving } from './saving.js'
 import { channelStatus, channels, resource, statusOf, useCurrent } from './stored.js'
 import { HOUR, MINUTE, ago, count, durationText, nameOf, titleOf } from './texts.js'
 import { Problem } from './widgets.js'
@@ -11,6 +12,7 @@ import { Problem } from './widgets.js'
 const STATUS_INTERVAL = 2000
 // The provider looks up the channels' addresses for each request.
 const OFFLINE_STATUS_INTERVAL = 30_000
+const REPEAT_DEFAULT = 5 * MINUTE
 const REPEATS = [MINUTE, 5 * MINUTE, 15 * MINUTE, HOUR]
 const ALERTS = { alarm: 'Alarms', battery: 'Low batteries', dead: 'Devices that do not respond', rule: 'Failing rules' }
 const HINTS = {
@@ -26,7 +28,7 @@ const offlineStatus = resource(() => 'status/offline')
  */
 
 /** A new channel begins with the safe options. @returns {Channel} */
-const newChannel = () => ({ repeat: 5 * MINUTE, all_clear: true, offline: isProvider.value })
+const newChannel = () => ({ all_clear: true, offline: isProvider.value })
 
 /** @param {Channel} channel */
 export const channelDraft = (channel = newChannel()) => ({
@@ -34,23 +36,37 @@ export const channelDraft = (channel = newChannel()) => ({
   url: channel.webhook ?? channel.ntfy ?? '',
   token: channel.token ?? '',
   alerts: [...channel.alerts ?? Object.keys(ALERTS)],
-  repeat: channel.repeat ?? 0,
+  repeat: channel.repeat ?? REPEAT_DEFAULT,
   allClear: channel.all_clear ?? false,
   offline: channel.offline ?? false,
 })
 
-/** @param {string} name @param {ReturnType<typeof channelDraft>} draft @param {boolean} isNew */
-export async function saveChannel(name, { kind, url, token, alerts, repeat, allClear, offline }, isNew) {
-  if (isNew) await ensureFree('channel', name)
+/** A title that an id can stand for gets that id, which is easier to use in the API. @param {string} title */
+const nameFor = title => titleOf(nameOf(title)) === titleOf(title) ? nameOf(title) : title
 
+/** PUT would replace a channel of the same name. @param {string} name */
+async function requireFree(name) {
+  const titles = (await request('GET', 'channels')).map(other => titleOf(other.name))
+  const namesake = titles.find(other => other.toLowerCase() === titleOf(name).toLowerCase())
+  if (namesake) throw fieldError('name', `there is a channel “${namesake}” already: choose another name`)
+}
+
+/** @param {ReturnType<typeof channelDraft>} draft @returns {Channel} */
+function channelOf({ kind, url, token, alerts, repeat, allClear, offline }) {
   /** @type {Channel} */
   const channel = { [kind]: url }
   if (token) channel.token = token
   if (alerts.length < Object.keys(ALERTS).length) channel.alerts = alerts
-  channel.offline = offline
-  if (alerts.includes('alarm')) Object.assign(channel, { repeat: repeat || null, all_clear: allClear })
+  if (offline) channel.offline = true
+  if (alerts.includes('alarm')) channel.repeat = repeat
+  if (alerts.includes('alarm') && allClear) channel.all_clear = true
+  return channel
+}
 
-  await request('PUT', `channels/${name}`, channel)
+/** @param {string} name @param {ReturnType<typeof channelDraft>} draft */
+export async function addChannel(name, draft) {
+  await requireFree(name)
+  await request('PUT', `channels/${encodeURIComponent(name)}`, channelOf(draft))
   await channels.load()
 }
 
@@ -102,7 +118,10 @@ const ChannelForm = {
   props: { channel: Object, close: Function },
   setup({ channel, close }) {
     const [title, draft] = [ref(freeTitle('Phone', channels.data)), reactive(channelDraft(channel))]
-    const save = () => saveChannel(channel?.name ?? nameOf(title.value), draft, !channel).then(close)
+    const store = useSaving()
+    const change = () => store({ route: 'channels', name: channel.name, wanted: channelOf(draft), previous: channel })
+      .then(channels.load)
+    const save = () => (channel ? change() : addChannel(nameFor(title.value.trim()), draft)).then(close)
     return { title, draft, save, titleOf }
   },
   template: `
@@ -145,14 +164,18 @@ const Delivery = {
   setup: props => ({
     status: computed(() => statusOf(channelStatus, props.channel.name)),
     host: computed(() => hostOf(channelDraft(props.channel).url)),
+    repeat: computed(() => {
+      const { alerts, repeat } = channelDraft(props.channel)
+      return alerts.includes('alarm') ? repeat : 0
+    }),
     subjects: computed(() => ['messages of rules', ...channelDraft(props.channel).alerts.map(it => ALERTS[it])]),
     ago, channelStatus, count, durationText, sentence,
   }),
   template: `
     <p>{{ channel.ntfy ? 'ntfy' : 'Webhook' }} at {{ host }}</p>
     <p class="quiet">Gets {{ subjects.join(', ').toLowerCase() }}.</p>
-    <p v-if="channel.repeat || channel.all_clear" class="quiet">
-      <template v-if="channel.repeat">Gets an alarm again after {{ durationText(channel.repeat) }}, until somebody
+    <p v-if="repeat || channel.all_clear" class="quiet">
+      <template v-if="repeat">Gets an alarm again after {{ durationText(repeat) }}, until somebody
         acknowledges it. </template>
       <template v-if="channel.all_clear">Is told when an alarm has ended.</template>
     </p>

@@ -1,6 +1,6 @@
 // The view of a list of named settings, of which one at a time is edited in place.
 import { computed, ref, shallowRef, watch } from './vendor/vue.js'
-import { canChangeSettings, isManaged, session } from './api.js'
+import { canChangeGuards, canChangeSettings, session } from './api.js'
 import { removeEntry } from './saving.js'
 import { useCurrent } from './stored.js'
 import { entryTitle } from './texts.js'
@@ -9,10 +9,14 @@ import { Confirm, Managed, Problem } from './widgets.js'
 // The slots `form`, `tag`, `entry` and `buttons` get an entry. `top` stands above the list, unless a form is open. The
 // default slot explains an empty list. `path` is the list's route, if that is not the plural of `noun`.
 // The `words` after the view's `address` open a form at once: new, or edit/NAME. `filter` chooses a part of the list.
+// `isGuard` marks a list of guards or thermostats.
 export const Collection = {
   components: { Confirm, Managed, Problem },
-  props: { title: String, noun: String, path: String, list: Object, address: String, words: Array, filter: Function },
-  setup({ noun, path = `${noun}s`, list, address, words: [verb, name] = [], filter = () => true }) {
+  props: {
+    title: String, noun: String, path: String, list: Object, address: String, words: Array, filter: Function,
+    isGuard: Boolean,
+  },
+  setup({ noun, path = `${noun}s`, list, address, words: [verb, name] = [], filter = () => true, isGuard }) {
     // `editing` is the name of an entry, '' for a new one, or null.
     const [editing, heading] = [ref(null), ref()]
     // A form that opens with an outdated entry would end in a conflict.
@@ -39,8 +43,9 @@ export const Collection = {
       heading.value?.focus()
     }
     const remove = name => removeEntry(`${path}/${name}`).then(list.load)
-    const canEdit = computed(() => list.data && canChangeSettings.value)
-    return { editing, heading, shown, close, remove, canEdit, isManaged, entryTitle, session }
+    const mayChange = isGuard ? canChangeGuards : canChangeSettings
+    const canEdit = computed(() => list.data && mayChange.value)
+    return { editing, heading, shown, close, remove, canEdit, mayChange, entryTitle, session }
   },
   template: `
     <div class="narrow stack">
@@ -48,7 +53,7 @@ export const Collection = {
         <h1 ref="heading" tabindex="-1">{{ title }}</h1>
         <button v-if="canEdit && editing === null" @click="editing = ''">Add {{ noun }}</button>
       </div>
-      <managed v-if="isManaged && session.role === 'owner'" :subject="noun + 's'" />
+      <managed v-if="!mayChange && session.role === 'owner'" :subject="noun + 's'" />
       <problem :text="list.failure" />
       <slot v-if="editing === null && shown" name="top" />
       <slot v-if="editing === ''" name="form" :close="close" />

@@ -1,20 +1,11 @@
 // Forms that show an error at its field. A field's path is the one that the API uses in errors, such as `if[0].above`.
 import { computed, inject, nextTick, onUnmounted, provide, ref, shallowRef, useId, watch } from './vendor/vue.js'
-import { request, sentence } from './api.js'
-import { TIME_UNITS, entryTitle, nameOf, titleOf, unitOf } from './texts.js'
+import { sentence } from './api.js'
+import { TIME_UNITS, nameOf, unitOf } from './texts.js'
 import { NumberInput, Problem } from './widgets.js'
-
-const LATIN_ONLY = 'Only the letters A to Z and digits can be saved in this name. Spell it with those.'
 
 /** @param {string} field @param {string} detail */
 export const fieldError = (field, detail) => Object.assign(new Error(sentence(detail)), { field, detail })
-
-/** PUT would replace an entry of the same name. @param {string} noun @param {string[]} names */
-export async function ensureFree(noun, ...names) {
-  if (names.includes('')) throw fieldError('name', LATIN_ONLY)
-  const taken = (await request('GET', `${noun}s`)).find(other => names.includes(other.name))
-  if (taken) throw fieldError('name', `there is a ${noun} “${entryTitle(taken)}” already: choose another name`)
-}
 
 /** Keeps a title that contains a device's name within the API's 255 bytes. @param {string} name */
 export const shortName = name => [...name].slice(0, 50).join('')
@@ -103,21 +94,14 @@ export const FieldsetList = {
     </button>`,
 }
 
-// Takes any text. With `isFree` that is saved as a title. Otherwise `nameOf` makes of it the name for the API.
+// Takes any text. With `isFree` that is saved as a title. Otherwise it is the name of a key or a channel.
 export const TitleField = {
   components: { Field },
   props: { modelValue: String, isFree: Boolean },
   emits: ['update:modelValue'],
-  setup: props => ({
-    hint: computed(() => {
-      const shown = titleOf(nameOf(props.modelValue))
-      if (props.isFree || shown.toLowerCase() === props.modelValue.trim().toLowerCase()) return ''
-      return shown ? `Saved as “${shown}”` : LATIN_ONLY
-    }),
-  }),
   template: `
-    <field :path="isFree ? 'title' : 'name'" label="Name" :hint="hint">
-      <input :value="modelValue" name="name" required :maxlength="isFree ? 255 : 56" autocomplete="off"
+    <field :path="isFree ? 'title' : 'name'" label="Name">
+      <input :value="modelValue" name="name" required :maxlength="isFree ? 255 : 64" autocomplete="off"
         @input="$emit('update:modelValue', $event.target.value)">
     </field>`,
 }

@@ -1,7 +1,7 @@
 // Shows what guards are doing, and lets the owner lift one. A guard keeps a point at its safe value, whatever rules,
 // people and the device's own button ask for.
 import { computed, ref, watch } from './vendor/vue.js'
-import { canChangeSettings, request, sentence, session, useTask } from './api.js'
+import { canChangeGuards, request, sentence, session, useTask } from './api.js'
 import { applianceQuestion, appliancesFor } from './appliances.js'
 import { pointsOf } from './house.js'
 import { GuardSentence } from './sentence.js'
@@ -82,12 +82,12 @@ export const DeviceGuards = {
   setup(props) {
     useGuards()
     const own = computed(() => guards.data?.filter(guard => props.thing.members.some(it => it.id === guard.device)))
-    const unguarded = computed(() => own.value && canChangeSettings.value && cardPoints(pointsOf(props.thing))
+    const unguarded = computed(() => own.value && canChangeGuards.value && cardPoints(pointsOf(props.thing))
       .filter(point => point.writable && ['switch', 'valve'].includes(point.component) && !isVirtual(point.device))
       .filter(point => point.type !== 'action')
       .find(point => !own.value.some(guard => guard.device === point.device && guard.point === point.id)))
     const hasSeveral = computed(() => cardPoints(pointsOf(props.thing)).filter(point => point.writable).length > 1)
-    return { own, unguarded, hasSeveral, applianceQuestion, appliancesFor, canChangeSettings, entryTitle, newGuardLink }
+    return { own, unguarded, hasSeveral, applianceQuestion, appliancesFor, canChangeGuards, entryTitle, newGuardLink }
   },
   template: `
     <article v-for="guard in own" :key="guard.name" class="card entry-card" :data-guard="guard.name">
@@ -95,7 +95,7 @@ export const DeviceGuards = {
       <guard-details :guard="guard" />
       <div class="buttons">
         <lift-button :name="guard.name" />
-        <a v-if="canChangeSettings" class="button second" :href="'#/safety/edit/' + guard.name">Edit guard</a>
+        <a v-if="canChangeGuards" class="button second" :href="'#/safety/edit/' + guard.name">Edit guard</a>
       </div>
     </article>
     <section v-if="unguarded" class="card entry-card appliances">

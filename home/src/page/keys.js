@@ -3,15 +3,15 @@ import { computed, onMounted, reactive, ref, shallowRef, watch } from './vendor/
 import { isManaged, now, request, serverTime, session, useTask } from './api.js'
 import { Field, SaveForm, TitleField } from './forms.js'
 import { isLockedOut, link, thingOf, things } from './house.js'
-import { DAY, HOUR, count, matcher, moment, nameOf } from './texts.js'
-import { Confirm, Managed, More, Problem, Secret, usePaging } from './widgets.js'
+import { DAY, HOUR, count, matcher, moment } from './texts.js'
+import { Confirm, More, Problem, Secret, usePaging } from './widgets.js'
 
 const CHOICES_PER_PAGE = 20
 const NAMES_SHOWN = 10
 const ROLES = {
-  guest: 'Sees and controls only the chosen devices, without history.',
-  member: 'Sees and controls all devices, with history.',
-  owner: 'Can do everything, also with rules and keys.',
+  guest: 'Operates only the chosen devices, and sees neither their configuration nor their past.',
+  member: 'Operates all devices, and reads their history and the logbook.',
+  owner: 'Can do everything, also with rules, keys and the configuration of devices.',
 }
 const LIFETIMES = { 'Never': 0, 'In an hour': HOUR, 'In a day': DAY, 'In a week': 7 * DAY, 'In 30 days': 30 * DAY }
 
@@ -28,7 +28,7 @@ const KeyForm = {
       return things.value.filter(device => matches(device.words))
     })
     async function create() {
-      const body = { name: nameOf(key.name), role: key.role }
+      const body = { name: key.name.trim(), role: key.role }
       if (key.role === 'guest') body.devices = key.devices.flatMap(id => thingOf(id)?.members ?? []).map(it => it.id)
       if (body.devices?.length === 0) throw new Error('Choose at least one device.')
       if (key.lifetime) body.expires_at = serverTime() + key.lifetime
@@ -82,7 +82,7 @@ export const KeyLink = {
 }
 
 export const Keys = {
-  components: { Confirm, KeyForm, KeyLink, Managed, Problem },
+  components: { Confirm, KeyForm, KeyLink, Problem },
   setup() {
     const [keys, isAdding, created, heading] = [shallowRef([]), ref(false), shallowRef(null), ref()]
     const { failure, act } = useTask()
@@ -95,14 +95,16 @@ export const Keys = {
       created.value = key
       load()
     }
-    const revoke = name => request('DELETE', `keys/${name}`)
+    const revoke = name => request('DELETE', `keys/${encodeURIComponent(name)}`)
       .then(() => show(created.value?.name === name ? null : created.value))
+    const admit = name => act(() => request('POST', `keys/${encodeURIComponent(name)}/confirm`))
+      .then(() => failure.value || show(created.value))
     const names = ids => [...new Set(ids.map(id => thingOf(id) ?? id))].map(it => it.name ?? `${it} (removed)`)
     const question = ({ name }) =>
       name === session.name ? 'Revoke the key that you are using? You will be signed out.' : 'Revoke this key?'
     return {
-      keys, isAdding, created, heading, failure, show, revoke, names, question, isManaged, now, count, moment,
-      NAMES_SHOWN,
+      keys, isAdding, created, heading, failure, show, revoke, admit, names, question, isManaged, now, count,
+      moment, NAMES_SHOWN,
       isSuspended: computed(() => session.suspended || isLockedOut.value),
     }
   },
@@ -113,13 +115,13 @@ export const Keys = {
         <button v-if="!isAdding && !created && !isManaged && !isSuspended" @click="isAdding = true">Add key</button>
       </div>
       <p v-if="isSuspended" class="quiet">The provider has suspended this home. Meanwhile, you can revoke keys here.</p>
-      <managed v-else-if="isManaged" subject="keys" />
+      <p v-else-if="isManaged" class="quiet">This home has a provider. Add keys there. You can revoke them here too.</p>
       <problem :text="failure" />
       <key-form v-if="isAdding" @created="show" @cancel="show(null)" />
       <key-link v-if="created" v-bind="created" @done="show(null)">It is shown only this once.</key-link>
       <article v-for="key in keys" :key="key.name" class="card item">
         <div>
-          <h2>{{ key.name }} <span class="tag">{{ key.role }}</span></h2>
+          <h2><bdi>{{ key.name }}</bdi> <span class="tag">{{ key.role }}</span></h2>
           <p v-if="key.devices?.length">
             <template v-for="(name, n) in names(key.devices).slice(0, NAMES_SHOWN)"
               >{{ n ? ', ' : '' }}<bdi>{{ name }}</bdi></template>
@@ -133,8 +135,14 @@ export const Keys = {
           <p v-else-if="!key.expires_at" class="quiet">Never expires</p>
           <p v-else-if="key.expires_at > now" class="quiet">Expires {{ moment(key.expires_at) }}</p>
           <p v-else class="problem">Expired {{ moment(key.expires_at) }}</p>
+          <p v-if="key.restored" class="warning">
+            This key comes from a backup, and may have been revoked since. It is refused until
+            {{ isManaged ? 'the provider confirms it' : 'you confirm it' }}.
+          </p>
         </div>
-        <confirm v-if="key.name !== 'owner' && (!isManaged || isSuspended)" label="Revoke" :subject="key.name"
+        <button v-if="key.restored && !isManaged && !isSuspended" class="second" :aria-label="'Confirm ' + key.name"
+          @click="admit(key.name)">Confirm</button>
+        <confirm v-if="key.name !== 'owner'" label="Revoke" :subject="key.name"
           :question="question(key)" :action="() => revoke(key.name)" />
       </article>
     </div>`,

@@ -1,6 +1,6 @@
 // Asks within a form for the home's place or its first channel, if the form needs one and the home has none.
 import { computed, reactive } from './vendor/vue.js'
-import { ChannelFields, channelDraft, saveChannel } from './channels.js'
+import { ChannelFields, addChannel, channelDraft } from './channels.js'
 import { isSolar } from './drafts.js'
 import { PlaceFields, usePlaceDraft } from './place.js'
 import { channels, place } from './stored.js'
@@ -19,7 +19,7 @@ export function usePrerequisites(times, sendsMessage = () => false) {
 
   async function save() {
     if (lacksPlace.value) await newPlace.save()
-    if (lacksChannel.value) await saveChannel(newChannel.kind === 'ntfy' ? 'phone' : 'webhook', newChannel, true)
+    if (lacksChannel.value) await addChannel(newChannel.kind === 'ntfy' ? 'phone' : 'webhook', newChannel)
   }
   return reactive({ newPlace: newPlace.draft, newChannel, lacksSun, lacksPlace, lacksChannel, save })
 }

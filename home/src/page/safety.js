@@ -1,7 +1,7 @@
 // The page “Safety”: the gaps in the home's protection, and its guards. #/safety/edit/NAME opens a guard's form, and
 // #/safety/new/DEVICE/POINT/APPLIANCE that of a new one. Its last three words are optional.
 import { computed, watch } from './vendor/vue.js'
-import { canChangeSettings, sentence, session } from './api.js'
+import { canChangeGuards, canChangeSettings, sentence, session } from './api.js'
 import { Collection } from './collection.js'
 import { GuardForm } from './guard-form.js'
 import { GuardDetails, GuardTag, LiftButton, newGuardLink, useGuards } from './guards.js'
@@ -21,8 +21,8 @@ const FINDINGS_PER_PAGE = 6
 
 /** Returns the link to what helps, if this key can use one. @param {Finding} finding */
 function remedyOf({ kind, device, point, rule, guard, thermostat }) {
+  if (kind === 'unguarded' && canChangeGuards.value) return { text: 'Add a guard', href: newGuardLink(device, point) }
   if (canChangeSettings.value) {
-    if (kind === 'unguarded') return { text: 'Add a guard', href: newGuardLink(device, point) }
     if (kind === 'unwatched') return { text: 'Watch it', href: deviceLink(device) }
     if (kind === 'unheard') return { text: 'Set up messages', href: '#/notifications' }
   }
@@ -31,7 +31,7 @@ function remedyOf({ kind, device, point, rule, guard, thermostat }) {
 
   const guarded = guards.data?.find(entry => entry.name === guard)
   // A guard whose device is gone can only be changed.
-  if (guarded && canChangeSettings.value && !findPoint(guarded.device, guarded.point)) {
+  if (guarded && canChangeGuards.value && !findPoint(guarded.device, guarded.point)) {
     return { text: 'Edit the guard', href: `#/safety/edit/${guard}` }
   }
   const shown = device ?? guarded?.device
@@ -66,7 +66,7 @@ export const Safety = {
     return { guards, place, preset: verb === 'new' ? { point: findPoint(device, point), appliance } : {} }
   },
   template: `
-    <collection title="Safety" noun="guard" :list="guards" :words="words" address="#/safety">
+    <collection title="Safety" noun="guard" :list="guards" :words="words" address="#/safety" is-guard>
       A guard keeps a heater off or the water closed, whatever rules, people and buttons do.
       <template #top><findings /></template>
       <template #form="{ entry, close }">

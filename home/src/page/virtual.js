@@ -1,6 +1,6 @@
 // The lists of virtual points and of thermostats, and what the page of such a device says about it.
 import { computed, watch } from './vendor/vue.js'
-import { canChangeSettings, session } from './api.js'
+import { canChangeGuards, canChangeSettings, session } from './api.js'
 import { Collection } from './collection.js'
 import { findPoint } from './house.js'
 import { Brief, Point } from './point.js'
@@ -85,7 +85,7 @@ export const Thermostats = {
   },
   template: `
     <collection title="Thermostats" noun="thermostat" path="virtual" :list="virtuals" address="#/thermostats"
-      :words="words" :filter="entry => entry.thermostat">
+      :words="words" :filter="entry => entry.thermostat" is-guard>
       A thermostat switches heaters by a thermometer. It appears among your devices, where everyone can turn its dial.
       <template #form="{ entry, close }">
         <thermostat-form v-if="place.data" :entry="entry" :close="close" />
@@ -106,13 +106,13 @@ export const VirtualNote = {
       useReasons()
     }
 
-    return { entry: computed(() => virtualOf(props.device)), canChangeSettings }
+    return { entry: computed(() => virtualOf(props.device)), canChangeGuards, canChangeSettings }
   },
   template: `
     <template v-if="entry">
       <virtual-sentence :entry="entry" class="quiet" />
       <missing-value :name="entry.name" />
-      <a v-if="canChangeSettings" class="rest"
+      <a v-if="entry.thermostat ? canChangeGuards : canChangeSettings" class="rest"
         :href="(entry.thermostat ? '#/thermostats/edit/' : '#/virtual/edit/') + entry.name">
         Change this {{ entry.thermostat ? 'thermostat' : 'virtual point' }}
       </a>

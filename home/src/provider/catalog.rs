@@ -106,11 +106,11 @@ impl Catalog {
             let device = device.with_points(&Vec::from_iter(states), settings, now);
             let room = settings.room_of(id, suggested_rooms.get(id).copied(), suggested_rooms.values().copied());
             // Without any samples the cache is empty, which is no evidence that a device is dead.
-            DeviceView {
+            key.limit_view(DeviceView {
                 room,
                 dead: device.dead && !samples.is_empty(),
                 ..device
-            }
+            })
         };
 
         self.0.iter().filter(|(id, _)| key.can_see(id)).map(device).collect()

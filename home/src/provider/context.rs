@@ -220,8 +220,9 @@ impl HomeAccess for Caller {
         super::notices::status(&self.context.database, &self.home, &self.settings).await
     }
 
-    /// Submits `order`, the request for a command. Returns the command, and whether this call created it.
-    async fn submit(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
+    async fn submit(mut self, id: String, order: Order) -> Result<(Command, bool), Problem> {
+        self.key.require(Role::Member)?;
+        self.key = self.key.for_scene();
         self.submit_order(id, order).await
     }
 }

@@ -10,11 +10,11 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::routing::{delete, get, patch};
+use axum::routing::{delete, get, patch, post};
 use gossip_node::http::{Body, Segment};
 use home_core::model;
 use home_core::model::no_device;
-use home_core::model::settings::{DevicePatch, Key, NewKey, Role, Settings};
+use home_core::model::settings::{DevicePatch, Key, NewKey, Role, SETTINGS_LEVEL, Settings};
 use home_core::model::settings::{ReplacedSettings, reconcile};
 use server_base::secret;
 use tracing::warn;
@@ -49,6 +49,7 @@ pub(super) fn router(context: Arc<ProviderContext>) -> Router {
         .merge(automation::settings_routes::<Caller, _>())
         .route("/api/keys", get(keys).post(add_key))
         .route("/api/keys/{name}", delete(delete_key))
+        .route("/api/keys/{name}/confirm", post(confirm_key))
         .route("/api/settings/replaced", get(list_replaced).post(recover_settings))
         .with_state(context)
 }
@@ -65,7 +66,11 @@ pub(super) async fn edit_settings<T>(
     let deadline = clock::now().ticks + CONFLICT_TIMEOUT_MS;
     loop {
         caller.key.require(Role::Owner)?;
+        let before = caller.settings.clone();
         let result = caller.settings.edit(clock::now().wall, &change)?;
+        if caller.home.level < SETTINGS_LEVEL && caller.settings.outgrows_oldest_peer(&before) {
+            return Err(model::Error::ModuleTooOld.into());
+        }
 
         let home = &caller.home;
         let settings = &caller.settings;
@@ -146,12 +151,28 @@ async fn add_key(mut caller: Caller, rights: DeferredExtraction<Body<Key>>) -> R
         settings.add_key(secret::hash(&key), rights.clone(), clock::now().wall)
     })
     .await?;
+
+    // Nobody has the secret yet, so no command of the new key is among these.
+    if rights.role == Role::Guest {
+        caller
+            .context
+            .database
+            .retire_sender(&caller.home.name, &rights.name)
+            .await?;
+    }
     let is_new = true;
     Ok(put_response((NewKey { key, rights }, is_new)))
 }
 
 async fn delete_key(PossiblySuspended(mut caller): PossiblySuspended, Segment(name): Segment) -> RestResult {
     edit_settings(&mut caller, |settings| settings.remove_key(&name))
+        .await
+        .map(no_content_response)
+}
+
+/// Makes a key from a backup valid again.
+async fn confirm_key(mut caller: Caller, Segment(name): Segment) -> RestResult {
+    edit_settings(&mut caller, |settings| settings.confirm_key(&name))
         .await
         .map(no_content_response)
 }
@@ -247,7 +268,8 @@ async fn reconcile_settings(
         return Ok(Some("they are not valid".to_owned()));
     };
 
-    let lost = stored.lost_to(&settings);
+    // A rule that was only paused or resumed at the module is no loss.
+    let lost = stored.with_pauses_of(&settings).lost_to(&settings);
     match context
         .database
         .save_settings(&home, &settings, &json, lost.as_ref())

@@ -15,6 +15,7 @@ use crate::flags::usage_error;
 use crate::limits::LimitCounters;
 use crate::store::PROVIDER_FILE;
 use crate::store::backup::open_backup;
+use crate::store::outdated::{UPDATE_HOME_SETTINGS, held_home_settings};
 
 /// The timeout for one statement. Some take long, such as the count of all readings.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -170,6 +171,12 @@ async fn fill_database(
         copy_table(source, table, target)
             .await
             .map_err(|error| Error(format!("in {table}, {error}")))?;
+    }
+
+    for (name, version, json) in held_home_settings(source).map_err(unreadable)? {
+        target
+            .execute(Statement::One(UPDATE_HOME_SETTINGS, cells![&name, version, &json]))
+            .await?;
     }
 
     // The id of a deleted series must never be used again, because some of its readings may remain.

@@ -4,7 +4,7 @@
 //! The processes share the secrets through the database. Each process keeps a copy of the operator's key and of the
 //! certificate in its data folder.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use base::stored::is_missing;
@@ -73,6 +73,9 @@ pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> R
         return Err(empty_database_error());
     }
     database.create_tables().await.map_err(unavailable)?;
+    if is_shared {
+        database.hold_keys_of_dump().await.map_err(unavailable)?;
+    }
 
     let pem = match database.secret(IDENTITY_SECRET).await? {
         Some(pem) => pem,
@@ -124,14 +127,12 @@ async fn set_sqlite_aside(data: &Path, database: &Database) -> Result<(), Error>
         return Err(Error("PostgreSQL has another provider".to_owned()));
     }
 
+    let versions: BTreeMap<_, _> = homes.iter().map(|(name, _, _, version, _)| (name, *version)).collect();
     let state = |home: Home| {
-        (
-            home.name,
-            home.password_hash,
-            home.region,
-            home.version,
-            home.is_suspended,
-        )
+        // A restore lowers the version by one if it makes keys wait for confirmation.
+        let is_lowered = versions.get(&home.name) == Some(&(home.version + 1));
+        let version = home.version + i64::from(is_lowered);
+        (home.name, home.password_hash, home.region, version, home.is_suspended)
     };
     let restored: HomeStates = database.homes().await?.into_iter().map(state).collect();
     if let Some((name, ..)) = homes.symmetric_difference(&restored).next() {

@@ -16,7 +16,7 @@ use rusqlite::{Connection, OptionalExtension as _};
 use server_base::folder::{lock_folder, write_secret};
 use tracing::warn;
 
-use super::{MODULE_FILE, PROVIDER_FILE, open_reader, schema_version};
+use super::{MODULE_FILE, PROVIDER_FILE, open_reader, outdated, schema_version};
 use crate::error::Error;
 use crate::flags::DATABASE_VARIABLE;
 use crate::folder::{SECRET_FILES, read_text, save_replaced};
@@ -93,17 +93,10 @@ pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
     let draft = DraftFile::copy_database(&source, &database).map_err(|error| failed(&error))?;
     let prepare_copy = || {
         let copy = Connection::open(&draft.0)?;
-        // New readings will reuse numbers that a provider has already seen, so they need a new journal, which is the id
-        // of their numbering.
-        if copy.table_exists(None, "journal")? {
-            copy.execute_batch("DELETE FROM journal")?;
-        }
-        // The devices' states have changed since the backup, so rules that keep a state must reach it again. Such a
-        // rule's `episode` is the period throughout which its conditions have held.
-        if copy.table_exists(None, "states")? {
-            copy.execute_batch("UPDATE states SET json = json_remove(json, '$.episode')")?;
-            // For the same reason, the values that rules were going to restore are out of date.
-            copy.execute_batch("DELETE FROM states WHERE name LIKE 'hold/%'")?;
+        if name == PROVIDER_FILE {
+            outdated::prepare_provider(&copy)?;
+        } else {
+            outdated::prepare_module(&copy)?;
         }
         copy.execute_batch("DROP TABLE files")
     };

@@ -1,16 +1,15 @@
 //! Saves and reads commands in the SQLite database of the smart home's module, the process in one household. A command
 //! is a request to set one point of a device, such as its brightness, to a value. Its row records the outcome.
 
-use std::cmp::Reverse;
-use std::collections::BTreeSet;
-
 use home_core::model::command::{Command, RECENT_COMMANDS_MAX};
+use home_core::model::settings::FORMER_KEY_SUFFIX;
 use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
 
 use super::Store;
 use super::column::{self, Column};
 
-const SELECT_COMMANDS: &str = "SELECT id, device, point, value, at, expires_at, state, issuer, reason, n FROM commands";
+pub(super) const SELECT_COMMANDS: &str =
+    "SELECT id, device, point, value, at, expires_at, state, issuer, reason FROM commands";
 
 impl Store {
     pub(crate) fn command(&self, id: &str) -> Result<Option<Command>> {
@@ -20,29 +19,20 @@ impl Store {
             .optional()
     }
 
-    /// Returns the latest commands, newest first, for the given devices or, with `None`, for all devices.
-    pub(crate) fn recent_commands(&self, devices: Option<&BTreeSet<String>>) -> Result<Vec<Command>> {
-        let Some(devices) = devices else {
-            return self.query_all(
-                &format!("{SELECT_COMMANDS} ORDER BY n DESC LIMIT {RECENT_COMMANDS_MAX}"),
-                read_command,
-            );
-        };
+    /// Returns the latest commands, newest first, of one sender or, with `None`, of all.
+    pub(crate) fn recent_commands(&self, sender: Option<&str>) -> Result<Vec<Command>> {
+        let filter = if sender.is_some() { "issuer = ?1" } else { "?1 IS NULL" };
+        let select = format!("{SELECT_COMMANDS} WHERE {filter} ORDER BY n DESC LIMIT {RECENT_COMMANDS_MAX}");
+        self.connection
+            .prepare(&select)?
+            .query_map([sender], read_command)?
+            .collect()
+    }
 
-        let mut select = self.connection.prepare(&format!(
-            "{SELECT_COMMANDS} WHERE device = ?1 ORDER BY n DESC LIMIT {RECENT_COMMANDS_MAX}"
-        ))?;
-        // Each command is paired with `n` from column 9, which numbers the commands in the order of their creation.
-        let mut found: Vec<(i64, Command)> = Vec::new();
-        for device in devices {
-            for row in select.query_map([device], |row| Ok((row.get(9)?, read_command(row)?)))? {
-                found.push(row?);
-            }
-            found.sort_by_key(|(n, _)| Reverse(*n));
-            found.truncate(RECENT_COMMANDS_MAX);
-        }
-
-        Ok(found.into_iter().map(|(_, command)| command).collect())
+    /// Marks the commands of a sender as those of a former key, so that a new guest of that name does not see them.
+    pub(crate) fn retire_sender(&self, name: &str) -> Result<()> {
+        let update = "UPDATE commands SET issuer = issuer || ?2 WHERE issuer = ?1";
+        self.connection.execute(update, [name, FORMER_KEY_SUFFIX]).map(drop)
     }
 }
 
@@ -79,7 +69,7 @@ pub(super) fn save(connection: &Connection, command: &Command) -> Result<()> {
     .map(drop)
 }
 
-fn read_command(row: &Row<'_>) -> Result<Command> {
+pub(super) fn read_command(row: &Row<'_>) -> Result<Command> {
     Ok(Command {
         id: row.get(0)?,
         device: row.get(1)?,

@@ -14,6 +14,9 @@ mod column;
 mod commands;
 pub(crate) mod history;
 mod journal;
+mod local_edits;
+mod logbook;
+pub(crate) mod outdated;
 mod prune;
 mod readings;
 mod replaced;
@@ -183,6 +186,7 @@ impl Store {
         save_readings(&transaction, unsaved)?;
         save_messages(&transaction, unsaved)?;
         save_states(&transaction, unsaved)?;
+        logbook::save(&transaction, &unsaved.log)?;
         retained::save(&transaction, &unsaved.retained, &self.pending_properties)?;
         unsaved
             .commands

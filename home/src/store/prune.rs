@@ -15,7 +15,7 @@ use home_core::model::summary::ahead::FutureHistory;
 use home_core::model::{DAY, Now};
 use rusqlite::{Connection, OptionalExtension as _, Result, TransactionBehavior};
 
-use super::{Store, retained, summaries};
+use super::{Store, logbook, retained, summaries};
 use crate::keep::RetentionOptions;
 
 /// The maximum number of rows that one step of expiry removes. For summaries, it limits the number of points instead.
@@ -43,6 +43,7 @@ pub(crate) struct Retention {
     readings_ceiling: i64,
     summaries_ceiling: i64,
     commands_ceiling: i64,
+    log_ceiling: i64,
 }
 
 impl Retention {
@@ -53,6 +54,7 @@ impl Retention {
             readings_ceiling: 0,
             summaries_ceiling: 0,
             commands_ceiling: 0,
+            log_ceiling: 0,
         }
     }
 
@@ -103,6 +105,7 @@ impl Store {
                 ceiling("SELECT min((SELECT min(at) FROM readings WHERE point = points.id)) FROM points")?;
             retention.summaries_ceiling = ceiling("SELECT min(json ->> 'oldest') FROM progress")?;
             retention.commands_ceiling = ceiling("SELECT min(at) FROM commands")?;
+            retention.log_ceiling = ceiling("SELECT min(at) FROM log")?;
             retention.ceilings_set_at = Some(now.ticks);
         }
 
@@ -112,6 +115,11 @@ impl Store {
             &format!("DELETE FROM commands WHERE n IN (SELECT n FROM commands WHERE at < ?1 LIMIT {DELETE_ROWS_MAX})"),
             [retention.commands_ceiling.min(now.wall - ID_LIFETIME)],
         )?;
+
+        // The logbook reaches as far back as its commands, but outlasts no reading.
+        let log_age_max = ID_LIFETIME.min(retention.keep.reading_age_max());
+        let log_before = retention.log_ceiling.min(now.wall - log_age_max);
+        deleted += logbook::expire(&transaction, log_before, DELETE_ROWS_MAX)?;
 
         let readings_before = retention
             .readings_ceiling

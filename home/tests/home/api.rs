@@ -113,7 +113,7 @@ fn bad_settings_name_their_field() {
     );
 
     let keys = [
-        ("name", json!({ "name": "Mia Smith", "role": "member" })),
+        ("name", json!({ "name": "Mia/Smith", "role": "member" })),
         ("name", json!({ "name": "", "role": "member" })),
         ("role", json!({ "name": "mia", "role": "admin" })),
         ("role", json!({ "name": "mia" })),
@@ -237,7 +237,7 @@ fn at_most_32_streams_are_open() {
 const METHODS: [&str; 5] = ["DELETE", "GET", "PATCH", "POST", "PUT"];
 
 /// Every route of a module with its methods. `*` stands for a path parameter.
-const ROUTES: [(&str, &[&str]); 40] = [
+const ROUTES: [(&str, &[&str]); 42] = [
     ("/api/asyncapi.json", &["GET"]),
     ("/api/commands", &["GET"]),
     ("/api/commands/*", &["GET", "PUT"]),
@@ -251,6 +251,8 @@ const ROUTES: [(&str, &[&str]); 40] = [
     ("/api/energy/setup", &["GET", "PUT"]),
     ("/api/keys", &["GET", "POST"]),
     ("/api/keys/*", &["DELETE"]),
+    ("/api/keys/*/confirm", &["POST"]),
+    ("/api/log", &["GET"]),
     ("/api/openapi.json", &["GET"]),
     ("/api/rules", &["GET"]),
     ("/api/rules/*", &["DELETE", "PUT"]),

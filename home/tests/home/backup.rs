@@ -80,6 +80,7 @@ fn a_backup_under_load_restores_the_home() {
         fs::read(module.file("certificate.pem")).ok()
     );
 
+    assert_eq!(restored.api.status("POST", "/api/keys/mia/confirm"), 204);
     let copied = restored
         .api
         .with_key(member.key.as_deref())

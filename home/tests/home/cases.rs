@@ -392,7 +392,7 @@ impl CasePlayer {
     /// `MqttClient::flushed_messages`.
     fn module_messages(&self) -> Vec<MqttMessage> {
         let mut messages = self.client.messages();
-        messages.retain(|MqttMessage { topic, payload }| {
+        messages.retain(|MqttMessage { topic, payload, .. }| {
             !topic.starts_with("marker/") && !self.published.contains(&(topic.clone(), payload.clone()))
         });
         messages

@@ -5,6 +5,7 @@
 //! how a provider's operator manages homes, and `shares` the limits that divide a provider's resources among them.
 //! `registry` tests the list of devices, and `windows` the reading of files that were saved on Windows.
 
+mod access;
 mod api;
 mod automation;
 mod backup;
@@ -19,9 +20,12 @@ mod guards;
 mod health;
 mod history;
 mod homes;
+mod local_edits;
+mod logbook;
 mod mqtt5;
 mod provider;
 mod registry;
+mod restore;
 mod rights;
 mod rooms;
 mod rules;

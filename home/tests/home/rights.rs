@@ -157,7 +157,7 @@ fn a_guest_learns_nothing_of_other_devices() {
     assert!(!conflict.to_string().contains("safe"), "{conflict}");
 
     owner.expect(204, "DELETE", "/api/devices/safe", &Value::Null);
-    switch_on(owner, "shown", "lamp");
+    switch_on(&guest, "shown", "lamp");
     let mut events = stream.read_until(&json!({ "command": { "id": "shown" } }));
     devices.0.publish("lamp/power", "ON");
     events.extend(stream.read_until(&json!({ "device": { "points": { POWER_POINT: { "value": true } } } })));

@@ -141,7 +141,6 @@ fn a_suspended_home_revokes_keys_at_either_side_for_good() {
 
     let holders = ["w", "x", "y", "z"].map(|name| remote.create_key(&json!({ "name": name, "role": "member" })));
     await_keys(json!(["owner", "w", "x", "y", "z"]));
-    assert_eq!(local.status("DELETE", "/api/keys/w"), 409);
 
     assert_eq!(provider.operator.status("POST", "/api/homes/a/suspend"), 204);
     await_match(&json!({ "suspended": true }), || local.get("/api/session"));

@@ -68,6 +68,24 @@ fn restore_sample(name: &str) -> (TempDir, Value) {
     (folder, shown)
 }
 
+/// Starts a module, and confirms its keys if its folder was restored.
+fn open_restored(folder: TempDir, flags: &[&str]) -> Module {
+    let module = Module::open(folder, flags);
+    confirm_keys(&module.api);
+    module
+}
+
+/// Confirms the keys that come from a backup.
+fn confirm_keys(owner: &ApiClient) {
+    for key in items(&owner.get("/api/keys"))
+        .iter()
+        .filter(|key| key["restored"] == true)
+    {
+        let path = format!("/api/keys/{}/confirm", key["name"].as_str().unwrap());
+        assert_eq!(owner.status("POST", &path), 204);
+    }
+}
+
 /// Asserts that a module has the sample's secrets, settings, history and retained message, and that its rule still
 /// runs.
 fn assert_whole(module: &Module, shown: &Value) {
@@ -98,7 +116,7 @@ fn assert_whole(module: &Module, shown: &Value) {
 fn a_backup_of_each_version_restores_whole() {
     for name in ["version-1", "version-2", "version-3"] {
         let (folder, shown) = restore_sample(name);
-        assert_whole(&Module::open(folder, &[]), &shown);
+        assert_whole(&open_restored(folder, &[]), &shown);
     }
 }
 
@@ -113,6 +131,7 @@ fn a_backup_of_a_provider_of_version_1_restores_whole() {
     );
 
     let api = provider.operator.with_key(shown["owner-key"].as_str());
+    confirm_keys(&api);
     assert_history_and_guest(&api, &shown);
     assert_eq!(api.command("confirmed")["state"], "confirmed");
     assert_eq!(items(&api.get("/api/rules")).len(), 3);
@@ -151,6 +170,7 @@ fn stored_summaries_and_properties_restore_whole() {
     let module = Module::open(folder, &flags);
     let (folder, shown) = restore_sample("provider-summaries-1");
     let provider = Provider::open_with_flags(folder, &flags);
+    confirm_keys(&provider.api(&module));
     assert_history_and_guest(&provider.api(&module), &shown);
 
     // The readings were 100, 102 and 101.5 in the last hour of 2024, and 104, 2 and 5 in the next.
@@ -248,7 +268,7 @@ fn the_backup_of_a4a1164_restores_whole() {
     let file = backups.path().join("backup");
     let stored = RELEASE_0_1_2.load("home/backup.sql", &file);
     run(program().arg("restore").arg(&file).arg("--data").arg(folder.path())).assert_success();
-    let module = Module::open(folder, &[]);
+    let module = open_restored(folder, &[]);
     assert_eq!(module.mqtt_password(), "sample-mqtt-password-1");
     assert_responses(&module.api, &stored);
 }

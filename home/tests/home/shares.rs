@@ -136,7 +136,9 @@ fn a_suspension_can_be_repeated_and_undone_and_ends_with_its_home() {
     stream.read_to_end();
 
     home.devices.report_levels("smithers-meter", [1, 2]);
-    assert_eq!(await_held_back(&provider, "suspended")["suspended"], true);
+    // The suspension is not listed as the reason for which readings are held back, because that would outlast it.
+    let listed = json!([{ "suspended": true, "backlog": 2, "held": null }]);
+    await_match(&listed, || provider.operator.get("/api/homes"));
     assert_eq!(
         [
             api.status("GET", "/api/devices"),

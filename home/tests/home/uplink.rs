@@ -152,6 +152,38 @@ fn a_module_of_an_older_release_is_refused_until_it_is_upgraded() {
 }
 
 #[test]
+fn a_provider_saves_no_guard_that_its_module_would_ignore() {
+    let provider = Provider::start();
+    let mut mqtt = connect_as_module(&provider, "old");
+    let key = "k".repeat(40);
+    let api = provider.operator.with_key(Some(&key));
+    let mut announce = |level: u32| {
+        let mut live = live_message(&key, level.into());
+        live["level"] = json!(level);
+        live["points"] =
+            json!([{ "device": "d", "point": "p", "name": "P", "type": "bool", "writable": true, "reports": true }]);
+        assert!(exchange(
+            &mut mqtt,
+            "hearsay/old/live",
+            rmp_serde::to_vec(&live).unwrap()
+        ));
+    };
+    let guard = json!({ "device": "d", "point": "p", "safe": false, "longest": 60_000 });
+
+    announce(3);
+    let refusal = api.expect(409, "PUT", "/api/guards/g", &guard);
+    assert!(
+        refusal["detail"].as_str().unwrap().ends_with("upgrade the module"),
+        "{refusal}"
+    );
+    assert_eq!(api.get("/api/guards"), json!([]));
+    api.expect(201, "PUT", "/api/virtual/away", &json!({ "type": "bool" }));
+
+    announce(4);
+    api.expect(201, "PUT", "/api/guards/g", &guard);
+}
+
+#[test]
 fn damaged_messages_get_a_response_and_break_no_route() {
     let seeds = std::env::var("HOME_TEST_SEEDS").map_or(10, |count| count.parse().unwrap());
     let provider = Provider::start();

@@ -132,7 +132,7 @@ fn virtual_points_and_titles_work_through_a_provider() {
             .into()
     });
 
-    // A guest may use the switch alone, and sees the title of the rule that it sets off.
+    // A guest may use the switch alone. The command that this sets off has the title of its rule.
     let guest = api.create_key(&json!({ "name": "sitter", "role": "guest", "devices": ["virtual:away", "a-lamp"] }));
     assert_eq!(guest.status("GET", "/api/virtual"), 403);
     let order = json!({ "device": "virtual:away", "point": "value", "value": true });
@@ -142,7 +142,7 @@ fn virtual_points_and_titles_work_through_a_provider() {
     await_match(
         &json!({ "point": POWER_POINT, "by_title": "Свет в <отпуске>" }),
         || {
-            let commands = guest.get("/api/commands");
+            let commands = api.get("/api/commands");
             commands
                 .as_array()
                 .unwrap()

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::channels::AlertKey;
 use super::{House, UnsavedChanges};
 use crate::model::channel::{Alert, Notification, NotificationCause};
+use crate::model::logbook::{AlarmStep, LogEntry, LoggedAlarm};
 use crate::model::point::Value;
 use crate::model::status::{Acknowledgement, AlarmStatus};
 use crate::model::{Error, Now};
@@ -24,6 +25,8 @@ const STATE_NAME: &str = "alarms/1";
 pub(super) struct ActiveAlarms {
     /// The alarms, by device id and point id.
     by_point: BTreeMap<(String, String), ActiveAlarm>,
+    /// The steps since the last save, for the logbook.
+    unsaved_steps: Vec<LoggedAlarm>,
     is_dirty: bool,
 }
 
@@ -49,7 +52,7 @@ impl ActiveAlarms {
         let alarms: Vec<((String, String), ActiveAlarm)> = saved.unwrap_or_default();
         Self {
             by_point: alarms.into_iter().collect(),
-            is_dirty: false,
+            ..Self::default()
         }
     }
 
@@ -61,20 +64,29 @@ impl ActiveAlarms {
         if mem::take(&mut self.is_dirty) {
             unsaved.set_state(STATE_NAME.to_owned(), &Vec::from_iter(&self.by_point));
         }
+        for step in self.unsaved_steps.drain(..) {
+            unsaved.add_log_entry(LogEntry::Alarm(step));
+        }
+    }
+
+    /// Notes that an alarm has changed, and must be saved. `by` names the key that has caused the step, if one has.
+    fn record_step(&mut self, (device, point): (String, String), state: AlarmStep, by: Option<String>, at: i64) {
+        self.is_dirty = true;
+        self.unsaved_steps.push(LoggedAlarm { at, device, point, state, by });
     }
 
     /// Records that a point's alarm is on, unless that is known already.
     pub(super) fn begin(&mut self, device: &str, point: &str, now: i64) {
-        self.by_point
-            .entry((device.to_owned(), point.to_owned()))
-            .or_insert_with(|| {
-                self.is_dirty = true;
-                ActiveAlarm {
-                    since: now,
-                    acknowledged: None,
-                    reminders: BTreeMap::new(),
-                }
-            });
+        let ids = (device.to_owned(), point.to_owned());
+        if !self.by_point.contains_key(&ids) {
+            let alarm = ActiveAlarm {
+                since: now,
+                acknowledged: None,
+                reminders: BTreeMap::new(),
+            };
+            self.by_point.insert(ids.clone(), alarm);
+            self.record_step(ids, AlarmStep::Began, None, now);
+        }
     }
 
     pub(super) fn alert_keys(&self) -> impl Iterator<Item = AlertKey> {
@@ -101,7 +113,7 @@ impl House {
     pub(super) fn end_alarm(&mut self, device: &str, point: &str, told_channels: &[String], now: Now) {
         let ids = (device.to_owned(), point.to_owned());
         if self.alarms.by_point.remove(&ids).is_some() {
-            self.alarms.is_dirty = true;
+            self.alarms.record_step(ids, AlarmStep::Ended, None, now.wall);
             self.channels.withdraw_reminders(device, point);
         }
 
@@ -212,18 +224,23 @@ impl House {
 
         let ids = (device.to_owned(), point.to_owned());
         let alarm = self.alarms.by_point.get_mut(&ids).ok_or(Error::NoAlarm)?;
-        if alarm.acknowledged.is_none() {
-            alarm.acknowledged = Some(Acknowledgement { by: by.to_owned(), at: now.wall });
-            self.alarms.is_dirty = true;
-            self.channels.withdraw_reminders(device, point);
-        }
-
-        Ok(AlarmStatus {
+        let is_first = alarm.acknowledged.is_none();
+        alarm
+            .acknowledged
+            .get_or_insert_with(|| Acknowledgement { by: by.to_owned(), at: now.wall });
+        let status = AlarmStatus {
             device: device.to_owned(),
             point: point.to_owned(),
             since: alarm.since,
             repeats: false,
             acknowledged: alarm.acknowledged.clone(),
-        })
+        };
+
+        if is_first {
+            self.alarms
+                .record_step(ids, AlarmStep::Acknowledged, Some(by.to_owned()), now.wall);
+            self.channels.withdraw_reminders(device, point);
+        }
+        Ok(status)
     }
 }

@@ -131,10 +131,10 @@ pub struct Channels {
 impl Notification {
     /// Returns a key for what the notification is about. Waiting notifications with the same key are merged.
     fn subject(&self) -> String {
-        // `Alert::Dead` is about devices that do not respond, which its text lists.
+        // Only the text lists the dead devices, and tells apart the alarms that rules and guards raise.
         let text = matches!(
             self.kind,
-            NotificationCause::Message | NotificationCause::Alert(Alert::Dead)
+            NotificationCause::Message | NotificationCause::Alert(Alert::Dead | Alert::Alarm)
         )
         .then_some(&self.text);
         format!("{:?}", (self.kind, &self.rule, &self.device, &self.point, text))
@@ -165,8 +165,9 @@ impl Notification {
         }
     }
 
-    fn is_alarm(&self) -> bool {
-        self.kind == NotificationCause::Alert(Alert::Alarm)
+    /// Returns whether this is the alarm of a point. A rule's message may name a point too, but has no all-clear.
+    fn is_point_alarm(&self) -> bool {
+        self.kind == NotificationCause::Alert(Alert::Alarm) && self.rule.is_none()
     }
 
     fn is_about(&self, device: &str, point: &str) -> bool {
@@ -176,7 +177,7 @@ impl Notification {
     /// Returns whether this is the all-clear for the point of the notification `alarm`.
     fn is_all_clear_for(&self, alarm: &Self) -> bool {
         self.kind == NotificationCause::Clear
-            && alarm.is_alarm()
+            && alarm.is_point_alarm()
             && (&self.device, &self.point) == (&alarm.device, &alarm.point)
     }
 
@@ -393,7 +394,7 @@ impl Channels {
     pub(super) fn repeating_channels(&self) -> Vec<String> {
         self.queues
             .iter()
-            .filter(|(_, queue)| queue.channel.repeat.is_some() && queue.channel.wants(Alert::Alarm))
+            .filter(|(_, queue)| queue.channel.reminder_interval().is_some())
             .map(|(name, _)| name.clone())
             .collect()
     }
@@ -401,7 +402,7 @@ impl Channels {
     /// Returns the milliseconds before a channel's next reminder of an alarm, if it has had `count` reminders of it.
     pub(super) fn reminder_pause(&self, name: &str, count: u32) -> Option<i64> {
         let queue = self.queues.get(name)?;
-        let pause = queue.channel.repeat?;
+        let pause = queue.channel.reminder_interval()?;
 
         if queue.allowance.is_some() && count >= quota::PROMPT_REMINDERS {
             Some(pause.max(quota::LATE_REMINDER_PAUSE))
@@ -417,7 +418,7 @@ impl Channels {
             .get(name)
             .into_iter()
             .flat_map(|queue| &queue.stored.waiting);
-        waiting.any(|queued| queued.is_alarm() && queued.is_about(device, point))
+        waiting.any(|queued| queued.is_point_alarm() && queued.is_about(device, point))
     }
 
     /// Removes the waiting reminders of a point's alarm. Its first notification is still sent.

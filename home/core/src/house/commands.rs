@@ -18,7 +18,7 @@ use crate::devices::{EncodedCommand, PointHandle, Publish};
 use crate::model::command::{Command, CommandState, LIFETIME_MAX, OPEN_COMMANDS_MAX, Order, RemoteCommand};
 use crate::model::point::Value;
 use crate::model::rule::PointTarget;
-use crate::model::settings::Key;
+use crate::model::settings::{Key, Role};
 use crate::model::{Error, Now, check_id, invalid, no_device};
 
 const TOO_LATE: &str = "its deadline passed before it could be published";
@@ -93,8 +93,10 @@ impl House {
         }
 
         if let Some(known) = self.unsaved_command(id).or(stored) {
-            return order.check_repeat(known).map(|()| false);
+            return order.check_repeat(known, key).map(|()| false);
         }
+
+        key.require_right_to_set(&self.find_point(&order.device, &order.point)?.1.description)?;
 
         order.check_expiry(now.wall)?;
         let command = order.into_command(id.to_owned(), CommandState::Sent, key.name.clone(), now.wall);
@@ -151,11 +153,27 @@ impl House {
         if lifetime == 0 {
             let reason = if boot == self.boot_id() { TOO_LATE } else { RESTARTED };
             self.finish_command(command, None, CommandOutcome::Expired(reason));
-        } else if let Err(error) = self.issue_command_at(time, command.clone(), None, now) {
+        } else if let Err(error) = self
+            .check_remote_guest(&command)
+            .and_then(|()| self.issue_command_at(time, command.clone(), None, now))
+        {
             self.finish_command(command, None, CommandOutcome::Refused(&error.to_string()));
         }
         self.run_rules(now);
         None
+    }
+
+    /// Fails if a guest's command would configure a device, which a provider of release 0.1.4 lets through. A member's
+    /// command is not judged here, because it may belong to a scene.
+    fn check_remote_guest(&self, command: &Command) -> Result<(), Error> {
+        let Some(guest) = self
+            .settings
+            .key_named(&command.by)
+            .filter(|key| key.role == Role::Guest)
+        else {
+            return Ok(());
+        };
+        guest.require_right_to_set(&self.find_point(&command.device, &command.point)?.1.description)
     }
 
     /// Returns the latest state of a command, if the database does not have it yet.

@@ -17,6 +17,7 @@
 
 mod alarms;
 mod alerts;
+mod backup_values;
 mod cadence;
 mod causes;
 mod channels;
@@ -24,6 +25,7 @@ mod commands;
 mod covers;
 mod guards;
 mod heartbeat;
+mod logbook;
 mod marks;
 mod mirror;
 mod points;
@@ -45,6 +47,7 @@ use crate::devices::{DeviceChange, DeviceTranslator, PointHandle, Publish};
 use crate::model::place::Calendar;
 use crate::model::settings::Settings;
 use crate::model::{Error, Now, no_device, virtual_point};
+pub use backup_values::BACKUP_VALUE_PREFIX;
 use channels::Channels;
 pub use channels::{ChannelDelivery, DeliveryError};
 use commands::OpenCommand;
@@ -84,6 +87,7 @@ pub struct House {
     points: Vec<Option<LivePoint>>,
     /// Points that have a row in the database but no description, by device and point.
     dormant_series: HashMap<(String, String), Series>,
+    backup_values: backup_values::BackupValues,
     /// The highest id that has been given to a series, which is a point's row in the database.
     last_series_id: i64,
     cycle_starts: marks::CycleStarts,
@@ -107,6 +111,7 @@ pub struct House {
     calendar: Option<Calendar>,
     alerts: alerts::AlertScanner,
     alarms: alarms::ActiveAlarms,
+    logged_runs: logbook::LoggedRuns,
     /// The calls with which the module shows a monitoring service that it works.
     pub heartbeat: heartbeat::HeartbeatCaller,
     /// The notification channels.
@@ -163,6 +168,7 @@ impl House {
         house
             .channels
             .update(house.settings.channels.clone(), &mut house.unsaved);
+        house.backup_values = backup_values::BackupValues::load(&states);
         house.alarms = alarms::ActiveAlarms::load(&states);
         house.virtual_points = virtual_points::VirtualPoints::load(&states);
         house.guards = guards::Guards::load(&states, now);
@@ -430,6 +436,7 @@ impl House {
             self.save_series(handle);
         }
         self.save_virtual_commands();
+        self.log_runs();
         self.rules.save(&mut self.unsaved);
         self.guards.save(&mut self.unsaved);
         self.channels.save(&mut self.unsaved);

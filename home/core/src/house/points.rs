@@ -190,7 +190,7 @@ impl House {
 
     /// Returns the value of a point, unless the point is *lost*: unavailable, outdated, or cut off with the broker.
     pub(super) fn current_value(&self, handle: PointHandle, now: Now) -> Option<&Value> {
-        let point = self.point(handle)?;
+        let point = self.point(handle).filter(|point| !self.backup_values.contains(point))?;
         let is_current =
             point.is_available(now) && (point.is_virtual || (self.connected && !self.is_outdated(point, now)));
         point.series.value.as_ref().filter(|_| is_current)
@@ -330,7 +330,7 @@ impl House {
     }
 
     /// Wakes everything that uses a point whose value or availability has changed without a fresh report.
-    fn on_quiet_change(&mut self, handle: PointHandle) {
+    pub(super) fn on_quiet_change(&mut self, handle: PointHandle) {
         self.rules.wake(handle);
         self.guards.wake(handle);
         self.virtual_points.on_input_changed(handle);
@@ -355,6 +355,7 @@ impl House {
 
     /// Sets a value from a replay, which creates no reading, triggers no rule and confirms no command.
     pub(super) fn on_replay(&mut self, handle: PointHandle, value: Option<Value>) {
+        self.renew_backup_value(handle);
         if self.point(handle).is_some_and(|point| point.series.value != value)
             && let Some(point) = self.point_mut_unsaved(handle)
         {
@@ -366,6 +367,7 @@ impl House {
     /// Handles a fresh report: updates the point, informs alerts, rules and open commands, and stores a reading if
     /// needed.
     pub(super) fn on_report(&mut self, handle: PointHandle, value: Option<Value>, now: Now) {
+        self.renew_backup_value(handle);
         let Some(point) = self.point_mut_unsaved(handle) else {
             return;
         };
@@ -386,6 +388,7 @@ impl House {
         if point.can_alert && previous != value {
             self.check_alert(handle, now);
         }
+        self.log_report(handle, previous.as_ref(), source, now);
         self.pass_report_to_cadence(handle, previous.as_ref(), now);
         self.pass_report_to_rules(handle, previous.as_ref(), source);
         self.pass_report_to_guards(handle, previous.as_ref(), source);
@@ -408,15 +411,15 @@ impl House {
     /// life from the device.
     fn apply_off_delays(&mut self, now: Now) {
         for handle in (0..self.points.len()).map(PointHandle) {
-            let Some(LivePoint { description, series, .. }) = self.point(handle) else {
+            let Some(point @ LivePoint { description, series, .. }) = self.point(handle) else {
                 continue;
             };
             let reported_at = series.at;
             let is_on = series.value == Some(Value::Bool(true));
             let has_passed = |delay: i64| reported_at.is_none_or(|reported_at| (now.wall - reported_at).abs() >= delay);
             if is_on && description.off_delay.is_some_and(has_passed) {
-                // A value that only a replay has set must not cause a reading or run a rule.
-                if series.stored_value == series.value {
+                // A value that only a replay or a backup has set must not cause a reading or run a rule.
+                if series.stored_value == series.value && !self.backup_values.contains(point) {
                     self.on_report(handle, Some(Value::Bool(false)), now);
                 } else {
                     self.on_replay(handle, Some(Value::Bool(false)));

@@ -10,7 +10,7 @@ use crate::model::channel::Channel;
 
 const PUBLIC_SERVER: &str = "ntfy.sh";
 
-/// The number of messages that the public server accepts each day from a sender without an account.
+/// The number of messages that the public server accepts each day from a sender without a paid account.
 const PUBLIC_DAILY_LIMIT: u32 = 250;
 
 /// The quota is divided by this number to get the reserve for alarms.
@@ -64,14 +64,12 @@ impl QuotaAllowance {
     /// Returns the allowance of a channel, or `None` if its server has no quota. `daily_limit` is the quota that the
     /// owner has configured, where 0 means that there is none.
     pub(super) fn for_channel(channel: &Channel, daily_limit: Option<u32>) -> Option<Self> {
-        channel.ntfy.as_ref()?;
-        let url = channel.url().ok()?;
-        let host = url.host()?.to_ascii_lowercase();
+        let server = channel.ntfy_server()?;
+        let (host, _port) = server.rsplit_once(':')?;
 
         let limit = daily_limit
             .or((host == PUBLIC_SERVER).then_some(PUBLIC_DAILY_LIMIT))
             .filter(|&limit| limit > 0)?;
-        let server = format!("{host}:{}", url.port_u16().unwrap_or_default());
         Some(Self {
             server,
             messages: limit - limit.div_ceil(RESERVE_DIVISOR),

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::model::command::Command;
+use crate::model::logbook::LogEntry;
 use crate::model::point::Value;
 use crate::model::settings::Settings;
 
@@ -66,6 +67,8 @@ pub struct UnsavedChanges {
     pub wills: BTreeMap<String, Option<(String, Bytes)>>,
     /// Each new state of a command, in order.
     pub commands: Vec<Command>,
+    /// The new entries of the logbook, in order.
+    pub log: Vec<LogEntry>,
     /// The progress of rules and notification channels as JSON, by name. `None` deletes an entry.
     pub states: BTreeMap<String, Option<String>>,
     estimated_bytes: usize,
@@ -97,6 +100,11 @@ impl UnsavedChanges {
     pub(super) fn add_command(&mut self, command: Command) {
         self.estimated_bytes += size_of::<Command>() + CHANGE_OVERHEAD_BYTES;
         self.commands.push(command);
+    }
+
+    pub(super) fn add_log_entry(&mut self, entry: LogEntry) {
+        self.estimated_bytes += size_of::<LogEntry>() + CHANGE_OVERHEAD_BYTES;
+        self.log.push(entry);
     }
 
     pub(super) fn set_state(&mut self, name: String, state: &impl serde::Serialize) {

@@ -38,7 +38,9 @@ impl House {
         DeviceList {
             now: now.wall,
             connected: self.connected,
-            devices: visible.map(|(id, device)| self.device_view(id, device, now)).collect(),
+            devices: visible
+                .map(|(id, device)| key.limit_view(self.device_view(id, device, now)))
+                .collect(),
             skipped: if key.role > Role::Guest {
                 self.skipped_messages()
             } else {
@@ -50,7 +52,7 @@ impl House {
     pub fn device(&self, id: &str, key: &Key, now: Now) -> Result<view::DeviceView, Error> {
         let device = self.devices.get(id).filter(|_| key.can_see(id));
         device
-            .map(|device| self.device_view(id, device, now))
+            .map(|device| key.limit_view(self.device_view(id, device, now)))
             .ok_or_else(|| no_device(id))
     }
 
@@ -69,7 +71,7 @@ impl House {
             let mut points = device.points.values().filter_map(|&handle| self.point(handle));
             if device.changed_revision > shown_revision || points.any(|point| point.changed_revision > shown_revision) {
                 cursor.devices.insert(id.clone());
-                changes.push(self.device_view(id, device, now));
+                changes.push(key.limit_view(self.device_view(id, device, now)));
             }
         }
         changes
@@ -140,7 +142,8 @@ impl House {
             Inquiry::Guards => json!(self.guard_statuses(now)),
             Inquiry::Lift { name, duration } => json!(self.lift_guard(name, *duration, now)?),
             Inquiry::Safety => json!(self.safety_findings(now)),
-            Inquiry::Unknown => return Err(Error::UnknownInquiry),
+            // The logbook is in the database, so the driver answers for it.
+            Inquiry::Log { .. } | Inquiry::Unknown => return Err(Error::UnknownInquiry),
         })
     }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::place::Calendar;
 use super::point::Value;
 use super::settings::Settings;
-use super::{DAY, Error, check_name, invalid};
+use super::{DAY, Error, check_readable_name, check_repeated_name, invalid};
 
 pub(super) const CHANNELS_MAX: usize = 10;
 
@@ -18,6 +18,15 @@ const URL_BYTES_MAX: usize = 1024;
 
 /// The shortest time between two reminders of an alarm, in milliseconds.
 const REPEAT_MIN: i64 = 60_000;
+
+/// The time between two reminders at a channel that states none, in milliseconds.
+const REPEAT_DEFAULT: i64 = 5 * 60_000;
+
+/// The value of `repeat` that turns reminders off.
+const REPEAT_NEVER: i64 = 0;
+
+/// The stored form of [`REPEAT_NEVER`], which is a century. Release 0.1.4 would take 0 as a pause of no length.
+const STORED_REPEAT_NEVER: i64 = 36_500 * DAY;
 
 /// An address for notifications. It has exactly one of `webhook` and `ntfy`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +47,7 @@ pub struct Channel {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alerts: Option<BTreeSet<Alert>>,
     /// The milliseconds after which an alarm is sent again, for as long as it lasts and nobody has acknowledged it.
+    /// `None` means five minutes, and 0 never.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repeat: Option<i64>,
     /// True if the channel is told when an alarm has ended.
@@ -52,7 +62,7 @@ pub struct Channel {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Alert {
-    /// A device signals an alarm.
+    /// A device signals an alarm, or a rule or a guard reports a danger.
     Alarm,
     /// A device's battery is low.
     Battery,
@@ -125,10 +135,36 @@ impl Notification {
 }
 
 impl Channel {
-    /// Returns the channel's options alone: it has no address and no choice of alerts.
+    /// Returns the channel's options alone, as they are stored: it has no address and no choice of alerts.
     pub fn options(&self) -> Self {
         let &Self { repeat, all_clear, offline, .. } = self;
+        let repeat = repeat.map(|time| {
+            if time == REPEAT_NEVER {
+                STORED_REPEAT_NEVER
+            } else {
+                time
+            }
+        });
         Self { repeat, all_clear, offline, ..Self::default() }
+    }
+
+    /// Takes over the stored options that [`Self::options`] has returned.
+    pub(super) fn set_options(&mut self, options: &Self) {
+        self.repeat = options.repeat.map(|time| {
+            if time == STORED_REPEAT_NEVER {
+                REPEAT_NEVER
+            } else {
+                time
+            }
+        });
+        self.all_clear = options.all_clear;
+        self.offline = options.offline;
+    }
+
+    /// Returns the milliseconds between the reminders of an alarm, or `None` if the channel gets none.
+    pub(crate) fn reminder_interval(&self) -> Option<i64> {
+        let interval = self.repeat.unwrap_or(REPEAT_DEFAULT);
+        (interval != REPEAT_NEVER && self.wants(Alert::Alarm)).then_some(interval)
     }
 
     pub(crate) fn wants(&self, alert: Alert) -> bool {
@@ -156,10 +192,23 @@ impl Channel {
         Ok(url)
     }
 
+    /// Returns `HOST:PORT` of the channel's ntfy server, whose limits all its topics share. The port is 0 if the URL
+    /// names none.
+    pub fn ntfy_server(&self) -> Option<String> {
+        self.ntfy.as_ref()?;
+        let url = self.url().ok()?;
+        Some(format!(
+            "{}:{}",
+            url.host()?.to_ascii_lowercase(),
+            url.port_u16().unwrap_or_default()
+        ))
+    }
+
     /// Validates the channel. `name` comes from the request's path, and a name in the body must equal it.
     pub(crate) fn check(&self, name: &str) -> Result<(), Error> {
         self.check_alarm_options()?;
-        check_name(name, self.name.as_ref())?;
+        check_readable_name(name)?;
+        check_repeated_name(name, self.name.as_ref())?;
         let has_login = self
             .url()?
             .authority()
@@ -180,12 +229,13 @@ impl Channel {
     }
 
     fn check_alarm_options(&self) -> Result<(), Error> {
-        if self.repeat.is_some_and(|time| !(REPEAT_MIN..=DAY).contains(&time)) {
-            let remedy = format!("use milliseconds, from {REPEAT_MIN} (a minute) to {DAY} (a day)");
+        let repeat = self.repeat.filter(|&time| time != REPEAT_NEVER);
+        if repeat.is_some_and(|time| !(REPEAT_MIN..=DAY).contains(&time)) {
+            let remedy = format!("use milliseconds, from {REPEAT_MIN} (a minute) to {DAY} (a day), or 0 for never");
             return Err(invalid("repeat", remedy));
         }
 
-        for (field, is_used) in [("repeat", self.repeat.is_some()), ("all_clear", self.all_clear)] {
+        for (field, is_used) in [("repeat", repeat.is_some()), ("all_clear", self.all_clear)] {
             if is_used && !self.wants(Alert::Alarm) {
                 return Err(invalid(
                     field,

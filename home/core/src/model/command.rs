@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::point::Value;
 use super::rule::PointTarget;
+use super::settings::Key;
 use super::{DAY, Error, invalid};
 
 /// Lifetime of a command without `expires_at`, in milliseconds.
@@ -74,9 +75,11 @@ pub struct Order {
 }
 
 impl Order {
-    /// Checks that a repeated request asks for the same as `known`, the existing command with the same id.
-    pub fn check_repeat(&self, known: &Command) -> Result<(), Error> {
-        if (&known.device, &known.point, &known.value) == (&self.device, &self.point, &self.value) {
+    /// Checks that a repeated request asks for the same as `known`, the existing command with the same id, and that
+    /// the holder of `key` may learn of that command.
+    pub fn check_repeat(&self, known: &Command, key: &Key) -> Result<(), Error> {
+        let is_same = (&known.device, &known.point, &known.value) == (&self.device, &self.point, &self.value);
+        if is_same && key.can_see_command(known) {
             return Ok(());
         }
         Err(Error::CommandIdTaken(known.id.clone()))

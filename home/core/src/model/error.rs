@@ -28,6 +28,8 @@ pub enum Error {
     UnknownKey,
     #[error("the key has expired: ask the owner for a new one")]
     ExpiredKey,
+    #[error("the key comes from a backup: ask the owner to confirm it")]
+    RestoredKey,
     /// The caller's role is too low. `needed` names those who may make the request.
     #[error("this needs the key of {needed}")]
     NotAllowed { needed: &'static str },
@@ -71,6 +73,10 @@ pub enum Error {
     /// The provider has sent an inquiry that only a later release knows.
     #[error("the module runs an older release, which lacks this feature: upgrade the module")]
     UnknownInquiry,
+    #[error("the module runs an older release or has never connected, and would ignore this: upgrade the module")]
+    ModuleTooOld,
+    #[error("this home has a provider: make this change there, with the same key")]
+    ManagedByProvider,
 
     #[error("a home may have {CHANNELS_MAX} channels: delete one")]
     TooManyChannels,
@@ -105,7 +111,7 @@ impl Error {
     pub fn field(&self) -> Option<&str> {
         match self {
             Self::Invalid { field, .. } | Self::UnworkableRule { field, .. } => field.as_deref(),
-            Self::UnknownKey | Self::ExpiredKey => Some("authorization"),
+            Self::UnknownKey | Self::ExpiredKey | Self::RestoredKey => Some("authorization"),
             Self::NoDevice(_) => Some("device"),
             Self::NoPoint(_) => Some("point"),
             Self::CommandIdTaken(_) => Some("id"),

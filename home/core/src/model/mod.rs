@@ -17,6 +17,7 @@ mod error;
 pub mod guard;
 pub mod heartbeat;
 pub mod history;
+pub mod logbook;
 pub(crate) mod meaning;
 pub(crate) mod naming;
 pub mod place;
@@ -124,9 +125,37 @@ pub fn check_id(field: &str, id: &str) -> Result<(), Error> {
     Err(invalid(field, "use 1 to 64 of the characters a-z, 0-9, _ and -"))
 }
 
+/// Checks the name of a key or a channel, which people read, and write in their own language.
+///
+/// It has no character that needs care in a URL's path, and no colon, which marks the other senders of commands.
+fn check_readable_name(name: &str) -> Result<(), Error> {
+    const CHARACTERS_MAX: usize = 64;
+    // This leaves room for a suffix within `TEXT_BYTES_MAX`.
+    const BYTES_MAX: usize = 3 * CHARACTERS_MAX;
+
+    let is_allowed = |character: char| match character {
+        ' ' | '_' | '-' | '\'' => true,
+        ..='\x7f' => character.is_ascii_alphanumeric(),
+        // Many scripts need marks and joiners, which are no letters.
+        _ => !character.is_control() && !character.is_whitespace(),
+    };
+    let fits = (1..=CHARACTERS_MAX).contains(&name.chars().count()) && name.len() <= BYTES_MAX;
+    if fits && name.trim() == name && name.chars().all(is_allowed) {
+        return Ok(());
+    }
+    Err(invalid(
+        "name",
+        format!("use 1 to {CHARACTERS_MAX} letters of any language, digits, inner spaces, _, - and '"),
+    ))
+}
+
 /// Checks the name in a request's path. If the body repeats the name, the two must be equal.
 fn check_name(name: &str, repeated: Option<&String>) -> Result<(), Error> {
     check_id("name", name)?;
+    check_repeated_name(name, repeated)
+}
+
+fn check_repeated_name(name: &str, repeated: Option<&String>) -> Result<(), Error> {
     if repeated.is_some_and(|other| other != name) {
         return Err(invalid("name", "it differs from the name in the path: omit it"));
     }

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::command::Automation;
+use super::logbook::LogQuery;
 use super::rule::PointIds;
 use super::settings::Role;
 
@@ -44,6 +45,10 @@ pub enum Inquiry {
     },
     /// Lists what is not protected.
     Safety,
+    /// Reads a page of the logbook.
+    Log {
+        query: LogQuery,
+    },
     /// An inquiry that only a later release knows.
     #[serde(other)]
     Unknown,
@@ -54,7 +59,7 @@ impl Inquiry {
     pub fn required_role(&self) -> Role {
         if matches!(
             self,
-            Self::Skipped | Self::Guards | Self::Safety | Self::Alarms | Self::Acknowledge { .. }
+            Self::Skipped | Self::Log { .. } | Self::Guards | Self::Safety | Self::Alarms | Self::Acknowledge { .. }
         ) {
             Role::Member
         } else {

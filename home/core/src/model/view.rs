@@ -35,7 +35,10 @@ pub struct Session {
     pub uplink: Option<bool>,
     /// The level of the settings format.
     pub level: u32,
-    /// True at a module whose provider has suspended the home. The module then revokes keys itself.
+    /// True at a module whose provider is too old for guards and thermostats, which are then edited at the module.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub older_provider: bool,
+    /// True at a module whose provider has suspended the home.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub suspended: bool,
 }

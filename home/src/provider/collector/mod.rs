@@ -132,6 +132,9 @@ impl Collector {
         match topic {
             UplinkTopic::Live => self.on_live(home, &message.payload).await.map(Some),
             UplinkTopic::Readings => {
+                // A suspension is not recorded as the reason for a held batch, where it would outlast its end.
+                home.check_active()
+                    .inspect_err(|_| self.context.activity.record_message(&home, |_| {}))?;
                 self.context.activity.record_message(&home, ActivityTally::begin_batch);
                 let record_failure = |problem: &Problem| {
                     self.context
@@ -158,7 +161,6 @@ impl Collector {
 
     /// Validates a batch of readings, applies the quotas, saves it, and returns the acknowledgement.
     async fn on_readings(&self, home: &Home, payload: &[u8]) -> Result<DownMessage, Problem> {
-        home.check_active()?;
         let context = &*self.context;
         let size = payload.len() as u32;
         let shard = context.shard(&home.region)?;
@@ -234,6 +236,11 @@ impl Collector {
             self.context.limits.count_exceeded_limit("older_release", detail);
             Problem::new(409, "older release", refusal.to_string())
         })?;
+
+        if home.level != live.level {
+            home.level = live.level;
+            database.save_level(&home).await?;
+        }
 
         // A module lists its revocations from when it learns of a suspension until it learns of its end.
         if home.is_suspended || !live.revoked.is_empty() {

@@ -18,6 +18,7 @@ use axum::{Extension, Router};
 use gossip_node::http::{Body, Segment};
 use home_core::model;
 use home_core::model::command::{Command, CommandState, OPEN_COMMANDS_MAX, Order, RECENT_COMMANDS_MAX};
+use home_core::model::rule::PointDescriptions as _;
 use home_core::model::view::{DeviceList, DeviceView, Session};
 use home_core::model::{check_id, no_device};
 use tokio::time::sleep;
@@ -107,7 +108,7 @@ impl Caller {
             .command(&self.home.name, id, clock::now().wall)
             .await?;
         let command = command
-            .filter(|command| self.key.can_see(&command.device))
+            .filter(|command| self.key.can_see_command(command))
             .ok_or(model::Error::NoCommand)?;
         Ok(self.settings.complete_command(command))
     }
@@ -123,13 +124,17 @@ impl Caller {
         }
 
         if let Some(known) = database.command(home, &id, clock::now().wall).await? {
-            order.check_repeat(&known)?;
+            order.check_repeat(&known, &self.key)?;
             return Ok((self.settings.complete_command(known), false));
         }
 
         order.check_expiry(clock::now().wall)?;
         let (_, catalog) = database.catalog(home).await?;
         self.settings.check_order(&order, &catalog)?;
+        // The catalogue may still lack a new virtual point, which is never a device's configuration.
+        if let Ok(point) = catalog.description(&order.device, &order.point) {
+            self.key.require_right_to_set(point)?;
+        }
         // A catalogue can be large, so it is not kept during the waits below.
         drop(catalog);
         if database.count_open_commands(home, clock::now().wall).await? >= OPEN_COMMANDS_MAX {
@@ -165,7 +170,7 @@ impl Caller {
                 .command(home, &command.id, now)
                 .await?
                 .ok_or(model::Error::NoCommand)?;
-            order.check_repeat(&known)?;
+            order.check_repeat(&known, &self.key)?;
             return Ok((self.settings.complete_command(known), false));
         }
 
@@ -194,6 +199,7 @@ async fn get_session(caller: Caller) -> RestResult {
         server: "provider",
         uplink,
         level: model::settings::SETTINGS_LEVEL,
+        older_provider: false,
         // A suspended home gets no session at its provider.
         suspended: false,
     }))
@@ -217,7 +223,7 @@ async fn get_device(caller: Caller, Segment(id): Segment) -> RestResult {
 }
 
 async fn list_commands(Caller { context, home, key, settings, .. }: Caller) -> RestResult {
-    // A guest sees only the commands of some devices, so more commands are searched.
+    // A guest sees only its own commands, so more commands are searched.
     let searched = if key.devices.is_some() {
         10 * RECENT_COMMANDS_MAX
     } else {
@@ -229,7 +235,7 @@ async fn list_commands(Caller { context, home, key, settings, .. }: Caller) -> R
         .await?;
     let visible: Vec<_> = recent
         .into_iter()
-        .filter(|command| key.can_see(&command.device))
+        .filter(|command| key.can_see_command(command))
         .take(RECENT_COMMANDS_MAX)
         .map(|command| settings.complete_command(command))
         .collect();

@@ -229,9 +229,9 @@ impl UpdateStream {
         }
     }
 
-    /// Queues the state of a command, if the key may see its device.
+    /// Queues the state of a command, if the key may see it.
     fn queue_command(&mut self, command: &Command) {
-        if !self.caller.key.can_see(&command.device) {
+        if !self.caller.key.can_see_command(command) {
             return;
         }
 

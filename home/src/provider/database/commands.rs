@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use home_core::model::command::{Command, CommandState, ID_LIFETIME, LIFETIME_MAX};
-use home_core::model::settings::CONFIRM_WITHIN_MAX;
+use home_core::model::settings::{CONFIRM_WITHIN_MAX, FORMER_KEY_SUFFIX};
 
 use super::Database;
 use crate::problem::Problem;
@@ -109,6 +109,14 @@ impl Database {
             .map(|command| command_cells(home, command, now))
             .collect();
         self.parse_commands(&self.0.write(vec![Statement::Many(sql, rows)]).await?, now)
+    }
+
+    /// Marks the commands of a sender as those of a former key, so that a new guest of that name does not see them.
+    pub(in crate::provider) async fn retire_sender(&self, home: &str, name: &str) -> Result<(), Problem> {
+        let sql = "UPDATE home_commands SET issuer = ?3 WHERE home = ?1 AND issuer = ?2";
+        let former = format!("{name}{FORMER_KEY_SUFFIX}");
+        self.commit(vec![Statement::One(sql, cells![home, name, &former])])
+            .await
     }
 
     /// Deletes the home's commands that were due more than `ID_LIFETIME` ago.

@@ -54,8 +54,8 @@ impl Database {
         let sql = "DELETE FROM home_homes WHERE name = ?1 AND id = ?2 AND password_hash = '' RETURNING name";
         let delete = Statement::Required(sql, cells![&home.name, &home.id]);
         // These notes hold the provider's settings that the household's own have overwritten, and the level of the
-        // module's settings, which releases up to 0.1.4 have stored.
-        let [replaced, level] = [replaced_note_name(home), format!("level/{}", home.id)].map(|name| delete_note(&name));
+        // module's settings.
+        let [replaced, level] = [replaced_note_name(home), super::level_note_name(home)].map(|name| delete_note(&name));
         let mut statements = vec![
             delete,
             replaced,

@@ -9,6 +9,7 @@
 
 mod commands;
 mod deletion;
+mod dump;
 pub(super) mod notes;
 
 use home_core::model::settings::Settings;
@@ -34,6 +35,8 @@ pub(super) struct Home {
     /// The last message of its module that has been applied to its catalogue of points.
     pub(super) marker: LiveMarker,
     pub(super) is_suspended: bool,
+    /// The level of the settings that its module has last announced, or 0 if it has never connected.
+    pub(super) level: u32,
 }
 
 impl Home {
@@ -50,12 +53,13 @@ impl Home {
 }
 
 /// Expands to a query for the columns of [`Home`], followed by `$rest`. The first column that `$rest` adds has the
-/// index 8.
+/// index 9.
 macro_rules! homes {
     ($rest:literal) => {
         concat!(
             "SELECT name, id, region, password_hash, version, catalog_boot, catalog_n,
-            (SELECT secret FROM home_secrets AS notes WHERE notes.name = 'suspended/' || home_homes.id)",
+            (SELECT secret FROM home_secrets AS notes WHERE notes.name = 'suspended/' || home_homes.id),
+            (SELECT secret FROM home_secrets AS notes WHERE notes.name = 'level/' || home_homes.id)",
             $rest
         )
     };
@@ -114,7 +118,7 @@ impl Database {
         let sql = homes!(", settings FROM home_keys JOIN home_homes ON name = home WHERE hash = ?1");
         let rows = self.0.read(sql, cells![hash]).await?;
         rows.first()
-            .map(|row| Ok((home_from_row(row), self.parse_json(row, 8)?)))
+            .map(|row| Ok((home_from_row(row), self.parse_json(row, 9)?)))
             .transpose()
     }
 
@@ -134,7 +138,7 @@ impl Database {
             .read(homes!(", catalog FROM home_homes WHERE name = ?1"), cells![name])
             .await?;
         match rows.first() {
-            Some(row) => Ok((home_from_row(row).marker, self.parse_json(row, 8)?)),
+            Some(row) => Ok((home_from_row(row).marker, self.parse_json(row, 9)?)),
             None => Ok(Default::default()),
         }
     }
@@ -168,15 +172,16 @@ impl Database {
     }
 
     pub(super) async fn set_suspended(&self, home: &Home, is_suspended: bool) -> Result<(), Problem> {
-        // This update changes nothing. It locks the home's row, so that the note cannot outlive a deletion of the home.
-        let lock = "UPDATE home_homes SET id = ?2 WHERE name = ?1 AND id = ?2 RETURNING name";
         let name = format!("suspended/{}", home.id);
         let resume = || Statement::One("DELETE FROM home_secrets WHERE name = ?1", cells![&name]);
         let change = if is_suspended { upsert_note(&name, "") } else { resume() };
-        self.0
-            .write(vec![Statement::Required(lock, cells![&home.name, &home.id]), change])
-            .await
-            .map(drop)
+        self.commit(vec![lock_home(home), change]).await
+    }
+
+    /// Saves `home.level`.
+    pub(super) async fn save_level(&self, home: &Home) -> Result<(), Problem> {
+        let note = upsert_note(&level_note_name(home), &home.level.to_string());
+        self.commit(vec![lock_home(home), note]).await
     }
 
     /// Tests for the health check that the database commits writes, using the locks and rights that a command needs.
@@ -286,6 +291,17 @@ fn replaced_note_name(home: &Home) -> String {
     format!("replaced/{}", home.id)
 }
 
+/// Returns the name of the note that holds the level of the home's module.
+fn level_note_name(home: &Home) -> String {
+    format!("level/{}", home.id)
+}
+
+/// Returns a statement that only locks the home's row, so that a note that follows cannot outlive a deletion of the home.
+fn lock_home(home: &Home) -> Statement {
+    let sql = "UPDATE home_homes SET id = ?2 WHERE name = ?1 AND id = ?2 RETURNING name";
+    Statement::Required(sql, cells![&home.name, &home.id])
+}
+
 /// Returns the statement that saves `text` as the note `name`.
 fn upsert_note(name: &str, text: &str) -> Statement {
     let sql = "INSERT INTO home_secrets VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET secret = ?2";
@@ -302,5 +318,6 @@ fn home_from_row(row: &SqlRow) -> Home {
         version: row.int(4),
         marker: LiveMarker { boot_id: row.text(5), sequence: row.int(6) },
         is_suspended: row.maybe_text(7).is_some(),
+        level: row.maybe_text(8).and_then(|level| level.parse().ok()).unwrap_or(0),
     }
 }

@@ -1,6 +1,6 @@
 -- Version 1. Times are Unix milliseconds. Settings, catalogs and the values of commands are JSON.
 -- Names with a slash are optional notes: module/, level/, replaced/, place/, suspended/, health/ and deleting/;
--- also retired/, notices/, and those of notes.rs.
+-- also retired/, notices/, database/, and those of notes.rs.
 CREATE TABLE IF NOT EXISTS home_secrets (name TEXT PRIMARY KEY, secret TEXT NOT NULL);
 CREATE TABLE IF NOT EXISTS home_homes (
     name TEXT PRIMARY KEY, id TEXT NOT NULL, region TEXT NOT NULL, password_hash TEXT NOT NULL,

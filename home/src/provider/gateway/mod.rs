@@ -190,9 +190,9 @@ async fn forward(State(gateway): State<Gateway>, request: Request) -> Result<Res
     let role = match resource {
         "devices" if !parts.method.is_safe() => Role::Registry,
         "scenes" if parts.uri.path().split('/').nth(4).is_some() => Role::Commander,
-        "session" | "devices" | "commands" | "stream" | "status" | "skipped" => Role::Commander,
+        "session" | "devices" | "commands" | "stream" | "status" | "skipped" | "log" => Role::Commander,
         "homes" | "regions" | "keys" | "rules" | "scenes" | "channels" | "place" | "settings" => Role::Registry,
-        "virtual" | "heartbeat" => Role::Registry,
+        "virtual" | "guards" | "heartbeat" => Role::Registry,
         "energy" if parts.uri.path() == "/api/energy/setup" => Role::Registry,
         "history" | "consumption" | "energy" => Role::Telemetry,
         _ => return Err(crate::api::web::no_route()),

@@ -7,6 +7,7 @@
 //! changed that note, so each notice is sent once. `trust` keeps a collector from blaming modules for an outage of the
 //! provider.
 
+mod pace;
 mod record;
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,7 @@ use crate::clock;
 use crate::http::address::{AllowedRange, resolve_permitted};
 use crate::http::delivery::deliver_in_public;
 use crate::problem::Problem;
+use pace::ServerPace;
 pub(super) use record::OutageRecord;
 use record::{ModuleContact, NoticeDelivery};
 use trust::SilenceTrust;
@@ -99,6 +101,7 @@ struct OutageWatch {
     context: Arc<ProviderContext>,
     offer: NoticeOffer,
     trust: SilenceTrust,
+    pace: ServerPace,
     deliveries: JoinSet<()>,
 }
 
@@ -151,6 +154,7 @@ impl OutageWatch {
                 at: 0,
             },
             trust: SilenceTrust::default(),
+            pace: ServerPace::default(),
             deliveries: JoinSet::new(),
         }
     }
@@ -223,8 +227,10 @@ impl OutageWatch {
         };
 
         let mut record = parse_record(stored);
-        let deliveries = record.advance(contact, &settings, now.wall);
-        if !replace_record(database, &home, stored, &record).await? {
+        let deliveries = record.advance(contact, &settings, now.wall, |channel| {
+            self.pace.admit(channel, now.ticks)
+        });
+        if record == parse_record(stored) || !replace_record(database, &home, stored, &record).await? {
             return Ok(());
         }
 

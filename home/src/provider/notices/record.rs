@@ -92,7 +92,15 @@ impl OutageRecord {
 
     /// Notes a loss or a return of the module, and claims the deliveries that are due. The caller may make them only
     /// once it has saved the record, and only if no other process has changed the record meanwhile.
-    pub(super) fn advance(&mut self, contact: ModuleContact, settings: &Settings, now: i64) -> Vec<NoticeDelivery> {
+    ///
+    /// A notice stays due if `admit` refuses its channel.
+    pub(super) fn advance(
+        &mut self,
+        contact: ModuleContact,
+        settings: &Settings,
+        now: i64,
+        mut admit: impl FnMut(&Channel) -> bool,
+    ) -> Vec<NoticeDelivery> {
         let subscribed = settings.offline_channels();
         self.channels.retain(|name, _| subscribed.contains_key(name));
 
@@ -117,7 +125,8 @@ impl OutageRecord {
         }
 
         let mut deliveries = Vec::new();
-        for (name, record) in self.channels.iter_mut().filter(|(_, record)| record.is_due(now)) {
+        let due = self.channels.iter_mut().filter(|(_, record)| record.is_due(now));
+        for (name, record) in due.filter(|(name, _)| admit(&subscribed[*name])) {
             record.due = now + CLAIM_DURATION;
             deliveries.extend(record.waiting.clone().map(|notice| NoticeDelivery {
                 name: name.clone(),

@@ -83,6 +83,7 @@ impl Scene {
             version: 0,
             marker: LiveMarker::default(),
             is_suspended: false,
+            level: 0,
         };
         let database = &self.context.database;
         database.add_home(&home).await.unwrap();
@@ -270,12 +271,41 @@ fn a_flapping_line_gets_five_notices_of_a_loss_and_then_one_an_hour() {
             last_heard: minute / 10 * 10 * MINUTE,
             is_lost: minute % 10 == 5,
         };
-        for delivery in record.advance(contact, &settings, DAY + minute * MINUTE) {
+        for delivery in record.advance(contact, &settings, DAY + minute * MINUTE, |_| true) {
             record.on_result(&delivery, Ok(()), DAY + minute * MINUTE);
             minutes_of_losses.extend(contact.is_lost.then_some(minute));
         }
     }
     assert_eq!(minutes_of_losses, [5, 15, 25, 35, 45, 65, 125]);
+}
+
+#[test]
+fn an_outage_of_many_homes_is_told_at_the_pace_of_each_ntfy_server() {
+    let home_with = |channel: Value| {
+        let mut settings = Settings::default();
+        settings
+            .put_channel("phone", serde_json::from_value(channel).unwrap())
+            .unwrap();
+        (settings, OutageRecord::default())
+    };
+    let ntfy = |port, topic| json!({ "ntfy": format!("http://127.0.0.1:{port}/t{topic}"), "offline": true });
+    let mut homes = Vec::from_iter((0..33).map(|topic| home_with(ntfy(1, topic))));
+    homes.push(home_with(ntfy(2, 0)));
+    homes.push(home_with(json!({ "webhook": "http://127.0.0.1:1/", "offline": true })));
+
+    let mut pace = ServerPace::default();
+    let contact = ModuleContact { last_heard: DAY, is_lost: true };
+    let sent_by_round = [0, 5000, 10_000, 20_000, 30_000, 40_000].map(|ticks| {
+        let mut sent = 0;
+        for (settings, record) in &mut homes {
+            for delivery in record.advance(contact, settings, DAY + ticks, |channel| pace.admit(channel, ticks)) {
+                record.on_result(&delivery, Ok(()), DAY + ticks);
+                sent += 1;
+            }
+        }
+        sent
+    });
+    assert_eq!(sent_by_round, [32, 0, 1, 1, 1, 0]);
 }
 
 #[test]

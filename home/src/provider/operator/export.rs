@@ -171,6 +171,10 @@ impl Export {
 fn settings_line(settings: &Settings) -> Value {
     let channels = settings.channels.iter().map(|(name, channel)| {
         let mut fields = json!(channel.options());
+        if let Some(repeat) = channel.repeat {
+            // The stored form of "never" is not that of the API.
+            fields["repeat"] = json!(repeat);
+        }
         fields["kind"] = json!(if channel.ntfy.is_some() { "ntfy" } else { "webhook" });
         fields["alerts"] = json!(channel.alerts);
         (name, fields)

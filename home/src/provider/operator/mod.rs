@@ -144,7 +144,7 @@ async fn suspend_home(operator: Operator, Segment(name): Segment) -> RestResult 
     let home = operator.home(&name).await?;
     operator.context.database.set_suspended(&home, true).await?;
 
-    // Without this message, an idle module would refuse to revoke keys until its next report.
+    // Without this message, an idle module would learn of the suspension only with its next report.
     let notice = DownMessage { suspended: true, ..DownMessage::default() };
     operator.context.bus.publish(Subject::Down, &name, &notice).await;
     info!("suspended the home {name}");
@@ -179,6 +179,7 @@ async fn create_home(operator: Operator, Body(NewHome { name, region }): Body<Ne
         version: 0,
         marker: LiveMarker::default(),
         is_suspended: false,
+        level: 0,
     };
     if !operator.context.database.add_home(&home).await? {
         return Err(Problem::new(409, "name taken", "a home has this name: use another").with_field("name"));

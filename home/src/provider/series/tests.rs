@@ -46,6 +46,7 @@ fn home(name: &str) -> Home {
         version: 0,
         marker: LiveMarker::default(),
         is_suspended: false,
+        level: 0,
     }
 }
 

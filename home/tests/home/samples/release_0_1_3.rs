@@ -16,8 +16,8 @@ use tempfile::TempDir;
 use test_support::{TIMEOUT, until_seen};
 
 use super::answers::{RELEASE_0_1_3, assert_kept, create_database, move_times};
-use super::assert_responses;
 use super::times::Shift;
+use super::{assert_responses, open_restored};
 use crate::support::assert_json_matches;
 use crate::support::house::FakeDevices;
 use crate::support::module::Module;
@@ -79,7 +79,7 @@ fn the_provider_opens_whole_and_exports_what_its_release_did() {
 /// Starts a module on `folder`, and asserts that it gives the stored responses, sends its queued alarm and runs its
 /// rule.
 fn assert_module_whole(sample: &ReleaseSample, folder: TempDir) -> Module {
-    let module = Module::open(folder, &[KEEP_ALL]);
+    let module = open_restored(folder, &[KEEP_ALL]);
     assert_responses(&module.api, &sample.responses("home/answers.json"));
 
     let (head, alarm) = sample.receive_notification();

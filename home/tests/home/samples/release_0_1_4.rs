@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::answers::{RELEASE_0_1_4, create_database, move_times};
-use super::assert_responses;
 use super::release_0_1_3::assert_export_kept;
 use super::times::Shift;
+use super::{assert_responses, open_restored};
 use crate::support::assert_json_matches;
 use crate::support::house::FakeDevices;
 use crate::support::module::Module;
@@ -103,7 +103,7 @@ fn the_provider_opens_whole_and_delivers_its_waiting_notice() {
 /// Starts a module on `folder`, and asserts that it continues its reminders, its heartbeat and its sum of meters, and
 /// gives the stored responses.
 fn assert_module_whole(sample: &ReleaseSample, folder: TempDir) -> Module {
-    let module = Module::open(folder, &[KEEP_ALL]);
+    let module = open_restored(folder, &[KEEP_ALL]);
     let api = &module.api;
 
     // The leak has had one reminder. The smoke alarm is acknowledged, and gets none.
@@ -119,6 +119,8 @@ fn assert_module_whole(sample: &ReleaseSample, folder: TempDir) -> Module {
     // The sum is the oven's 2 kWh, the dryer's 7,500 Wh, and the 105 kWh that the oven had before its reset.
     api.await_point("dryer", "sensor.energy", &json!({ "available": true }));
     let mut devices = FakeDevices::connect(&module);
+    // A value from a backup counts only once it is reported again.
+    devices.0.publish("oven/energy", "2");
     devices.0.publish("dryer/energy", "7500");
     api.await_point("virtual:kitchen", "value", &json!({ "value": 114.5 }));
 

@@ -10,6 +10,7 @@ pub(crate) mod load;
 pub(crate) mod module;
 pub(crate) mod mosquitto;
 pub(crate) mod mqtt;
+pub(crate) mod older_provider;
 pub(crate) mod plant;
 pub(crate) mod process;
 pub(crate) mod provider;

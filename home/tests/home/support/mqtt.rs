@@ -15,7 +15,9 @@ use test_support::{TIMEOUT, until_seen};
 #[derive(Debug, Clone)]
 pub(crate) struct MqttMessage {
     pub(crate) topic: String,
+    /// The payload as lossy text.
     pub(crate) payload: String,
+    pub(crate) bytes: Vec<u8>,
 }
 
 /// A connection. Dropping it cuts the connection without DISCONNECT, as a power cut does.
@@ -55,8 +57,9 @@ impl MqttClient {
         thread::spawn(move || {
             while let Ok(packet) = read_packet(&mut reader) {
                 if let Packet::Publish(Publish { topic, payload, .. }) = packet {
-                    let payload = String::from_utf8_lossy(&payload).into_owned();
-                    received.lock().unwrap().push(MqttMessage { topic, payload });
+                    let bytes = payload.to_vec();
+                    let payload = String::from_utf8_lossy(&bytes).into_owned();
+                    received.lock().unwrap().push(MqttMessage { topic, payload, bytes });
                 } else if sender.send(packet).is_err() {
                     break;
                 }

@@ -19,6 +19,7 @@ mod entry;
 mod episodes;
 mod goals;
 mod holds;
+mod logbook;
 mod progress;
 mod reached;
 mod restoring;

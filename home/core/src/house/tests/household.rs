@@ -103,7 +103,7 @@ impl Household {
     pub(super) fn new() -> Self {
         let mut disk = SavedHouse::default();
         let place = json!({"zone": "Europe/Berlin", "latitude": 52.52, "longitude": 13.4});
-        let channels = json!({"phone": {"webhook": "http://127.0.0.1/"}});
+        let channels = json!({"phone": {"webhook": "http://127.0.0.1/", "repeat": 0}});
         disk.settings.place = serde_json::from_value(place).unwrap();
         disk.settings.channels = serde_json::from_value(channels).unwrap();
 

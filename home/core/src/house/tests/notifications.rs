@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::household::{HOUR, Household, MINUTE, PLUGS, condition};
 use crate::model::Error;
+use crate::model::channel::{Alert, Notification, NotificationCause};
 use crate::model::status::Inquiry;
 
 #[test]
@@ -157,7 +158,7 @@ fn a_test_that_finds_no_room_among_alarms_is_refused() {
 fn a_busy_door_leaves_a_reserve_of_the_daily_quota_for_alarms() {
     let mut home = Household::new();
     for topic in ["phone", "tablet"] {
-        let channel = serde_json::from_value(json!({"ntfy": format!("https://ntfy.sh/{topic}")})).unwrap();
+        let channel = serde_json::from_value(json!({"ntfy": format!("https://ntfy.sh/{topic}"), "repeat": 0})).unwrap();
         home.disk.settings.put_channel(topic, channel).unwrap();
     }
     home.put_rule(
@@ -197,4 +198,34 @@ fn a_busy_door_leaves_a_reserve_of_the_daily_quota_for_alarms() {
         ),
         [(25, 30); 2]
     );
+}
+
+#[test]
+fn the_alarms_of_rules_need_no_point_and_are_not_merged_with_others() {
+    let mut home = Household::new();
+    let alarm = |text: &str| {
+        let cause = NotificationCause::Alert(Alert::Alarm);
+        Notification::new(cause, "Home".to_owned(), text.to_owned(), 0)
+    };
+    let message = Notification {
+        kind: NotificationCause::Message,
+        ..alarm("The washer is done")
+    };
+
+    for notification in [
+        message,
+        alarm("The freezer is warm"),
+        alarm("The pump is off"),
+        alarm("The pump is off"),
+    ] {
+        assert!(home.house.channels.enqueue(&notification, |_, _| true));
+    }
+    home.run_for(MINUTE);
+
+    let texts = Vec::from_iter(
+        home.take_notifications()
+            .into_iter()
+            .map(|line| line.split_once(' ').unwrap().1.to_owned()),
+    );
+    assert_eq!(texts, ["The freezer is warm", "The pump is off", "The washer is done"]);
 }

@@ -40,6 +40,9 @@ pub(super) struct StoredSettings {
     pub(super) labels: BTreeMap<String, DeviceSettings>,
     pub(super) rules: BTreeMap<String, Rule>,
     pub(super) keys: BTreeMap<String, Key>,
+    /// Release 0.1.4 drops these, and so refuses them too.
+    #[serde(default, skip_serializing_if = "is_default")]
+    restored_keys: BTreeMap<String, Key>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) revoked: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -132,12 +135,13 @@ impl From<Settings> for StoredSettings {
         level3.energy = settings.energy;
         level4.energy = level3.energy.split_off_level4();
 
-        let Settings { version, keys, revoked, .. } = settings;
+        let Settings { version, keys, restored_keys, revoked, .. } = settings;
         Self {
             version,
             labels,
             rules,
             keys,
+            restored_keys,
             revoked,
             extended,
             level3,
@@ -162,9 +166,7 @@ impl From<StoredSettings> for Settings {
 
         for (name, channel) in &mut extended.channels {
             if let Some(options) = level3.channels.remove(name) {
-                channel.repeat = options.repeat;
-                channel.all_clear = options.all_clear;
-                channel.offline = options.offline;
+                channel.set_options(&options);
             }
         }
 
@@ -187,6 +189,7 @@ impl From<StoredSettings> for Settings {
             place: extended.place,
             energy: level3.energy,
             keys: stored.keys,
+            restored_keys: stored.restored_keys,
             revoked: stored.revoked,
             origins: Origins([extended.origin, level3.origin, level4.origin]),
         }
@@ -350,7 +353,7 @@ impl StoredSettings {
     /// Returns whether level 1 has nothing but the key named `owner`.
     fn is_blank(&self) -> bool {
         let has_keys = !self.revoked.is_empty() || self.keys.values().any(|key| key.name != OWNER_KEY_NAME);
-        self.labels.is_empty() && self.rules.is_empty() && !has_keys
+        self.labels.is_empty() && self.rules.is_empty() && self.restored_keys.is_empty() && !has_keys
     }
 }
 
@@ -367,6 +370,18 @@ impl Settings {
     /// Returns whether a release of the level [`OLDEST_PEER_LEVEL`] would ignore an entry that `before` did not have.
     pub fn outgrows_oldest_peer(&self, before: &Self) -> bool {
         self.stored().level4.lost_to(&before.stored().level4).len() > 0
+    }
+
+    /// Returns whether a release of the level [`OLDEST_PEER_LEVEL`] could not tell these settings from `other`.
+    pub(super) fn looks_same_to_oldest_peer(&self, other: &Self) -> bool {
+        let visible = |settings: &Self| StoredSettings { level4: Section::default(), ..settings.stored() };
+        visible(self) == visible(other)
+    }
+
+    /// Works like [`Self::mark_as_edited`] for an edit of level 4 alone.
+    pub(super) fn mark_level4_as_edited(&mut self) {
+        let [.., origin] = &mut self.origins.0;
+        origin.get_or_insert(self.version);
     }
 
     /// Leaves the traces of an edit by which the other side tells this copy from one that knows less.

@@ -122,7 +122,7 @@ fn patch_text(old: &mut Option<String>, new: Option<String>) {
 }
 
 /// Returns whether two names of rooms differ at most in case.
-fn is_same_room(one: &str, other: &str) -> bool {
+pub(crate) fn is_same_room(one: &str, other: &str) -> bool {
     one.chars()
         .flat_map(char::to_lowercase)
         .eq(other.chars().flat_map(char::to_lowercase))

@@ -5,10 +5,16 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::Settings;
-use crate::model::{Error, check_id, check_text, invalid, no_device};
+use crate::model::command::Command;
+use crate::model::point::{Description, PointCategory, PointKind, PointTraits};
+use crate::model::view::DeviceView;
+use crate::model::{Error, check_readable_name, check_text, invalid, no_device};
 
 /// The name of the key whose secret is in the file `owner-key` in the module's data folder.
 pub(super) const OWNER_KEY_NAME: &str = "owner";
+
+/// Is appended to the sender of stored commands when a new guest gets that sender's name. No name has parentheses.
+pub const FORMER_KEY_SUFFIX: &str = " (former key)";
 
 /// The maximum number of revoked keys that are remembered.
 const REVOKED_MAX: usize = 100;
@@ -17,11 +23,11 @@ const REVOKED_MAX: usize = 100;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Reads and commands the listed devices.
+    /// Reads and operates the listed devices.
     Guest,
-    /// Reads and commands all devices, and reads history.
+    /// Reads and operates all devices, and reads history.
     Member,
-    /// Changes the settings.
+    /// Changes the settings, and configures devices.
     Owner,
 }
 
@@ -47,10 +53,52 @@ pub struct NewKey {
     pub rights: Key,
 }
 
+/// A key in the owner's list.
+#[derive(Serialize)]
+pub struct ListedKey {
+    #[serde(flatten)]
+    rights: Key,
+    /// True if the key comes from a backup, and is refused until the owner confirms it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    restored: bool,
+}
+
 impl Key {
     /// Returns whether the key gives access to `device`.
     pub fn can_see(&self, device: &str) -> bool {
         self.role > Role::Guest || self.devices.as_ref().is_some_and(|devices| devices.contains(device))
+    }
+
+    /// Returns whether the key may learn of a command. A guest sees only its own.
+    pub fn can_see_command(&self, command: &Command) -> bool {
+        self.role > Role::Guest || (command.by == self.name && self.can_see(&command.device))
+    }
+
+    /// Fails if the point configures its device, and the key is not an owner's.
+    pub fn require_right_to_set(&self, point: &Description) -> Result<(), Error> {
+        if is_configuration(&point.traits) {
+            self.require(Role::Owner)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns the rights with which the holder runs a scene. An owner has chosen its values, as for a rule.
+    pub fn for_scene(self) -> Self {
+        Self { role: Role::Owner, ..self }
+    }
+
+    /// Limits the view of a device to the key's rights: a member only reads its configuration, and a guest does not
+    /// see it, because it may have a PIN.
+    pub fn limit_view(&self, mut device: DeviceView) -> DeviceView {
+        device.points.retain(|_, point| {
+            if self.role == Role::Owner || !is_configuration(&point.traits) {
+                return true;
+            }
+            point.writable = false;
+            self.role == Role::Member && point.kind != PointKind::Action
+        });
+        device
     }
 
     /// Fails unless the key has `role` or a higher role.
@@ -77,10 +125,16 @@ impl Key {
     }
 }
 
+/// Returns whether a point configures its device. A lamp's effect has that category only to keep it off the overview.
+fn is_configuration(traits: &PointTraits) -> bool {
+    traits.category == Some(PointCategory::Config) && traits.class.as_deref() != Some("effect")
+}
+
 impl Settings {
     /// Returns the key whose secret has `hash`. Fails if the key is unknown or has expired.
     pub fn authenticate(&self, hash: &str, now: i64) -> Result<&Key, Error> {
         match self.keys.get(hash) {
+            None if self.restored_keys.contains_key(hash) => Err(Error::RestoredKey),
             None => Err(Error::UnknownKey),
             Some(key) if key.expires_at.is_some_and(|end| end <= now) => Err(Error::ExpiredKey),
             Some(key) => Ok(key),
@@ -109,14 +163,23 @@ impl Settings {
             .map(|(hash, _)| hash)
     }
 
-    pub fn list_keys(&self) -> Vec<Key> {
-        let mut keys: Vec<_> = self.keys.values().cloned().collect();
-        keys.sort_by(|one, other| one.name.cmp(&other.name));
+    pub fn list_keys(&self) -> Vec<ListedKey> {
+        let valid = self
+            .keys
+            .values()
+            .map(|key| ListedKey { rights: key.clone(), restored: false });
+        let restored = self
+            .restored_keys
+            .values()
+            .map(|key| ListedKey { rights: key.clone(), restored: true });
+
+        let mut keys = Vec::from_iter(valid.chain(restored));
+        keys.sort_by(|one, other| one.rights.name.cmp(&other.rights.name));
         keys
     }
 
     pub fn add_key(&mut self, hash: String, key: Key, now: i64) -> Result<(), Error> {
-        check_id("name", &key.name)?;
+        check_readable_name(&key.name)?;
         match (key.role, &key.devices) {
             (Role::Guest, None) => return Err(invalid("devices", "list the devices that the guest may use")),
             (Role::Guest, Some(devices)) => devices.iter().try_for_each(|device| check_text("devices", device))?,
@@ -135,12 +198,57 @@ impl Settings {
                 format!("it has passed: use Unix milliseconds after {now}"),
             ));
         }
-        if self.keys.values().any(|other| other.name == key.name) {
+        // Recovering a replaced key confirms it.
+        self.restored_keys.remove(&hash);
+        if self
+            .keys
+            .values()
+            .chain(self.restored_keys.values())
+            .any(|other| other.name == key.name)
+        {
             return Err(Error::KeyNameTaken);
         }
 
         self.keys.insert(hash, key);
         Ok(())
+    }
+
+    pub fn key_named(&self, name: &str) -> Option<&Key> {
+        self.keys.values().find(|key| key.name == name)
+    }
+
+    /// Returns the names of the guests whose keys `before` did not have.
+    pub fn new_guests(&self, before: &Self) -> Vec<String> {
+        let is_known = |hash: &String| before.keys.contains_key(hash) || before.restored_keys.contains_key(hash);
+        let new = self
+            .keys
+            .iter()
+            .filter(|(hash, key)| key.role == Role::Guest && !is_known(hash));
+        new.map(|(_, key)| key.name.clone()).collect()
+    }
+
+    /// Makes the keys of restored settings wait for confirmation, because they may have been revoked after the backup.
+    /// Only the key named `owner` stays valid. Returns whether there were others.
+    ///
+    /// The version falls by one. The other side's copy then wins even if nothing was edited after the backup, and so
+    /// brings back the keys that are still valid there.
+    pub fn hold_restored_keys(&mut self) -> bool {
+        let held = Vec::from_iter(self.keys.extract_if(.., |_, key| key.name != OWNER_KEY_NAME));
+        if held.is_empty() {
+            return false;
+        }
+
+        self.restored_keys.extend(held);
+        // Version 0 would stand for no settings.
+        self.version = self.version.saturating_sub(1).max(1);
+        true
+    }
+
+    /// Makes a restored key valid again. A key that is valid already stays so.
+    pub fn confirm_key(&mut self, name: &str) -> Result<(), Error> {
+        self.keys
+            .extend(self.restored_keys.extract_if(.., |_, key| key.name == name));
+        self.key_named(name).map(drop).ok_or(Error::NoKey)
     }
 
     pub fn remove_key(&mut self, name: &str) -> Result<(), Error> {
@@ -170,13 +278,14 @@ impl Settings {
 
     /// Revokes the keys that `is_chosen` selects. Returns whether there were any.
     fn revoke_keys(&mut self, is_chosen: impl Fn(&String, &Key) -> bool) -> bool {
-        let before = self.keys.len();
-        self.revoked.extend(
-            self.keys
-                .extract_if(.., |hash, key| is_chosen(hash, key))
-                .map(|(hash, _)| hash),
-        );
+        let before = self.revoked.len();
+        for keys in [&mut self.keys, &mut self.restored_keys] {
+            let chosen = keys.extract_if(.., |hash, key| is_chosen(hash, key));
+            self.revoked.extend(chosen.map(|(hash, _)| hash));
+        }
+
+        let is_found = self.revoked.len() > before;
         self.revoked.drain(..self.revoked.len().saturating_sub(REVOKED_MAX));
-        self.keys.len() < before
+        is_found
     }
 }

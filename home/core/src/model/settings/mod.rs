@@ -6,6 +6,7 @@
 mod codec;
 mod devices;
 mod keys;
+mod local_edits;
 mod reconcile;
 
 use std::collections::BTreeMap;
@@ -22,9 +23,10 @@ use super::rule::{Action, PointDescriptions, Rule, Scene};
 use super::virtual_point::{VirtualPoint, WithVirtualPoints};
 use super::{Error, Named, named_entries};
 pub use codec::{OLDEST_PEER_LEVEL, SETTINGS_LEVEL};
-pub(crate) use devices::PointSettings;
 pub use devices::{CONFIRM_WITHIN_MAX, DevicePatch, DeviceSettings};
-pub use keys::{Key, NewKey, Role};
+pub(crate) use devices::{PointSettings, is_same_room};
+pub use keys::{FORMER_KEY_SUFFIX, Key, ListedKey, NewKey, Role};
+pub use local_edits::LocalEdits;
 pub use reconcile::{REPLACED_MAX, ReplacedSettings, reconcile};
 
 /// The maximum size of the settings as JSON, in bytes.
@@ -51,6 +53,8 @@ pub struct Settings {
     pub energy: EnergySettings,
     /// The access keys, by the hash of their secret.
     pub keys: BTreeMap<String, Key>,
+    /// The keys from a backup that wait for the owner's confirmation, by the hash of their secret.
+    restored_keys: BTreeMap<String, Key>,
     /// The hashes of the latest revoked keys, oldest first.
     pub revoked: Vec<String>,
     origins: codec::Origins,
@@ -120,6 +124,14 @@ impl Settings {
             .rules
             .get(name)
             .is_some_and(|old| rule.paused && Rule { paused: true, ..old.behaviour() } == rule.behaviour());
+        // Nor must a stored rule that today's checks would refuse be impossible to stop.
+        let keeps_names = rule.name.as_ref().is_none_or(|own| own == name)
+            && self.rules.get(name).is_some_and(|old| old.title == rule.title);
+        if is_pause && keeps_names {
+            self.rules.insert(name.to_owned(), Rule { name: None, ..rule });
+            return Ok(false);
+        }
+
         if is_pause {
             rule.check_form(name)?;
         } else {
