@@ -35,10 +35,11 @@ fn prepare_states(copy: &Connection) -> Result<()> {
         [BACKUP_VALUE_PREFIX],
     )?;
 
-    // A rule that keeps a state must reach it again, so its `episode` ends. But a rule with a claim on a point goes on
-    // until its sensor reports, and then gives the earlier value back. Ending it now could reopen the water in a leak.
+    // A rule that keeps a state must reach it again, so its `episode` ends, and a postponed run is dropped.
+    // But a rule with a claim on a point goes on until its sensor reports, and then gives the earlier value back.
+    // Ending it now could reopen the water in a leak.
     copy.execute_batch(
-        "UPDATE states SET json = json_remove(json, '$.episode')
+        "UPDATE states SET json = json_remove(json, '$.episode', '$.is_postponed')
         WHERE name GLOB 'rule/*' AND name NOT IN (
             SELECT 'rule/' || (claim.value ->> 'rule') FROM states AS hold, json_each(hold.json, '$.claims') AS claim
             WHERE hold.name GLOB 'hold/*')",

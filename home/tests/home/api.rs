@@ -237,12 +237,14 @@ fn at_most_32_streams_are_open() {
 const METHODS: [&str; 5] = ["DELETE", "GET", "PATCH", "POST", "PUT"];
 
 /// Every route of a module with its methods. `*` stands for a path parameter.
-const ROUTES: [(&str, &[&str]); 42] = [
+const ROUTES: [(&str, &[&str]); 47] = [
     ("/api/asyncapi.json", &["GET"]),
     ("/api/commands", &["GET"]),
     ("/api/commands/*", &["GET", "PUT"]),
     ("/api/devices", &["GET"]),
     ("/api/devices/*", &["DELETE", "GET", "PATCH"]),
+    ("/api/guards", &["GET"]),
+    ("/api/guards/*", &["DELETE", "PUT"]),
     ("/api/history", &["GET"]),
     ("/api/consumption", &["GET"]),
     ("/api/energy", &["GET"]),
@@ -272,6 +274,9 @@ const ROUTES: [(&str, &[&str]); 42] = [
     ("/api/status/channels/*/test", &["POST"]),
     ("/api/status/alarms", &["GET"]),
     ("/api/status/alarms/acknowledge", &["POST"]),
+    ("/api/status/guards", &["GET"]),
+    ("/api/status/guards/*/lift", &["POST"]),
+    ("/api/status/safety", &["GET"]),
     ("/api/status/heartbeat", &["GET"]),
     ("/api/status/offline", &["GET"]),
     ("/api/heartbeat", &["DELETE", "GET", "PUT"]),
