@@ -42,7 +42,7 @@ export const Collection = {
       editing.value = null
       heading.value?.focus()
     }
-    const remove = name => removeEntry(`${path}/${name}`).then(list.load)
+    const remove = name => removeEntry(`${path}/${encodeURIComponent(name)}`).then(list.load)
     const mayChange = isGuard ? canChangeGuards : canChangeSettings
     const canEdit = computed(() => list.data && mayChange.value)
     return { editing, heading, shown, close, remove, canEdit, mayChange, entryTitle, session }

@@ -149,7 +149,7 @@ function lasts({ kind, device, point, members }, find) {
  * and several tests become one `any`. A period has no offsets, and the members of an `any` have no durations.
  * @param {Draft} draft @returns {Draft}
  */
-export function lasting(draft) {
+function lasting(draft) {
   const { triggers, triggers: [first], restore, until } = draft
   if (triggers.length > 1) {
     const durationOf = it => it.kind === 'window' ? 0 : it.duration

@@ -11,8 +11,8 @@ const ENTRANCE_WORDS = /\b(garage ?door|gate|door ?(opener|strike|buzzer)|unlatc
 /** @param {Point} point @param {any} value */
 function opens(point, value) {
   const { device, id, component, type } = point
-  if (point.category || isAccessory(point)) return false
-  if (component === 'lock') return value === false
+  if (component === 'lock') return value === false && !isAccessory(point)
+  if (point.category) return false
 
   const title = pointTitle(device, id)
   if (component === 'switch' || component === 'button') return Boolean(value) && ENTRANCE_WORDS.test(title)

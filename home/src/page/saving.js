@@ -39,7 +39,7 @@ async function withCurrent(change) {
   const { route, name } = change
   const stored = await request('GET', route)
   const current = name ? stored.find(entry => entry.name === name) : stored
-  return { ...change, path: name ? `${route}/${name}` : route, current }
+  return { ...change, path: name ? `${route}/${encodeURIComponent(name)}` : route, current }
 }
 
 /**
