@@ -2,7 +2,7 @@
 """A module and a provider of the previous release work with today's, and an older module is refused."""
 # programs: hearsay-home releases
 # needs: isolated
-# minutes: 1
+# minutes: 2
 
 import time
 from http.server import BaseHTTPRequestHandler
@@ -15,6 +15,8 @@ from upgrade.programs import PREVIOUS, Programs, main
 
 # Together they show all settings but those of the device.
 SETTINGS = "rules scenes virtual channels keys place heartbeat energy/setup energy/corrections".split()
+PROBE: dict[str, object] = {"device": "probe", "point": "sensor.degrees"}
+HEATER: dict[str, object] = {"device": "plug", "point": RELAY}
 
 
 def edits(number: int, receiver: str) -> list[tuple[str, str, object]]:
@@ -134,6 +136,63 @@ def module_first(scene: Scene, programs: Programs) -> None:
     upgrade(scene, programs, "module", "provider")
 
 
+def add_probe(home: Home, degrees: float) -> None:
+    home.plug.client.publish(*sensor("probe", "degrees", unit_of_measurement="°C"), retain=True)
+    home.plug.client.publish("probe/state", {"degrees": degrees})
+    until(lambda: home.remote("/api/devices/probe")[0], 200, "the probe at the provider")
+
+
+def stored_thermostat(scene: Scene, programs: Programs) -> None:
+    """The pair of rules that the previous release took for a thermostat is safe without any step by the owner."""
+    scene.program = programs.previous
+    provider = Single(scene)
+    home = Home(provider, "module", "default")
+    add_probe(home, 17)
+    for name, limit, is_on in [("heat", {"below": 19}, True), ("heat-end", {"above": 21}, False)]:
+        rule = {"when": PROBE | limit, "then": HEATER | {"value": is_on}, "keep": True}
+        provider.call("PUT", f"/api/rules/{name}", rule, 201, key=home.module.key)
+    home.plug.obey(b"ON")
+
+    replace(home, home.module, programs.today)
+    report = home.plug.client.publish
+    for degrees in (34.6, -127):
+        report("probe/state", {"degrees": degrees})
+        home.plug.commands(2)
+        report("plug/relay", "OFF")
+        # A power cut, or a child, turns the heater on.
+        report("plug/relay", "ON")
+        home.plug.obey(b"OFF")
+
+
+def guards_stay(scene: Scene, programs: Programs) -> None:
+    """A provider of the previous release cannot make a module lose a guard or a thermostat."""
+    scene.program = programs.previous
+    provider = Single(scene)
+    home = Home(provider, "module", "default")
+    add_meter(home)
+    add_probe(home, 20)
+    replace(home, home.module, programs.today)
+    home.recovers()
+
+    module, key = home.module, home.module.key
+    module.call("PUT", "/api/guards/hour", HEATER | {"safe": False, "longest": HOUR}, 201)
+    module.call("PUT", "/api/virtual/den", {"thermostat": {"sensor": PROBE, "heaters": [HEATER]}}, 201)
+    guards, (thermostat,) = module.get("/api/guards"), module.get("/api/virtual")
+
+    # The provider edits everything that it knows, and takes the thermostat's name for a switch.
+    provider.call("PUT", "/api/virtual/den", {"type": "bool"}, 201, key=key)
+    edit(provider, key, 1)
+    for restarted in (None, provider, module):
+        if restarted:
+            replace(home, restarted, Path(str(restarted.command_line[0])))
+        until(lambda: len(module.get("/api/virtual")), 4, "the virtual points at the module")
+        equal(module.get("/api/guards"), guards, "the guards")
+        expect(thermostat in module.get("/api/virtual"), "the thermostat is lost")
+
+    replace(home, provider, programs.today)
+    until(lambda: home.remote("/api/guards"), (200, guards), "the guards at the upgraded provider", 60)
+
+
 def refused_module(scene: Scene, programs: Programs) -> None:
     """An older module is refused when its uplink opens, and accepted after the upgrade that the log names."""
     provider = Single(scene)
@@ -152,4 +211,4 @@ def refused_module(scene: Scene, programs: Programs) -> None:
 
 
 if __name__ == "__main__":
-    main("hearsay-home", provider_first, module_first, refused_module)
+    main("hearsay-home", provider_first, module_first, stored_thermostat, guards_stay, refused_module)

@@ -4,7 +4,7 @@ use rumqttc::QoS;
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::POWER_POINT;
+use crate::support::house::{POWER_POINT, switch_command};
 use crate::support::module::Module;
 use crate::support::mqtt::MqttClient;
 use crate::support::plant::Plant;
@@ -47,6 +47,11 @@ fn a_guard_holds_against_members_scenes_and_a_kill_until_the_owner_lifts_it() {
     let run = member.expect(201, "PUT", "/api/scenes/all/runs/1", &json!({}));
     let reason = "the guard Dry cellar keeps it off: The sensor signals an alarm (leak)";
     assert_json_matches(&run["commands"], &json!([{ "state": "refused", "reason": reason }]));
+
+    let guest = api.create_key(&json!({ "name": "guest", "role": "guest", "devices": ["plug"] }));
+    let refused = guest.expect(201, "PUT", "/api/commands/by-guest", &switch_command("plug", true));
+    assert_eq!(refused["reason"], "the guard Dry cellar keeps it off");
+    assert_eq!(guest.status("GET", "/api/status/guards"), 403);
 
     let (lift, hour) = ("/api/status/guards/dry/lift", json!({ "for": 3_600_000 }));
     member.expect(403, "POST", lift, &hour);

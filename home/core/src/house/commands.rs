@@ -264,7 +264,7 @@ impl House {
         }
 
         let sender = origin.as_ref().map_or(Sender::Person, CommandOrigin::sender);
-        if let Some(reason) = self.refusal_of(&command.target(), sender) {
+        if let Some(reason) = self.refusal_for(&command, sender) {
             self.finish_command(command, origin, CommandOutcome::Refused(&reason));
             return Ok(());
         }

@@ -16,7 +16,7 @@ use super::{IssuedCommand, Since};
 use crate::devices::PointHandle;
 use crate::house::House;
 use crate::house::causes::ChangeSource;
-use crate::house::rules::{TROUBLE_GRACE_PERIOD, VALID_CLOCK_MIN};
+use crate::house::rules::{TROUBLE_GRACE_PERIOD, Truth, VALID_CLOCK_MIN};
 use crate::model::command::Automation;
 use crate::model::point::{PointKind, Value, round_number};
 use crate::model::rule::{Comparison, PointDescriptions as _, PointIds, PointTarget, PointTest};
@@ -109,6 +109,12 @@ impl RunningThermostat {
             .then(|| format!("{} is now in {present}: save the thermostat again", title()))
     }
 
+    /// Returns the test for the loss of the sensor.
+    fn loss(&self) -> PointTest {
+        let PointIds { device, point } = &self.definition.sensor;
+        PointTest::new(device, point, Comparison::Lost(true))
+    }
+
     fn temperature(&self, house: &House, now: Now) -> Option<f64> {
         let PointIds { device, point } = &self.definition.sensor;
         match house.current_value(house.find_point(device, point).ok()?.0, now)? {
@@ -135,7 +141,7 @@ impl RunningThermostat {
     fn plan(&self, house: &House, heater: PointTarget) -> Plan {
         let test = |ids: &PointIds, comparison| PointTest::new(&ids.device, &ids.point, comparison);
         let [_, upper] = self.limits(house);
-        let loss = test(&self.definition.sensor, Comparison::Lost(true));
+        let loss = self.loss();
 
         let is_off = PointTest::new(
             &device_id(&self.name),
@@ -412,7 +418,11 @@ impl House {
             let [.., temperature_point, action_point] = thermostat.handles;
             let temperature = thermostat.temperature(self, now).map(Value::Number);
             reports.push((temperature_point, temperature, mem::take(&mut thermostat.has_reading)));
-            reports.push((action_point, Some(action), false));
+
+            // After a start, the sensor has time to reconnect before it is shown as lost.
+            let is_undecided = self.evaluate_test(&thermostat.loss(), now) == Truth::Unknown;
+            let shown = self.point(action_point).and_then(|point| point.series.value.clone());
+            reports.push((action_point, shown.filter(|_| is_undecided).or(Some(action)), false));
         }
         self.guards.thermostats = thermostats;
 

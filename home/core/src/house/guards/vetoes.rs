@@ -5,6 +5,7 @@ use super::{House, IssuedCommand};
 use crate::model::command::{Automation, Command};
 use crate::model::point::Value;
 use crate::model::rule::PointTarget;
+use crate::model::settings::Role;
 
 /// The claim of a watch that holds.
 #[derive(PartialEq)]
@@ -71,12 +72,23 @@ impl House {
     /// Returns the reason for which a command for the target is refused, if it is.
     pub(in crate::house) fn refusal_of(&self, target: &PointTarget, sender: Sender) -> Option<String> {
         let veto = self.veto_against(target, sender)?;
+        Some(format!("{}: {}", self.describe_veto(veto), veto.reason))
+    }
+
+    /// Works like `refusal_of`. A guest is not told the cause, which may be a device that is hidden from guests.
+    pub(in crate::house) fn refusal_for(&self, command: &Command, sender: Sender) -> Option<String> {
+        let target = command.target();
+        let veto = self.veto_against(&target, sender)?;
+        let mut guests = self.settings.keys.values().filter(|key| key.role == Role::Guest);
+        if guests.any(|guest| guest.name == command.by) {
+            return Some(self.describe_veto(veto));
+        }
+        self.refusal_of(&target, sender)
+    }
+
+    fn describe_veto(&self, veto: &Veto) -> String {
         let owner = self.settings.describe_automation(&veto.owner);
-        Some(format!(
-            "{owner} keeps it {}: {}",
-            self.value_word(&veto.target),
-            veto.reason
-        ))
+        format!("{owner} keeps it {}", self.value_word(&veto.target))
     }
 
     /// Returns whether a watch needs the point to have the target's value now.

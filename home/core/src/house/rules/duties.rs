@@ -72,7 +72,7 @@ impl House {
         let class = self.description(&test.device, &test.point).ok()?.class();
         match (&test.comparison, class) {
             _ if self.is_alarm_test(test) => Some(Duty::Vital),
-            (_, "illuminance") => None,
+            _ if OPPORTUNITY_CLASSES.contains(&class) => None,
             (Comparison::Is(Value::Bool(true)), "moisture" | "cold" | "heat") => Some(Duty::Vital),
             // This is dry soil. A leak detector that is dry again asks for nothing.
             (Comparison::Is(Value::Bool(false)), "moisture") => {
@@ -85,7 +85,7 @@ impl House {
                 Some(..=FROST_LIMIT_MAX) => Duty::Vital,
                 _ => Duty::Supervised,
             }),
-            (Comparison::Above(_), _) if !OPPORTUNITY_CLASSES.contains(&class) => Some(Duty::Vital),
+            (Comparison::Above(_), _) => Some(Duty::Vital),
             _ => None,
         }
     }
