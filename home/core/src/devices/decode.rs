@@ -9,6 +9,9 @@ use super::reading::{parse_number, parse_setting, payloads_match, scalar_text};
 use super::spec::{bounded_text, truncate};
 use crate::model::point::Value;
 
+/// The words that a device sends in place of a number that it could not measure.
+const FAILURE_WORDS: [&str; 3] = ["error", "unavailable", "unknown"];
+
 /// The relation between the numbers that a device uses and the numbers of its point.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum NumberScale {
@@ -114,6 +117,8 @@ impl ValueDecoder {
             Self::Text | Self::Versions => unknown().or_else(|| Some(Some(Value::Text(bounded_text(text))))),
             Self::Setting(_, reset) if text == reset => Some(None),
             Self::Setting(scale, _) => parse_setting(text).map_or_else(unknown, |raw| scaled(*scale, raw)),
+            // A thermostat must not go on with the last number of a probe that says that it has failed.
+            Self::Number(_) if FAILURE_WORDS.iter().any(|word| text.eq_ignore_ascii_case(word)) => Some(None),
             Self::Number(scale) => parse_number(text)
                 .or_else(|| position_in_json(*scale, text))
                 .map_or_else(unknown, |raw| scaled(*scale, raw)),

@@ -8,8 +8,9 @@ use crate::model::Now;
 use crate::model::alert::{AlarmClass, reports_daily};
 use crate::model::channel::Alert;
 use crate::model::command::Automation;
+use crate::model::guard::GuardCondition;
 use crate::model::point::{Description, PointKind};
-use crate::model::rule::PointIds;
+use crate::model::rule::{Comparison, Condition, PointIds, PointTest};
 use crate::model::status::{FindingKind, SafetyFinding};
 
 /// The words in the name of a switch that suggest something that must not stay on.
@@ -62,7 +63,7 @@ impl House {
         );
 
         let unguarded = points().filter(|point| self.is_unguarded(&point.description));
-        findings.extend(unguarded.map(|point| about(FindingKind::Unguarded, point, "has no guard")));
+        findings.extend(unguarded.map(|point| about(FindingKind::Unguarded, point, "has no guard that turns it off")));
 
         let is_needed = |point: &&LivePoint| {
             self.is_detector(&point.description)
@@ -70,6 +71,7 @@ impl House {
         };
         let unwatched = points().filter(is_needed).filter(|point| !self.would_death_show(point));
         findings.extend(unwatched.map(|point| about(FindingKind::Unwatched, point, "could die unnoticed")));
+        findings.extend(self.guards_without_detectors());
         findings
     }
 
@@ -111,7 +113,7 @@ impl House {
             .then_some("the last delivery to each of their channels failed")
     }
 
-    /// Returns whether a point seems to switch a heater or water, and has neither a guard nor a thermostat.
+    /// Returns whether a point seems to switch a heater or water, and neither a guard nor a thermostat turns it off.
     fn is_unguarded(&self, description: &Description) -> bool {
         if !description.writable || description.off_value().is_none() {
             return false;
@@ -120,10 +122,12 @@ impl House {
         let mut is_regulated = false;
         for (owner, target, duty) in self.watched_points() {
             if target.device == description.device && target.point == description.point {
-                if !matches!(owner, Automation::Rule(_)) {
+                let is_rule = matches!(owner, Automation::Rule(_));
+                if !is_rule && description.is_off(&target.value) {
                     return false;
                 }
-                is_regulated |= duty == Some(Duty::Supervised);
+                // A guard against frost only turns on.
+                is_regulated |= duty == Some(Duty::Supervised) || (!is_rule && self.guards_against_cold(owner.name()));
             }
         }
 
@@ -134,6 +138,43 @@ impl House {
                 .any(|word| HAZARD_WORDS.contains(&word))
         };
         is_regulated || description.is_component("valve") || (description.is_component("switch") && has_telling_name())
+    }
+
+    fn guards_against_cold(&self, guard: &str) -> bool {
+        let mut conditions = self
+            .settings
+            .guards
+            .get(guard)
+            .into_iter()
+            .flat_map(|guard| &guard.conditions);
+        conditions.any(|condition| match condition {
+            GuardCondition::Test(Condition::Point(test @ PointTest { comparison: Comparison::Below(limit), .. })) => {
+                self.celsius(test, *limit).is_some()
+            }
+            _ => false,
+        })
+    }
+
+    /// Returns a finding for each guard that waits for a kind of alarm that no detector signals.
+    fn guards_without_detectors(&self) -> Vec<SafetyFinding> {
+        let mut findings = Vec::new();
+        for (name, guard) in &self.settings.guards {
+            for condition in &guard.conditions {
+                if let GuardCondition::Alarm(kind) = condition
+                    && self.detector_tests(kind).next().is_none()
+                {
+                    let owner = Automation::Guard(name.clone());
+                    let (heading, alarm) = (self.settings.automation_heading(&owner), kind.alarm.summary());
+                    findings.push(SafetyFinding {
+                        kind: FindingKind::Unwatched,
+                        text: format!("{heading} has no detector for the alarm \"{alarm}\""),
+                        point: None,
+                        automation: Some(owner),
+                    });
+                }
+            }
+        }
+        findings
     }
 
     /// Returns whether a point would become unavailable, or its device count as dead, if it stopped working.

@@ -92,6 +92,11 @@ impl Scale {
 }
 
 impl WeekEntry {
+    fn coincides_with(&self, other: &Self) -> bool {
+        let days = self.days.as_ref().zip(other.days.as_ref());
+        self.at == other.at && days.is_none_or(|(own, other)| !own.is_disjoint(other))
+    }
+
     pub(crate) fn moment(&self) -> Moment {
         Moment { at: self.at, offset: 0, days: self.days.clone() }
     }
@@ -188,6 +193,10 @@ impl Thermostat {
 
         for (index, entry) in self.week.iter().enumerate() {
             check_target(&format!("week[{index}].target"), entry.target)?;
+            if self.week[..index].iter().any(|earlier| earlier.coincides_with(entry)) {
+                let detail = "an earlier entry has this time on the same day: keep one of them";
+                return Err(invalid(&format!("week[{index}].at"), detail));
+            }
             if entry.days.as_ref().is_some_and(|days| days.is_empty()) {
                 let remedy = "list at least one day, or omit them for all days";
                 return Err(invalid(&format!("week[{index}].days"), remedy));

@@ -264,7 +264,7 @@ impl House {
         let mut watches = mem::take(&mut self.guards.watches);
         for command in mem::take(&mut self.guards.issued) {
             for (index, watch) in watches.iter_mut().enumerate() {
-                if watch.note_command(&command, self.guards.vetoes.contains_key(&index)) {
+                if watch.note_command(&command, self.guards.vetoes.get(&index).map(|veto| veto.firmness)) {
                     self.guards.awake.insert(index);
                 }
             }

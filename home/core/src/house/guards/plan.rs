@@ -19,8 +19,10 @@ pub(in crate::house) struct Plan {
     pub(in crate::house) only_if: Vec<Condition>,
     /// Tests for the loss of the sensors without which the owner cannot do its work.
     pub(in crate::house) losses: Vec<PointTest>,
-    /// An explanation, if a sensor's unit has changed. The sensors then count as lost.
-    pub(in crate::house) changed_unit: Option<String>,
+    /// An explanation if the owner cannot work, as when a sensor's unit has changed. The sensors then count as lost.
+    pub(in crate::house) defect: Option<String>,
+    /// True if the plan is a rule's upper limit on a temperature.
+    pub(in crate::house) is_upper_limit: bool,
     pub(in crate::house) longest: Option<i64>,
     pub(in crate::house) shortest_pause: Option<i64>,
     pub(in crate::house) duty: Option<Duty>,
@@ -30,6 +32,8 @@ pub(in crate::house) struct Cause {
     /// A test of a point, or a time window.
     pub(in crate::house) condition: Condition,
     pub(in crate::house) firmness: Firmness,
+    /// True if the cause ends when its sensor is lost. Others last until the sensor returns.
+    pub(super) ends_with_sensor: bool,
     /// Identifies the cause in the saved state.
     pub(super) key: String,
 }
@@ -57,6 +61,8 @@ pub(in crate::house) enum Firmness {
     Blind,
     /// A rule's limit is exceeded. A person's change stands, but not another rule's.
     Limit,
+    /// A sensor is lost, and the owner has stated that the point must then run. It yields as `Blind` does.
+    Stated,
     /// A rule's alarm is on. Only a person's command stands, because a power cut looks like a press of the button.
     Alarm,
     Absolute,
@@ -66,6 +72,7 @@ impl Cause {
     pub(in crate::house) fn new(condition: Condition, firmness: Firmness) -> Self {
         Self {
             key: serde_json::json!(condition).to_string(),
+            ends_with_sensor: false,
             condition,
             firmness,
         }
@@ -85,7 +92,8 @@ impl Plan {
             causes: Vec::new(),
             only_if: Vec::new(),
             losses: Vec::new(),
-            changed_unit: None,
+            defect: None,
+            is_upper_limit: false,
             longest: None,
             shortest_pause: None,
             duty: None,
@@ -150,7 +158,7 @@ impl House {
     }
 
     /// Returns a test for each detector of a kind of alarm.
-    fn detector_tests(&self, AnyAlarm { alarm }: &AnyAlarm) -> impl Iterator<Item = Condition> {
+    pub(in crate::house) fn detector_tests(&self, AnyAlarm { alarm }: &AnyAlarm) -> impl Iterator<Item = Condition> {
         let descriptions = self.points.iter().flatten().map(|point| &point.description);
         descriptions
             .filter(|point| point.alarm(&self.settings) == Some(*alarm))

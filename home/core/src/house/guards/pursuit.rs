@@ -66,8 +66,9 @@ impl Pursuit {
         let PointTarget { device, point, .. } = target;
         let has_value = house.has_value(target);
         if let Some(reason) = house.unreachable_reason(device, point, now) {
+            // What was off when it left is taken to be off. What must run may have lost its power.
             *self = Self {
-                problem: (!has_value).then_some(reason),
+                problem: (!has_value || house.is_on_value(target)).then_some(reason),
                 ..Self::default()
             };
             return Progress::Waiting(i64::MAX);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Since;
-use super::plan::Duty;
+use super::plan::{Duty, Firmness};
 use super::watch::Watch;
 use crate::house::House;
 use crate::house::rules::bool_labels;
@@ -35,9 +35,9 @@ impl Watch {
 
         let left = self.time_left(now);
         match house.guards.vetoes.get(&self.index) {
-            Some(veto) if self.state.has_yielded => {
-                let detail = format!("{}, but {title} was moved by hand, which stands", veto.reason);
-                status(GuardState::Failing, detail, None)
+            Some(veto) if veto.firmness == Firmness::Resting => {
+                let detail = "its longest time is over, so rules and thermostats must wait".to_owned();
+                status(GuardState::Watching, detail, left)
             }
             Some(veto) => {
                 let detail = format!("it keeps {title} {}: {}", house.value_word(target), veto.reason);
@@ -151,6 +151,15 @@ impl House {
         format!("{title} is not {}: {problem}", self.value_word(target))
     }
 
+    /// Says that a person has set a point against a hold with this reason.
+    pub(super) fn describe_overruling(&self, target: &PointTarget, reason: &str) -> String {
+        let title = self.point_title(&target.device, &target.point);
+        format!(
+            "{title} was set by hand, and is not {} although {reason}",
+            self.value_word(target)
+        )
+    }
+
     /// Notifies of a change against the watch at `index`, which either `stands` or is being undone.
     pub(super) fn notify_of_change(
         &mut self,
@@ -164,10 +173,7 @@ impl House {
         let word = self.value_word(target);
         let reason = self.guards.vetoes.get(&index).map_or("", |veto| &veto.reason);
         let (verdict, text) = if stands {
-            (
-                "was overruled",
-                format!("{point} was moved by hand, and is not {word} although {reason}"),
-            )
+            ("was overruled", self.describe_overruling(target, reason))
         } else {
             (
                 "has acted",

@@ -148,15 +148,22 @@ impl RunningThermostat {
             MODE_ID,
             Comparison::Is(Value::Text(MODE_OFF.to_owned())),
         );
-        let windows = self.definition.windows.iter();
-        let tests = iter::once(is_off)
-            .chain(windows.map(|window| test(window, Comparison::Is(Value::Bool(true)))))
-            .chain([loss.clone(), test(&self.definition.sensor, Comparison::Above(upper))]);
+        let too_warm = test(&self.definition.sensor, Comparison::Above(upper));
+        let cause = |test| Cause::of_test(test, Firmness::Absolute);
+
+        // A contact that dies while its window is open must not let the room freeze.
+        let windows = self.definition.windows.iter().map(|window| Cause {
+            ends_with_sensor: true,
+            ..cause(test(window, Comparison::Is(Value::Bool(true))))
+        });
 
         Plan {
-            causes: tests.map(|test| Cause::of_test(test, Firmness::Absolute)).collect(),
+            causes: iter::once(cause(is_off))
+                .chain(windows)
+                .chain([loss.clone(), too_warm].map(cause))
+                .collect(),
             losses: Vec::from_iter(Some(loss).filter(|_| !self.is_in_mode(house, MODE_OFF))),
-            changed_unit: self.changed_unit(house),
+            defect: self.changed_unit(house),
             duty: Some(Duty::Supervised),
             ..Plan::new(self.owner(), heater)
         }
@@ -209,7 +216,10 @@ impl RunningThermostat {
             .paused_since
             .take_if(|since| since.left_of(PAUSE_TIME, now) <= 0);
 
-        let is_open = |window: &PointIds| house.last_value(&window.device, &window.point) == Some(&Value::Bool(true));
+        let is_open = |PointIds { device, point }: &PointIds| {
+            let contact = house.find_point(device, point).ok();
+            contact.and_then(|(handle, _)| house.current_value(handle, now)) == Some(&Value::Bool(true))
+        };
         let obstacle = if self.is_in_mode(house, MODE_OFF) {
             Some(MODE_OFF)
         } else if temperature.is_none() {
@@ -245,7 +255,13 @@ impl RunningThermostat {
         }
 
         self.watch_trouble(house, failure, now);
-        obstacle.unwrap_or(if self.trouble.is_some() { "failing" } else { action })
+        let mut watches = house.guards.watches.iter();
+        let is_stuck_on = watches.any(|watch| watch.plan.owner == owner && watch.problem().is_some());
+        if is_stuck_on || self.trouble.is_some() {
+            "failing"
+        } else {
+            obstacle.unwrap_or(action)
+        }
     }
 
     fn watch_trouble(&mut self, house: &mut House, failure: Option<(&PointTarget, String)>, now: Now) {

@@ -29,10 +29,10 @@ pub(in crate::house) enum Sender {
 }
 
 impl Firmness {
-    fn refuses(self, sender: Sender) -> bool {
+    pub(super) fn refuses(self, sender: Sender) -> bool {
         sender
             <= match self {
-                Self::Lenient | Self::Blind => Sender::Restoration,
+                Self::Lenient | Self::Blind | Self::Stated => Sender::Restoration,
                 Self::Resting | Self::Limit | Self::Alarm => Sender::Rule,
                 Self::Absolute => Sender::Person,
             }

@@ -90,9 +90,9 @@ impl House {
         }
     }
 
-    /// Returns whether another rule turns the point off on the same sensor as `entry`, or like it at a time.
-    fn has_counterpart(&self, entry: &RuleEntry, off: &PointTarget) -> bool {
-        let is_alike = |one: &Condition, other: &Condition| match (one, other) {
+    /// Returns the other rules that turn the point off on the same sensor as `entry`, or like it at a time.
+    fn counterparts<'a>(&'a self, entry: &'a RuleEntry, off: &'a PointTarget) -> impl Iterator<Item = &'a RuleEntry> {
+        let is_alike = move |one: &Condition, other: &Condition| match (one, other) {
             (Condition::Point(one), Condition::Point(other)) => {
                 let is_same_point = (&one.device, &one.point) == (&other.device, &other.point);
                 is_same_point && !self.is_event(one) && !self.is_alarm_test(other)
@@ -100,16 +100,28 @@ impl House {
             (one, other) => one.is_time() && other.is_time(),
         };
 
-        let mut undoing = self
-            .rules
-            .entries
-            .iter()
-            .filter(|other| !other.rule.paused && other.sets(off));
-        undoing.any(|other| {
+        let undoing = self.rules.entries.iter().filter(|other| other.sets(off));
+        undoing.filter(move |other| {
             other
                 .triggers()
                 .any(|its| entry.triggers().any(|own| is_alike(own, its)))
         })
+    }
+
+    fn has_counterpart(&self, entry: &RuleEntry, off: &PointTarget) -> bool {
+        self.counterparts(entry, off).any(|other| !other.rule.paused)
+    }
+
+    /// Returns a paused rule without which nothing would end what `entry` begins.
+    fn paused_limit_of<'a>(&'a self, entry: &'a RuleEntry, off: &'a PointTarget) -> Option<&'a RuleEntry> {
+        let first = self.counterparts(entry, off).next();
+        first.filter(|_| !entry.rule.restore && !self.has_counterpart(entry, off))
+    }
+
+    /// Returns whether a trigger of a rule holds.
+    pub(in crate::house) fn is_rule_triggered(&self, rule: &str, now: Now) -> bool {
+        let mut triggers = self.settings.rules.get(rule).into_iter().flat_map(|rule| &rule.when);
+        triggers.any(|when| !when.is_time() && self.evaluate_condition(when, now) == Truth::True)
     }
 
     /// Makes the plans of the rules, and tells each rule its duties.
@@ -195,7 +207,10 @@ impl House {
         let Some(index) = self.rules.position(rule) else {
             return false;
         };
-        self.with_rules(|rules, house| rules.entries[index].report_failure(house, detail, now));
+        // A rule reports a changed unit itself, once.
+        if self.rules.entries[index].changed_unit.is_none() {
+            self.with_rules(|rules, house| rules.entries[index].report_failure(house, detail, now));
+        }
         self.rules.dirty.insert(index);
         true
     }
@@ -257,15 +272,31 @@ impl RuleEntry {
             }
         }
         plan.only_if.clone_from(&self.rule.only_if);
-        plan.changed_unit.clone_from(&self.changed_unit);
-        (!plan.causes.is_empty()).then_some(plan)
+        plan.is_upper_limit = plan.causes.iter().any(|cause| cause.firmness == Firmness::Absolute);
+
+        // The rule reports a changed unit itself.
+        if self.changed_unit.is_some() {
+            plan.causes
+                .retain(|cause| cause.firmness == Firmness::Alarm || cause.firmness == Firmness::Blind);
+        }
+        let tests = plan.causes.iter().flat_map(|cause| cause.condition.point_tests());
+        plan.losses = tests.filter(|test| !test.is_loss()).map(PointTest::loss).collect();
+        (plan.is_upper_limit || !plan.causes.is_empty()).then_some(plan)
     }
 
     /// Returns the rule's duty towards a point that it sets, with the value that the point gets if the rule fails.
     fn duty(&self, house: &House, target: &PointTarget, point: &Description) -> Option<(Duty, PointTarget)> {
         let with_value = |value| PointTarget { value, ..target.clone() };
         if let Some(safe) = &self.rule.safe {
-            return Some((Duty::Supervised, with_value(safe.clone())));
+            let safe = with_value(safe.clone());
+            return Some((
+                if house.is_on_value(&safe) {
+                    Duty::Vital
+                } else {
+                    Duty::Supervised
+                },
+                safe,
+            ));
         }
 
         let off = with_value(point.off_value().filter(|_| house.is_on_value(target))?);
@@ -283,7 +314,7 @@ impl RuleEntry {
 
     fn duty_plan(&self, house: &House, duty: Duty, safe: &PointTarget, point: &Description) -> Option<Plan> {
         // A rule with `restore` keeps its promise itself, and a lamp or a fan that stays on is worth no alarm.
-        let is_harmless = is_signal(point) || point.is_component("fan");
+        let is_harmless = (is_signal(point) || point.is_component("fan")) && self.rule.safe.is_none();
         if (duty == Duty::Promised && self.rule.restore) || (duty == Duty::Vital && is_harmless) {
             return None;
         }
@@ -291,16 +322,26 @@ impl RuleEntry {
         let mut plan = Plan::new(Automation::Rule(self.name.clone()), safe.clone());
         plan.duty = Some(duty);
         plan.losses = self.losses(house);
-        plan.changed_unit.clone_from(&self.changed_unit);
+        plan.defect.clone_from(&self.changed_unit);
         if duty == Duty::Supervised {
             plan.only_if = self.permissions(safe).cloned().collect();
         }
 
+        let paused_limit = house.paused_limit_of(self, safe).filter(|_| duty == Duty::Supervised);
         let firmness = match duty {
-            Duty::Vital => return Some(plan),
+            Duty::Vital if self.rule.safe.is_none() => return Some(plan),
+            Duty::Vital => Firmness::Stated,
+            // This must also refuse the rule's own commands.
+            Duty::Supervised if paused_limit.is_some() => Firmness::Limit,
             Duty::Supervised if !is_signal(point) => Firmness::Blind,
             _ => Firmness::Lenient,
         };
+        if let Some(limit) = paused_limit {
+            let title = house.settings.rule_title(&limit.name);
+            plan.defect = Some(format!(
+                "the rule {title}, which would turn it off, is paused: resume that"
+            ));
+        }
         plan.causes = Vec::from_iter(plan.losses.iter().map(|loss| Cause::of_test(loss.clone(), firmness)));
         Some(plan)
     }
@@ -393,6 +434,12 @@ impl RuleEntry {
         }
         self.progress.is_postponed = false;
         self.is_dirty = true;
+    }
+
+    /// Returns whether the rule has `restore`, and states that its own values are the safe ones.
+    pub(super) fn runs_on_loss(&self) -> bool {
+        let is_own_value = |it: &RuleDuty| it.duty == Duty::Vital && it.safe == it.target;
+        self.rule.restore && self.rule.safe.is_some() && self.duties.iter().all(is_own_value)
     }
 
     /// Returns whether the rule has `restore`, and undoes what it has turned on if it loses a sensor.

@@ -18,6 +18,16 @@ impl RuleEntry {
         })
     }
 
+    /// Returns whether the trigger at `position` tests a point that the rule turns off, as in "on for an hour". Its
+    /// timer must also run if the point was on before the rule was saved, or was turned on during an outage.
+    pub(super) fn limits_time_on(&self, house: &House, position: usize) -> bool {
+        let Condition::Point(test) = &self.rule.when[position] else {
+            return false;
+        };
+        self.endings(house)
+            .any(|off| off.device == test.device && off.point == test.point && !test.holds(&off.value))
+    }
+
     /// Has the endings of a run that has just begun repeated until their devices confirm them.
     ///
     /// Lights are left out, because one that returns after its wall switch was turned on is meant to shine.

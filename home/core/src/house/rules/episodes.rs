@@ -22,7 +22,10 @@ impl RuleEntry {
     pub(super) fn update_episode(&mut self, house: &mut House, now: Now) -> EvaluationResult {
         self.review_permissions(house, now);
         let mut truth = self.evaluate_conditions(house, now);
-        if truth == Truth::Unknown && self.has_lost_its_sensor(house, now) {
+        if self.runs_on_loss() && self.has_lost_its_sensor(house, now) {
+            truth = Truth::True;
+        } else if truth == Truth::Unknown && self.ends_on_loss(house) && self.has_lost_its_sensor(house, now) {
+            // Nothing else would ever end the conditions.
             truth = Truth::False;
         }
         self.conditions_hold = truth == Truth::True && self.progress.running_timer(now).is_none();
@@ -75,13 +78,10 @@ impl RuleEntry {
         self.begin_episode(house, Episode { period, is_by_loss, ..Episode::default() }, now)
     }
 
-    /// Returns whether the rule must undo what it has turned on, because nothing else would ever end its conditions.
+    /// Returns whether a point of the rule's conditions is lost. Without the broker, nothing could be sent anyway.
     fn has_lost_its_sensor(&self, house: &House, now: Now) -> bool {
         let mut losses = self.rule.point_tests().map(|(_, test)| test.loss());
-        // Without the broker, nothing could be sent anyway.
-        house.is_connected()
-            && self.ends_on_loss(house)
-            && losses.any(|it| house.evaluate_test(&it, now) == Truth::True)
+        house.is_connected() && losses.any(|loss| house.evaluate_test(&loss, now) == Truth::True)
     }
 
     /// Returns the result of all the rule's conditions together.

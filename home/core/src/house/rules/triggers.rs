@@ -122,13 +122,14 @@ impl RuleEntry {
         let condition = &self.rule.when[position];
         let Some(duration) = condition.duration() else { return };
         let truth = house.evaluate_condition(condition, now);
+        let needs_no_edge = self.rule.keep || self.limits_time_on(house, position);
         let trigger = self.progress.trigger(position);
         let saved_end = trigger.timer;
 
         if truth == Truth::False {
             trigger.timer_ticks = None;
             trigger.timer = None;
-        } else if is_triggered || (self.rule.keep && truth == Truth::True && saved_end.is_none()) {
+        } else if is_triggered || (needs_no_edge && truth == Truth::True && saved_end.is_none()) {
             trigger.timer_ticks = Some(now.ticks + duration);
             trigger.timer = Some(now.wall + duration);
             // Unlike a restored timer, this one does not depend on the wall clock, which may still be corrected.

@@ -170,3 +170,126 @@ fn a_door_that_does_not_move_fails_its_rule() {
         assert_eq!(home.run_results("close"), results);
     }
 }
+
+#[test]
+fn a_pump_that_must_run_without_its_float_stops_when_that_returns_dry() {
+    for has_restore in [false, true] {
+        let mut home = Household::new();
+        home.add_device("float", "binary_sensor", json!({}));
+        let float = |is_wet: bool| json!({"device": "float", "point": "binary_sensor.p", "is": is_wet});
+        let on = set_plug("pump", true);
+        home.report("float", "OFF");
+        home.put_rule(
+            "drain",
+            json!({"when": float(true), "then": on, "keep": true, "restore": has_restore, "safe": true}),
+        );
+        if !has_restore {
+            home.put_rule(
+                "stop",
+                json!({"when": float(false), "then": set_plug("pump", false), "keep": true}),
+            );
+        }
+
+        for (state, is_on) in [
+            ("None", true),
+            ("OFF", false),
+            ("None", true),
+            ("ON", true),
+            ("OFF", false),
+        ] {
+            home.report("float", state);
+            home.run_for(MINUTE);
+            assert_eq!(home.plug("pump").is_on, is_on, "{state} {has_restore}");
+        }
+        home.edit_settings(|settings, _| settings.remove_rule("drain")).unwrap();
+        home.run_for(MINUTE);
+        assert!(!home.plug("pump").is_on);
+    }
+}
+
+#[test]
+fn a_freezer_runs_again_after_a_power_cut_and_without_its_sensor_if_that_is_stated() {
+    let mut home = Household::new();
+    let temperature = |fields| condition("temperature", fields);
+    home.put_rule(
+        "cool",
+        json!({"when": temperature(json!({"above": -18})), "then": set_plug("pump", true), "safe": true}),
+    );
+    home.put_rule(
+        "stop",
+        json!({"when": temperature(json!({"below": -22})), "then": set_plug("pump", false)}),
+    );
+    home.report("temperature", "-15");
+    home.run_for(MINUTE);
+
+    home.set_offline("pump", true);
+    home.plug("pump").is_on = false;
+    home.set_offline("pump", false);
+    for (reading, is_on) in [("-14", true), ("-23", false), ("nan", true), ("-23", false)] {
+        home.report("temperature", reading);
+        home.run_for(MINUTE);
+        assert_eq!(home.plug("pump").is_on, is_on, "{reading}");
+    }
+}
+
+#[test]
+fn a_heater_stays_off_while_its_upper_limit_is_paused_and_goes_off_when_that_is_deleted() {
+    let mut home = Household::new();
+    let warm = condition("temperature", json!({"above": 21}));
+    let stop = |is_paused| json!({"when": warm, "then": set_plug("heater", false), "keep": true, "paused": is_paused});
+    home.put_rule(
+        "heat",
+        json!({"when": cold(), "then": set_plug("heater", true), "keep": true}),
+    );
+    home.report("temperature", "18");
+
+    for is_paused in [false, true, false] {
+        home.put_rule("stop", stop(is_paused));
+        home.run_for(2 * MINUTE);
+        assert_eq!(home.plug("heater").is_on, !is_paused);
+    }
+    assert_eq!(
+        home.take_notifications(),
+        ["180 the rule stop, which would turn it off, is paused: resume that. Until then, it keeps heater off"]
+    );
+
+    home.report("temperature", "20");
+    home.edit_settings(|settings, _| settings.remove_rule("stop")).unwrap();
+    home.run_for(MINUTE);
+    assert!(!home.plug("heater").is_on);
+}
+
+#[test]
+fn a_leak_rule_reports_a_lost_detector_and_a_person_who_overrules_it() {
+    let mut home = Household::new();
+    home.report("moisture", "OFF");
+    home.put_rule(
+        "leak",
+        json!({"when": condition("moisture", json!({"is": true})), "then": set_plug("pump", false)}),
+    );
+    home.report("moisture", "None");
+    home.run_for(2 * MINUTE);
+    assert_eq!(
+        home.take_notifications(),
+        ["60 moisture is lost, so it leaves pump as it is: check it yourself"]
+    );
+
+    home.report("moisture", "ON");
+    home.run_for(MINUTE);
+    home.submit_order(set_plug("pump", true));
+    home.run_for(2 * MINUTE);
+    let text = "pump was set by hand, and is not off although moisture signals an alarm (leak)";
+    assert_eq!(home.take_notifications()[1..], [format!("180 {text}")]);
+    assert_eq!(home.rule_status("leak")["detail"], text);
+}
+
+#[test]
+fn a_limit_on_the_time_also_runs_for_what_was_on_before() {
+    let mut home = Household::new();
+    home.press("kettle", true);
+    let has_run = condition("kettle", json!({"is": true, "for": MINUTE}));
+    home.put_rule("enough", json!({"when": has_run, "then": set_plug("kettle", false)}));
+
+    home.run_for(HOUR);
+    assert_eq!(home.take_commands(), ["60 kettle OFF"]);
+}

@@ -216,7 +216,7 @@ fn a_person_at_a_lock_wins_and_is_reported() {
     assert!(home.take_commands().is_empty());
     assert_eq!(
         home.take_notifications(),
-        ["0 P of door was moved by hand, and is not locked although it is within its times"]
+        ["0 P of door was set by hand, and is not locked although it is within its times"]
     );
 }
 
@@ -263,4 +263,49 @@ fn guards_that_could_disagree_are_refused() {
             (!is_accepted).then(|| Error::Contradiction("guard hot".to_owned()))
         );
     }
+}
+
+#[test]
+fn a_device_that_keeps_turning_itself_on_is_an_alarm() {
+    let mut home = home_with_leak_guard();
+    for _ in 0..40 {
+        home.press("pump", true);
+        home.run_for(2000);
+    }
+    assert_eq!(
+        home.take_notifications()[1..],
+        ["128 pump is not off: something keeps changing it back"]
+    );
+
+    home.run_for(MINUTE);
+    assert_eq!(home.guard_state("dry"), "holding");
+}
+
+#[test]
+fn safety_lists_a_frost_guard_without_an_end_and_an_alarm_without_a_detector() {
+    let mut home = Household::new();
+    home.report("temperature", "20");
+    let frost = json!([condition("temperature", json!({"below": 5}))]);
+    home.put_guard(
+        "frost",
+        json!({"device": "pump", "point": "switch.p", "safe": true, "while": frost}),
+    );
+    home.put_guard("gas", keeps_off("heater", json!({"while": [{"alarm": "gas"}]})));
+
+    let findings = home.house.inquire(&Inquiry::Safety, home.now).unwrap();
+    assert_eq!(
+        Vec::from_iter(
+            findings
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|it| it["text"].as_str().unwrap())
+        ),
+        [
+            "pump has no guard that turns it off",
+            "temperature could die unnoticed",
+            "moisture could die unnoticed",
+            r#"The guard gas has no detector for the alarm "Gas""#,
+        ]
+    );
 }

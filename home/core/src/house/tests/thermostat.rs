@@ -55,6 +55,8 @@ fn it_heats_between_its_limits_and_never_with_an_open_window_or_without_its_sens
         ("probe/online", "offline", false, "lost"),
         ("probe/online", "online", true, "heating"),
         ("probe", "-127", false, "lost"),
+        ("probe", "20", true, "heating"),
+        ("probe", "error", false, "lost"),
         ("probe", "20.5", true, "heating"),
         ("probe", "20.6", false, "idle"),
         ("probe", "20", false, "idle"),
@@ -62,7 +64,7 @@ fn it_heats_between_its_limits_and_never_with_an_open_window_or_without_its_sens
         home.report(topic, payload);
         assert_eq!(home.heating(), (is_on, json!(action)), "after {topic} {payload}");
     }
-    assert_eq!(home.take_commands().len(), 8);
+    assert_eq!(home.take_commands().len(), 10);
 }
 
 #[test]
@@ -141,4 +143,17 @@ fn a_deleted_thermostat_turns_its_heater_off_even_if_that_is_away() {
     home.set_offline("heater", false);
     home.run_for(MINUTE);
     assert_eq!(home.take_commands(), ["0 heater ON", "120 heater OFF"]);
+}
+
+#[test]
+fn a_lost_contact_keeps_no_window_open_and_a_heater_that_is_away_is_shown() {
+    let mut home = home_with_thermostat(json!({}));
+    home.report("probe", "15");
+    home.report("window", "ON");
+    assert_eq!(home.heating(), (false, json!("window")));
+
+    home.report("window", "None");
+    assert_eq!(home.heating(), (true, json!("heating")));
+    home.set_offline("heater", true);
+    assert_eq!(home.heating().1, "failing");
 }
