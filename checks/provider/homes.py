@@ -289,6 +289,7 @@ def restore(scene: Scene) -> None:
     equal([it["suspended"] for it in provider.get("/api/homes")], [False, True], "the suspensions")
     equal(provider.metric("readings_total"), 0, "the readings that were sent again")
     compare(home, start, has_readings=True)
+    home.plug = Plug(home.module)
     home.recovers()
     Home(provider, "second", "default").equal_history(POWER)
     equal(Single(scene, "--database", postgres.url, name="new").key, provider.key, "the key in a new folder")

@@ -39,7 +39,7 @@ const CLOCK_TOLERANCE_SECONDS: u64 = 60;
 /// The progress of reconciling the module's settings with the provider's.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum SettingsAgreement {
-    /// The present settings have not been compared. The module reports version 0, so that the provider sends its settings.
+    /// The present settings have not been compared. The module reports version 0, so that the provider sends its own.
     Unknown,
     /// The settings have been compared, but the module may have edits that the provider lacks.
     Compared,

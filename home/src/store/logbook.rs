@@ -107,7 +107,8 @@ mod tests {
         let numbers = "WITH RECURSIVE numbers (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM numbers WHERE i + 1 < ?1)";
         let changes = "INSERT INTO log SELECT NULL, i / ?2, 'd' || (i % 50), NULL,
             json_object('kind', 'change', 'at', i / ?2, 'device', 'd', 'point', 'p', 'value', i) FROM numbers";
-        let commands = "INSERT INTO commands SELECT NULL, i, 'd' || (i % 50), 'p', 1, i / ?2, 0, 'confirmed', 'k', NULL FROM numbers";
+        let commands = "INSERT INTO commands
+            SELECT NULL, i, 'd' || (i % 50), 'p', 1, i / ?2, 0, 'confirmed', 'k', NULL FROM numbers";
         for insert in [changes, commands] {
             store
                 .connection

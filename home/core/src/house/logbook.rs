@@ -1,6 +1,7 @@
 //! Decides what goes into a home's logbook, and which part of it a query is about.
 //!
-//! Changes of state and the runs of rules are recorded here, and alarms in `alarms`. Commands have a table of their own.
+//! Changes of state and the runs of rules are recorded here, and alarms in `alarms`.
+//! Commands have a table of their own.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -36,8 +37,8 @@ fn is_state(point: &Description, value: &Value) -> bool {
 }
 
 impl House {
-    /// Logs a point's fresh report if it changes a state. A first value shows no change, and alarms have entries of their
-    /// own.
+    /// Logs a point's fresh report if it changes a state.
+    /// A first value shows no change, and alarms have entries of their own.
     pub(super) fn log_report(
         &mut self,
         handle: PointHandle,

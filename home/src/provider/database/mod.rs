@@ -296,7 +296,7 @@ fn level_note_name(home: &Home) -> String {
     format!("level/{}", home.id)
 }
 
-/// Returns a statement that only locks the home's row, so that a note that follows cannot outlive a deletion of the home.
+/// Returns a statement that only locks the home's row, so that a note that follows cannot outlive the home.
 fn lock_home(home: &Home) -> Statement {
     let sql = "UPDATE home_homes SET id = ?2 WHERE name = ?1 AND id = ?2 RETURNING name";
     Statement::Required(sql, cells![&home.name, &home.id])

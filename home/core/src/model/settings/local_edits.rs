@@ -41,8 +41,8 @@ impl LocalEdits {
         let mut permitted = before.with_pauses_of(settings);
         permitted.revoke_hashes(&settings.revoked);
         if *settings == permitted {
-            // A pause can move a rule to another section, whose origin must stay. With one of its own, the section would
-            // be merged into the provider's copy, which would then have the rule twice.
+            // A pause can move a rule to another section, whose origin must stay.
+            // With an origin of its own, the section would be merged into the provider's, and double the rule.
             self.pauses.retain(|name, _| settings.rules.contains_key(name));
             let changed = settings
                 .rules
