@@ -4,7 +4,7 @@ use rumqttc::QoS;
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{POWER_POINT, switch_command};
+use crate::support::house::{FakeDevices, POWER_POINT, switch_command};
 use crate::support::module::Module;
 use crate::support::mqtt::MqttClient;
 use crate::support::plant::Plant;
@@ -217,4 +217,35 @@ fn a_longest_time_sets_the_pulse_time_of_tasmota_and_a_deletion_clears_it() {
 
     assert_eq!(api.status("DELETE", "/api/guards/iron"), 204);
     assert_eq!(next_payload(&plug, "cmnd/iron/PulseTime1", ""), "0");
+}
+
+#[test]
+fn a_stored_database_of_version_5_opens_whole_and_its_guards_carry_on() {
+    let folder = tempfile::tempdir().unwrap();
+    let database = rusqlite::Connection::open(folder.path().join("home.db")).unwrap();
+    database.execute_batch(include_str!("../samples/guards-5.sql")).unwrap();
+    // The sample is moved a year back, so that the iron's time is over whenever the test runs.
+    let rewind = "UPDATE states SET json = replace(json, '\"unsafe_since\":179', '\"unsafe_since\":176')";
+    database.execute(rewind, []).unwrap();
+
+    let level4 = || {
+        let query = "SELECT json ->> 'level4' FROM settings";
+        let json: String = database.query_row(query, [], |row| row.get(0)).unwrap();
+        serde_json::from_str::<Value>(&json).unwrap()
+    };
+    let stored = level4();
+    let module = Module::open(folder, &[]);
+    assert_eq!(level4(), stored, "the settings, written again with a new key");
+    assert_eq!(module.api.point("virtual:den", "mode")["value"], "away");
+
+    // The leak's detector is still away, so only the saved state says that the guard holds.
+    let mut devices = FakeDevices::connect(&module);
+    let plugs = ["valve", "iron", "pump"];
+    for plug in plugs {
+        devices.0.publish(&format!("{plug}/online"), "online");
+    }
+    assert_eq!(
+        devices.await_commands(3)[..3],
+        plugs.map(|plug| format!("{plug}/power/set OFF"))
+    );
 }

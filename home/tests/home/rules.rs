@@ -100,7 +100,7 @@ fn a_rule_runs_at_most_once_a_second() {
     create_rule(
         api,
         "flap",
-        &json!({ "device": "meter", "point": LEVEL_POINT, "above": 0 }),
+        &json!({ "device": "meter", "point": LEVEL_POINT, "is": 1 }),
         &switch_command("lamp", false),
     );
 
