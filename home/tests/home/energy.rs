@@ -171,6 +171,10 @@ fn two_way_meters_count_as_their_makers_define() {
 
     let remote = &provider.api(&home.module);
     remote.await_point("shellypmmini-02bb", "pm1.0.aenergy", &json!({ "value": 60_000 }));
+    // The totals below also fit before the last readings have arrived.
+    await_match(&json!([20_000, 26_000]), || {
+        remote.history("shellypmmini-02bb", "pm1.0.ret_aenergy")
+    });
     accept_suggestions(remote);
     for api in [&home.module.api, remote] {
         await_match(&json!({ "import": 12, "export": 6, "consumers": 4 }), || {
@@ -208,6 +212,7 @@ fn a_new_last_reset_begins_a_cycle_whatever_the_value_does() {
     report(&home.module, &[(4, 0.52), (4, 0.54)]);
 
     for api in [&home.module.api, &provider.api(&home.module)] {
+        api.await_point("pump", LEVEL_POINT, &json!({ "value": 0.54 }));
         await_match(&json!(1.531), || consumption(api, "pump", ""));
         assert_eq!(consumption(api, "pump", "&counting=plain"), 1.531);
         assert_eq!(
