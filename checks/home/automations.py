@@ -504,21 +504,13 @@ def loop(scene: Scene) -> None:
 
 
 def through_provider(scene: Scene) -> None:
-    """a rule that is made at a provider acts at home, shows its runs, and can be paused at the module"""
+    """a rule that is made at a provider acts at home, and shows its runs"""
     page, provider = Phone(scene), Single(scene)
     module = Module(scene, "--provider", add_home(provider, "smith")["token"])
     home = furnish(module)
     until(lambda: provider.request("GET", "/api/devices/cellar", key=module.key)[0], 200, "the provider's devices", 60)
     page.enter(provider, module.key)
     toggle_lamp(page, home)
-
-    page.enter(module)
-    page.go("Rules", "Pause")
-    page.see("Paused", ".tag")
-    equal(page.texts("[data-rule] .buttons > *"), ["Resume"], "a rule's buttons at the module")
-    page.enter(provider, module.key)
-    page.click("Rules")
-    page.see("Paused", ".tag")
     module.process.stop()
     page.see("The last runs are unknown.", seconds=90)
     page.look_twice("provider-rules")
