@@ -295,7 +295,9 @@ def other_heater(scene: Scene) -> None:
     page.fill({"then.device": "Stove"})
     page.click("Save rule")
     home.awaits("stove/switch", "ON")
-    home.awaits(HEATER, "ON", "OFF")
+    # The two rules are saved one after the other, and the former heater may switch in between.
+    time.sleep(QUIET)
+    equal(home.got(HEATER)[-1], "OFF", "the former heater's last command")
 
 
 def window_and_limits(scene: Scene) -> None:
