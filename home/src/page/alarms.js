@@ -12,8 +12,8 @@ import { Problem } from './widgets.js'
 const STATUS_INTERVAL = 10_000
 const SUGGESTIONS_MAX = 4
 export const SILENCE_MAX = 30 * DAY
-// Some sensors report only once a day.
-const USUAL_SILENCE = 25 * HOUR
+// Some detectors report only once a day. A thermometer commonly does so once an hour, and may miss one report.
+const [DETECTOR_SILENCE, MEASUREMENT_SILENCE] = [25 * HOUR, 2 * HOUR]
 
 export const ALARM_NAMES = {
   moisture: 'Leak', smoke: 'Smoke', gas: 'Gas', carbon_monoxide: 'Carbon monoxide', heat: 'Too hot', cold: 'Too cold',
@@ -112,7 +112,7 @@ const SilenceOffer = {
   components: { DurationField, SaveForm },
   props: { point: Object },
   setup(props) {
-    const silence = ref(USUAL_SILENCE)
+    const silence = ref(props.point.type === 'number' ? MEASUREMENT_SILENCE : DETECTOR_SILENCE)
     const save = () =>
       request('PATCH', pathOf(props.point.device), { points: { [props.point.id]: { silence_max: silence.value } } })
     const hint = computed(() => props.point.at
@@ -122,7 +122,7 @@ const SilenceOffer = {
   },
   template: `
     <save-form class="card advice" :save="save" label="Watch this sensor">
-      <p>A flat battery or a lost radio link can silence this alarm without anybody noticing.</p>
+      <p>A flat battery or a lost radio link can silence this sensor without anybody noticing.</p>
       <duration-field v-model="silence" :path="'points.' + point.id + '.silence_max'" :max="SILENCE_MAX" :hint="hint"
         label="Report it after a silence of" required />
     </save-form>`,
