@@ -142,14 +142,15 @@ impl Guards {
     }
 
     pub(super) fn save(&mut self, unsaved: &mut UnsavedChanges) {
-        if self.is_stale || !mem::take(&mut self.is_dirty) {
+        if !mem::take(&mut self.is_dirty) {
             return;
         }
 
         let watches = self.watches.iter().filter(|watch| !watch.state.is_blank());
+        let planned = watches.map(|watch| (watch.key.clone(), watch.state.clone()));
         let thermostats = self.thermostats.iter();
         let saved = SavedGuards {
-            watches: watches.map(|watch| (watch.key.clone(), watch.state.clone())).collect(),
+            watches: planned.chain(self.loaded.watches.clone()).collect(),
             thermostats: thermostats.map(|it| (it.name.clone(), it.state.clone())).collect(),
             shutoffs: self.shutoffs.clone(),
             timers: self.timers.points(),

@@ -309,3 +309,16 @@ fn safety_lists_a_frost_guard_without_an_end_and_an_alarm_without_a_detector() {
         ]
     );
 }
+
+#[test]
+fn one_commit_saves_everything_also_just_after_a_guarded_device_is_removed() {
+    let mut home = home_with_leak_guard();
+    let is_fresh = true;
+    home.house.receive("moisture", b"OFF", is_fresh, home.now);
+    home.house.forget_device("pump", home.now).unwrap();
+
+    // The module commits until nothing is left.
+    home.house.collect_unsaved();
+    home.house.on_saved(home.now);
+    assert!(!home.house.has_unsaved());
+}
