@@ -85,7 +85,7 @@ impl HistoryReader {
         for range in chart.readable_parts(unsummarised) {
             let parameters = (point, range.start, range.end);
             for_each_number(&connection, SELECT_READINGS, parameters, |at, number| {
-                chart.add_reading(at, number)
+                chart.add_reading(at, number);
             })?;
         }
         Ok(chart.finish(clock::now().wall + 1))

@@ -207,7 +207,7 @@ fn a_module_edits_the_guards_and_thermostats_that_its_older_provider_does_not_kn
 
     provider.serve_until("the module's edits", OlderProvider::is_in_step);
     provider.edit(module.api.now(), |settings| {
-        settings["labels"]["virtual:t"] = json!({ "room": "Hall" })
+        settings["labels"]["virtual:t"] = json!({ "room": "Hall" });
     });
     provider.serve_until("the edit", OlderProvider::is_in_step);
     assert_eq!(guards_and_virtual_points(&module.api), json!([["g"], ["t"]]));
@@ -216,7 +216,7 @@ fn a_module_edits_the_guards_and_thermostats_that_its_older_provider_does_not_kn
         assert_eq!(module.api.status("DELETE", path), 204);
     }
     provider.edit(module.api.now() + 1000, |settings| {
-        settings["labels"]["lamp"] = json!({ "room": "Hall" })
+        settings["labels"]["lamp"] = json!({ "room": "Hall" });
     });
     provider.serve_until("the edit", OlderProvider::is_in_step);
     assert_eq!(guards_and_virtual_points(&module.api), json!([[], []]));

@@ -3,6 +3,7 @@
 //! A thermostat is the device `virtual:NAME`. Its points (values) are the dial, the mode, the temperature, and what it
 //! is doing.
 
+use std::collections::BTreeSet;
 use std::iter;
 
 use serde::{Deserialize, Serialize};
@@ -197,7 +198,7 @@ impl Thermostat {
                 let detail = "an earlier entry has this time on the same day: keep one of them";
                 return Err(invalid(&format!("week[{index}].at"), detail));
             }
-            if entry.days.as_ref().is_some_and(|days| days.is_empty()) {
+            if entry.days.as_ref().is_some_and(BTreeSet::is_empty) {
                 let remedy = "list at least one day, or omit them for all days";
                 return Err(invalid(&format!("week[{index}].days"), remedy));
             }

@@ -165,7 +165,7 @@ impl DeviceView {
 
         Self {
             group: states.iter().find_map(|(description, ..)| description.group.clone()),
-            dead: is_dead(liveness, &settings, now),
+            dead: is_dead(liveness, settings, now),
             points: states.iter().map(point_view).collect(),
             ..self
         }
@@ -194,8 +194,8 @@ impl PointView {
             step,
             options: description.options.clone(),
             traits: description.traits.clone(),
-            alarm: description.alarm(&settings),
-            alert: description.alert_for(value, &settings),
+            alarm: description.alarm(settings),
+            alert: description.alert_for(value, settings),
             same_as: None,
             reports: (!description.reports).then_some(false),
             custom,

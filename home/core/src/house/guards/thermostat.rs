@@ -162,7 +162,7 @@ impl RunningThermostat {
                 .chain(windows)
                 .chain([loss.clone(), too_warm].map(cause))
                 .collect(),
-            losses: Vec::from_iter(Some(loss).filter(|_| !self.is_in_mode(house, MODE_OFF))),
+            losses: Vec::from_iter((!self.is_in_mode(house, MODE_OFF)).then_some(loss)),
             defect: self.changed_unit(house),
             duty: Some(Duty::Supervised),
             ..Plan::new(self.owner(), heater)

@@ -221,7 +221,7 @@ impl House {
             let owner = Automation::Rule(entry.name.clone());
             // A rule whose device is gone has no plan any more, and nobody knows what it was for.
             let matters = entry.defect.is_some() || self.watched_points().any(|(other, ..)| *other == owner);
-            let (state, detail) = Some(entry).filter(|_| matters)?.state(self, now);
+            let (state, detail) = matters.then_some(entry)?.state(self, now);
             matches!(state, RuleState::Failing | RuleState::Stopped).then_some((owner, detail))
         })
     }

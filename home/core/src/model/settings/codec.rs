@@ -8,6 +8,7 @@
 //! seen that section, and so cannot have deleted its entries.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::mem;
 
 use serde::{Deserialize, Serialize};
@@ -239,13 +240,14 @@ fn insert_unless_empty<T: Default + PartialEq>(entries: &mut BTreeMap<String, T>
 ///
 /// An older release may have reused the name of an entry that it does not know. Its entry then gets a number.
 fn unite_levels<T>(levels: impl IntoIterator<Item = BTreeMap<String, T>>) -> BTreeMap<String, T> {
-    let mut united = BTreeMap::new();
+    let mut united = BTreeMap::<String, T>::new();
     let mut clashing = Vec::new();
     for (name, entry) in levels.into_iter().flatten() {
-        if united.contains_key(&name) {
-            clashing.push((name, entry));
-        } else {
-            united.insert(name, entry);
+        match united.entry(name) {
+            Entry::Occupied(taken) => clashing.push((taken.key().clone(), entry)),
+            Entry::Vacant(free) => {
+                free.insert(entry);
+            }
         }
     }
 

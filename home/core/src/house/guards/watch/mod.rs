@@ -16,7 +16,7 @@ use crate::house::House;
 use crate::house::causes::ChangeSource;
 use crate::house::rules::{RECONNECT_WAIT, Truth};
 use crate::model::command::Automation;
-use crate::model::point::Value;
+use crate::model::point::{Description, Value};
 use crate::model::rule::{Comparison, Condition, PointDescriptions as _, PointTarget};
 use crate::model::{Now, is_default};
 use trouble::RELAPSE_TIME;
@@ -319,7 +319,7 @@ impl Watch {
             let off = house
                 .description(&target.device, &target.point)
                 .ok()
-                .and_then(|it| it.off_value());
+                .and_then(Description::off_value);
             self.state.owed = off.map(|value| (owner.clone(), PointTarget { value, ..target.clone() }));
         } else if let Some((_, off)) = self.state.owed.take_if(|_| !holds)
             && !house.is_rule_triggered(owner.name(), now)
