@@ -252,6 +252,7 @@ def fields(scene: Scene) -> None:
         module, order = plug.module, {"device": "plug", "point": RELAY, "value": True}
         for name in ("Upper", "a.b", "x" * 65):
             refuse(module, "id", "PUT", f"/api/commands/{name}", order)
+        for name in ("rule:a", " ", "x" * 65):
             refuse(module, "name", "POST", "/api/keys", {"name": name, "role": "member"})
         module.add_key("x" * 64, "member")
         for field in ("name", "room"):

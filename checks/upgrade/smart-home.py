@@ -99,7 +99,7 @@ def replace(home: Home, server: Module, program: Path) -> None:
 
 
 def upgrade(scene: Scene, programs: Programs, first: str, second: str) -> None:
-    """Upgrades one side, rolls that back, and upgrades both. Readings, commands and settings work after each step."""
+    """Upgrades one side and then the other, with a provider's rollback. Readings, commands and settings work after each step."""
     scene.program = programs.previous
     provider = Single(scene)
     home = Home(provider, "module", "default")
@@ -108,7 +108,9 @@ def upgrade(scene: Scene, programs: Programs, first: str, second: str) -> None:
     wanted = edit(provider, home.module.key, 0)
     await_settings(home, wanted)
 
-    steps = [(first, programs.today), (first, programs.previous), (first, programs.today), (second, programs.today)]
+    # A module's database is migrated, because the previous release would ignore its guards.
+    rollback = [(first, programs.previous), (first, programs.today)] if first == "provider" else []
+    steps = [(first, programs.today), *rollback, (second, programs.today)]
     for number, (side, program) in enumerate(steps, 1):
         history = home.equal_history(POWER)
         replace(home, sides[side], program)
