@@ -99,7 +99,7 @@ def replace(home: Home, server: Module, program: Path) -> None:
 
 
 def upgrade(scene: Scene, programs: Programs, first: str, second: str) -> None:
-    """Upgrades one side and then the other, with a provider's rollback. Readings, commands and settings work after each step."""
+    """Upgrades one side and then the other. Readings, commands and settings work after each step."""
     scene.program = programs.previous
     provider = Single(scene)
     home = Home(provider, "module", "default")
