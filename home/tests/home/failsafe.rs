@@ -347,7 +347,8 @@ fn rules_that_mirror_a_switch_end_with_its_state() {
         commands.last().unwrap() == "plug/power/set ON"
     });
 
-    let both = json!({ "when": plant.sensor(json!({ "is": true })), "then": [switch_command("plug", true), switch_command("plug", false)] });
+    let then = [true, false].map(|is_on| switch_command("plug", is_on));
+    let both = json!({ "when": plant.sensor(json!({ "is": true })), "then": then });
     plant
         .module
         .api

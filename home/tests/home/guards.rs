@@ -11,7 +11,8 @@ use crate::support::plant::Plant;
 use crate::support::{assert_json_matches, column};
 
 fn leak_guard() -> Value {
-    json!({ "title": "Dry cellar", "device": "plug", "point": POWER_POINT, "safe": false, "while": [{ "alarm": "moisture" }] })
+    let leak = json!([{ "alarm": "moisture" }]);
+    json!({ "title": "Dry cellar", "device": "plug", "point": POWER_POINT, "safe": false, "while": leak })
 }
 
 fn thermostat(plant: &Plant) -> Value {

@@ -317,8 +317,8 @@ impl Extractor {
         }
     }
 
-    /// Explains an empty part. Returns true if the payload or a field is really empty, or the template asks for an empty
-    /// text. Returns false if a template found nothing.
+    /// Explains an empty part. Returns true if the payload or a field is really empty, or the template asks for an
+    /// empty text. Returns false if a template found nothing.
     ///
     /// A template prints both cases alike, so it runs again on a copy of the message in which nothing is empty or null.
     pub(super) fn finds_empty(&self, message: &DeviceMessage<'_>, meter: &mut FuelMeter) -> bool {

@@ -306,6 +306,8 @@ impl RuleEntry {
         match tests.filter_map(|test| house.duty_of(test)).max() {
             // A cover must not move unexpectedly.
             _ if point.is_component("cover") => None,
+            // A thermostat guards its heaters itself, so turning it off would only leave the room cold.
+            _ if point.is_component("climate") && virtual_name(&target.device, &target.point).is_some() => None,
             Some(duty) if duty == Duty::Vital || is_cooling => Some((Duty::Vital, target.clone())),
             Some(duty) if !is_signal(point) => Some((duty, off)),
             _ => (self.rule.restore || house.has_counterpart(self, &off)).then_some((Duty::Promised, off)),

@@ -3,7 +3,7 @@
 
 use serde_json::{Value as Json, json};
 
-use super::household::{HOUR, Household, MINUTE, set_plug};
+use super::household::{HOUR, Household, MINUTE, condition, set_plug};
 use super::owner_key;
 use crate::model::DAY;
 
@@ -82,7 +82,11 @@ fn above_its_upper_limit_nobody_turns_the_heater_on() {
 
 #[test]
 fn the_dial_lasts_until_the_next_entry_of_the_week_also_across_an_outage() {
-    let week = json!([{"at": "06:00", "target": 22}, {"at": "22:00", "target": 17}, {"at": "09:00", "days": ["sat"], "target": 24}]);
+    let week = json!([
+        {"at": "06:00", "target": 22},
+        {"at": "22:00", "target": 17},
+        {"at": "09:00", "days": ["sat"], "target": 24},
+    ]);
     let mut home = home_with_thermostat(json!({"week": week}));
     assert_eq!(home.shown("value"), 17);
 
@@ -156,4 +160,18 @@ fn a_lost_contact_keeps_no_window_open_and_a_heater_that_is_away_is_shown() {
     assert_eq!(home.heating(), (true, json!("heating")));
     home.set_offline("heater", true);
     assert_eq!(home.heating().1, "failing");
+}
+
+#[test]
+fn a_rule_that_loses_its_sensor_leaves_a_thermostat_on() {
+    let mut home = home_with_thermostat(json!({}));
+    let heat = json!({"device": "virtual:den", "point": "mode", "value": "heat"});
+    home.put_rule(
+        "season",
+        json!({"when": condition("temperature", json!({"below": 15})), "then": heat}),
+    );
+
+    home.report("temperature", "nan");
+    home.run_for(2 * MINUTE);
+    assert_eq!(home.shown("mode"), "heat");
 }

@@ -396,8 +396,8 @@ impl Settings {
         }
 
         if stored.is_blank() {
-            // Blank settings can lose to the other side's copy whatever their version. A revoked hash that belongs to no
-            // key marks them as edited, in a field that every release preserves.
+            // Blank settings can lose to the other side's copy whatever their version. A revoked hash that belongs to
+            // no key marks them as edited, in a field that every release preserves.
             self.revoked.push("0".repeat(64));
         }
     }

@@ -228,8 +228,8 @@ impl Settings {
         }
     }
 
-    /// Fails with a conflict if a rule, guard, scene or virtual point does not work with the virtual point `name` as `points`
-    /// now has it.
+    /// Fails with a conflict if a rule, guard, scene or virtual point does not work with the virtual point `name` as
+    /// `points` now has it.
     fn check_users_of(&self, name: &str, points: &dyn PointDescriptions) -> Result<(), Error> {
         let device = device_id(name);
         let conflict = |user: String, reason: String| {
