@@ -9,6 +9,7 @@ use crate::devices::{EncodedCommand, PointHandle};
 use crate::model::Now;
 use crate::model::command::Command;
 use crate::model::point::Value;
+use crate::model::settings::CONFIRM_WITHIN_MAX;
 
 /// The maximum number of commanded values that are awaited for one point.
 const AWAITED_MAX: usize = 8;
@@ -67,6 +68,10 @@ impl CauseTracker {
     pub(super) fn on_report(&mut self, previous: Option<&Value>, value: &Value, now: Now) -> Option<ChangeSource> {
         let was_current = std::mem::replace(&mut self.reported_since_reachable, true);
         let is_change = previous != Some(value);
+
+        // No device is that slow, so a change to the value of such a command is a person's.
+        self.awaited
+            .retain(|awaited| now.ticks - awaited.deadline < CONFIRM_WITHIN_MAX);
 
         // Devices carry out commands in order, so a change also settles the commands that were sent before its own.
         let index = self

@@ -322,3 +322,22 @@ fn one_commit_saves_everything_also_just_after_a_guarded_device_is_removed() {
     home.house.on_saved(home.now);
     assert!(!home.house.has_unsaved());
 }
+
+#[test]
+fn the_time_on_during_a_pause_counts_towards_the_longest_time() {
+    let mut home = Household::new();
+    home.put_guard(
+        "iron",
+        keeps_off("kettle", json!({"longest": 10 * MINUTE, "shortest_pause": 5 * MINUTE})),
+    );
+    home.press("kettle", true);
+    home.press("kettle", false);
+
+    home.plug("kettle").ignores_commands = true;
+    home.press("kettle", true);
+    home.run_for(6 * MINUTE);
+    home.plug("kettle").ignores_commands = false;
+    home.take_commands();
+    home.run_for(HOUR);
+    assert_eq!(home.take_commands(), ["600 kettle OFF"]);
+}

@@ -260,6 +260,12 @@ impl Household {
 
     /// Switches a plug as a person does with its button.
     pub(super) fn press(&mut self, id: &str, is_on: bool) {
+        // A plug's reports arrive in their order.
+        while let Some(index) = self.pending_reports.iter().position(|(_, topic, _)| topic == id) {
+            let (_, topic, payload) = self.pending_reports.remove(index);
+            self.report(&topic, &payload);
+        }
+
         self.plug(id).is_on = is_on;
         self.report(id, on_off(is_on));
     }

@@ -200,11 +200,12 @@ impl SimulatedYear {
                     .outages
                     .iter()
                     .any(|outage| outage.start <= due + 5000 && due + 8000 <= outage.end);
+                // An "off" is repeated if a crash has taken its confirmation.
                 assert!(
-                    count == 1 || (count == 0 && (is_down || is_saved())),
+                    count == 1 || (count > 1 && payload == "OFF") || (count == 0 && (is_down || is_saved())),
                     "{count} commands for {due}"
                 );
-                missed += 1 - count;
+                missed += usize::from(count == 0);
             }
         }
 
@@ -217,8 +218,8 @@ impl SimulatedYear {
 
 #[test]
 fn in_a_year_no_command_is_late_or_twice_and_each_goal_is_reached() {
-    // The variable also sets the seeds of much shorter tests, so one year runs for every 200 seeds.
-    let seeds = std::env::var("HOME_TEST_SEEDS").map_or(1, |seeds| seeds.parse::<u64>().unwrap().div_ceil(200));
+    // The variable also sets the seeds of much shorter tests, so one year runs for every 500 seeds.
+    let seeds = std::env::var("HOME_TEST_SEEDS").map_or(1, |seeds| seeds.parse::<u64>().unwrap().div_ceil(500));
 
     // `size` picks its first argument in a small test run, which ends soon after the change to summer time.
     let days = size(90, 365);

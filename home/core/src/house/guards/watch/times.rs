@@ -26,13 +26,7 @@ impl Watch {
             return None;
         }
 
-        if let Some(since) = state.unsafe_since.take_if(|_| is_safe) {
-            let is_used_up = |longest: i64| since.left_of(longest, now) <= TIMER_LEAD + longest / TIMER_DRIFT_DIVISOR;
-            state.was_cut = longest.is_some_and(is_used_up);
-            state.safe_since = Some(Since::new(now));
-        }
-
-        let pause = shortest_pause.or(state.was_cut.then_some(REST_TIME)).unwrap_or(0);
+        let pause = shortest_pause.unwrap_or(REST_TIME);
         if state
             .safe_since
             .take_if(|since| since.left_of(pause, now) <= 0)
@@ -41,12 +35,22 @@ impl Watch {
             state.was_cut = false;
         }
 
-        // A press of the button during the pause is undone, and so begins neither a longest time nor another pause.
+        // A press of the button during the pause is undone, and so begins no other pause.
         let is_pausing = shortest_pause.is_some() && state.safe_since.is_some() && state.lift.is_none();
+        if let Some(since) = state.unsafe_since.take_if(|_| is_safe)
+            && !is_pausing
+        {
+            let is_used_up = |longest: i64| since.left_of(longest, now) <= TIMER_LEAD + longest / TIMER_DRIFT_DIVISOR;
+            state.was_cut = longest.is_some_and(is_used_up);
+            state.safe_since = (state.was_cut || shortest_pause.is_some()).then(|| Since::new(now));
+        }
+
         let PointTarget { device, point, .. } = &self.plan.target;
-        if !is_safe && !is_pausing && house.reported_value(device, point).is_some() {
+        if !is_safe && house.reported_value(device, point).is_some() {
             state.unsafe_since.get_or_insert(Since::new(now));
-            (state.safe_since, state.was_cut) = (None, false);
+            if !is_pausing {
+                (state.safe_since, state.was_cut) = (None, false);
+            }
         }
 
         let left = self.time_left(now)?;
