@@ -8,4 +8,4 @@
 # shellcheck source=checks/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
 
-run_tests server/ --include-ignored
+run_tests control/server/ --include-ignored

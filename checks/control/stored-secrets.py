@@ -14,7 +14,7 @@ from lib.harness import Scene, equal, free_ports, is_listening, main, run, until
 from provider.engines import Postgres
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-SAMPLE = REPOSITORY / "released/a4a1164/server/database.sql"
+SAMPLE = REPOSITORY / "checks/released/a4a1164/server/database.sql"
 # The sample was written just before this Unix millisecond.
 SAMPLE_END = 1798452000000
 # The content of job 1's file, and the script, variable and input of job 2.
@@ -23,7 +23,7 @@ SECRETS = [b"port = 1", b"exit 7", b"COLOUR", b"aW5wdXQK"]
 
 def load_sample(scene: Scene, url: str) -> None:
     """Builds schema 4 with the migrations that the release ran, and fills it with the rows of its SQLite dump."""
-    schema = "".join(file.read_text() for file in sorted(REPOSITORY.glob("server/src/store/000[1-4]*.sql")))
+    schema = "".join(file.read_text() for file in sorted(REPOSITORY.glob("control/server/src/store/000[1-4]*.sql")))
     schema += "CREATE TABLE meta (name TEXT PRIMARY KEY, value TEXT NOT NULL);"
     rows = "".join(re.findall(r"(?ms)^INSERT .*?\);\n", SAMPLE.read_text()))
 

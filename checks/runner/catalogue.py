@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 # Folders of checks/ that are no areas.
-NOT_AREAS = {"lib", "runner", "support"}
+NOT_AREAS = {"lib", "released", "runner"}
 BACKUPS = ("~", ".bak", ".orig", ".rej", ".swp")
 FIELDS = ("# programs", "# needs", "# reads", "# minutes")
 # It also matches misspelt fields, which must not be taken for comments.

@@ -7,7 +7,7 @@
 
 #[path = "released/release_0_1_4.rs"]
 mod release_0_1_4;
-#[path = "../../released/support.rs"]
+#[path = "../../checks/released/support.rs"]
 mod released;
 
 use std::fs;

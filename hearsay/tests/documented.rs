@@ -1,7 +1,7 @@
 //! Checks that `hearsay` still offers each command, flag and variable that the last release documented, and that each
 //! program still has its documented HTTP routes and gRPC methods.
 
-#[path = "../../released/support.rs"]
+#[path = "../../checks/released/support.rs"]
 mod released;
 
 use std::collections::BTreeMap;

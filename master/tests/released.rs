@@ -3,7 +3,7 @@
 //! `LABS` names the saved files of the laboratory's earlier releases, and a program's *surface* is its commands and
 //! flags. The last argument of `run` is the expected exit code.
 
-#[path = "../../released/support.rs"]
+#[path = "../../checks/released/support.rs"]
 mod released;
 
 use released::{LABS, assert_contains, entries, run, unpack};

@@ -188,7 +188,7 @@ fn every_file_that_the_page_names_is_served() {
         let response = Request::new("GET", &format!("/{file}")).send(http::connect(demo.address()));
         assert_eq!(
             response.status, 200,
-            "/{file} is missing in server/src/page.rs: {response:?}"
+            "/{file} is missing in control/server/src/page.rs: {response:?}"
         );
 
         // These patterns find the imports, style sheets and scripts that the file refers to.

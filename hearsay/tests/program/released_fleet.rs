@@ -4,10 +4,10 @@
 //! `answers` gives access to the releases' stored samples, and `times` moves their times to the present. The numbers of
 //! jobs, updates and patches in the commands are those of the samples.
 
-#[path = "../../../released/answers.rs"]
+#[path = "../../../checks/released/answers.rs"]
 mod answers;
 mod release_0_1_4;
-#[path = "../../../released/times.rs"]
+#[path = "../../../checks/released/times.rs"]
 mod times;
 
 use std::fs::{self, File};

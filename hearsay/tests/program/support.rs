@@ -13,7 +13,7 @@ use test_support::{until, until_seen};
 
 /// The folder with files that a host and the command line of release 0.1.1 (commit 5318529) have stored.
 #[cfg(feature = "tasks")]
-pub(crate) const RELEASED_HOST_FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/5318529/host");
+pub(crate) const RELEASED_HOST_FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../checks/released/5318529/host");
 
 /// A temporary folder for the sockets and files of a test, and a range of loopback addresses for its agents.
 pub(crate) struct Sandbox {

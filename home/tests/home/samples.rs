@@ -6,13 +6,13 @@
 //! 0.1.2. A sample opens *whole* if none of its content is lost. A *point* is one value of a device, and `LEVEL_POINT`
 //! is the id of a meter's point.
 
-#[path = "../../../released/answers.rs"]
+#[path = "../../../checks/released/answers.rs"]
 mod answers;
 mod release_0_1_3;
 mod release_0_1_4;
-#[path = "../../../released/support.rs"]
+#[path = "../../../checks/released/support.rs"]
 mod released;
-#[path = "../../../released/times.rs"]
+#[path = "../../../checks/released/times.rs"]
 mod times;
 
 use std::fs;

@@ -1,6 +1,6 @@
 //! Tests that a server and its hosts continue from the folders of release 0.1.4.
 //!
-//! `released/76bf420/server/README.md` describes the jobs, updates and patches that the tests name.
+//! `checks/released/76bf420/server/README.md` describes the jobs, updates and patches that the tests name.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt as _, symlink};

@@ -1,5 +1,5 @@
 //! Tests that the stored databases of release 0.1.4 still open with all their content, and that the module and the
-//! provider take up the work that they had left. `released/76bf420/README.md` describes the home.
+//! provider take up the work that they had left. `checks/released/76bf420/README.md` describes the home.
 
 use std::fs;
 use std::path::Path;
