@@ -295,7 +295,7 @@ fn the_interval_of_the_difference_holds_the_true_one_as_often_as_it_says() {
     // Of 300 intervals at 95 %, 285 should contain the true shift, and four standard errors are 15. For 100 trials
     // these numbers are 95 and 9. There is no upper bound, because the percentile interval of a median tends to be too
     // wide. `size` returns its first argument in a short test run, and its second in a full one.
-    let (trials, covered_min) = test_support::size((100, 86), (300, 270));
+    let (trials, covered_min) = hearsay_testing::size((100, 86), (300, 270));
     let shift = 3.0;
     let mut covered = 0;
 

@@ -26,7 +26,7 @@ fn fresh_folder(name: &str) -> PathBuf {
 /// `more` appended.
 fn write_log(folder: &Path, seed: u64, more: &str) -> PathBuf {
     // The greater number is for a full run of the tests.
-    let events = test_support::size(30, 60);
+    let events = hearsay_testing::size(30, 60);
     // With `idle_calls`, a node gossips in every round, even if it has nothing to send.
     let text = format!(
         "name = \"synthetic\"\nseed = {seed}\n[cluster]\nsizes = [32]\n[protocol]\npreset = \"local\"\nfanout = 1\n\

@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
-use base::atomic::{AtomicFile, folder_of};
-use base::stored::is_missing;
+use hearsay_base::atomic::{AtomicFile, folder_of};
+use hearsay_base::stored::is_missing;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 

@@ -103,8 +103,6 @@ mod wall;
 mod warnings;
 
 pub use agent::Agent;
-#[doc(hidden)]
-pub use base::text::read as read_text;
 pub use builder::Builder;
 #[doc(hidden)]
 pub use config::looks_like_tag_list;
@@ -117,6 +115,8 @@ pub use frame::Tags;
 pub use gossip_core;
 pub use gossip_core::protocol::{Preset, Protocol};
 pub use gossip_core::{Bytes, CommandError, EventOptions, Priority};
+#[doc(hidden)]
+pub use hearsay_base::text::read as read_text;
 pub use history::{Change, Event, EventKind, Events};
 pub use hook::{Hook, Step, Way};
 #[cfg(feature = "long-messages")]

@@ -87,7 +87,7 @@ impl SnapshotFile {
         let lock = Arc::clone(&self.write_lock).lock_owned().await;
         let path = self.path.clone();
         let write = move || {
-            if let Err(error) = base::atomic::write(&path, &bytes) {
+            if let Err(error) = hearsay_base::atomic::write(&path, &bytes) {
                 warn!(file = %path.display(), %error, "no snapshot");
             }
             drop(lock);

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use base::stored::is_missing;
+use hearsay_base::stored::is_missing;
 use serde_json::{Map, Value};
 use tokio::task::spawn_blocking;
 use tracing::warn;
@@ -61,7 +61,7 @@ fn back_up_if_edited(path: &Path, loaded: [&Tags; 2]) -> io::Result<()> {
 
 /// Reads the tags from the file. Returns `None` if it cannot be read or is not a JSON object.
 fn read_tags(path: &Path) -> Option<Tags> {
-    let text = base::text::read(file::open(path).ok()?, FILE_BYTES_MAX).ok()?;
+    let text = hearsay_base::text::read(file::open(path).ok()?, FILE_BYTES_MAX).ok()?;
     if text.trim().is_empty() {
         return Some(Tags::new());
     }

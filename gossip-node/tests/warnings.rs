@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use gossip_node::{Agent, Builder, Config, Hook, Way};
-use test_support::{until_async, within_async};
+use hearsay_testing::{until_async, within_async};
 use tracing::subscriber::DefaultGuard;
 
 use crate::loopback::unused_address;

@@ -7,7 +7,7 @@
 //! `run(&plan, None)` runs a plan without a trace. `size(small, full)` chooses a value by the size of the test run.
 
 use gossip_sim::chaos::{Outcome, Plan, plan_of, run};
-use test_support::size;
+use hearsay_testing::size;
 
 #[test]
 fn a_plan_and_its_text_give_the_same_run() {

@@ -70,11 +70,11 @@ impl Error {
 }
 
 #[cfg(feature = "tasks")]
-impl From<host::Error> for Error {
-    fn from(error: host::Error) -> Self {
+impl From<hearsay_host::Error> for Error {
+    fn from(error: hearsay_host::Error) -> Self {
         match error {
-            host::Error::Failed(text) => Self::Failed(text),
-            host::Error::Usage(text) => Self::Usage(text),
+            hearsay_host::Error::Failed(text) => Self::Failed(text),
+            hearsay_host::Error::Usage(text) => Self::Usage(text),
         }
     }
 }

@@ -69,9 +69,9 @@ fn run() -> Result<ExitCode, Error> {
     // An agent starts this program again for each task (as a runner) and for each step of an update. These internal
     // commands are recognised first, because they need neither the argument parser nor the runtime.
     #[cfg(feature = "tasks")]
-    if let Some(outcome) = host::steps::run_if_requested() {
+    if let Some(outcome) = hearsay_host::steps::run_if_requested() {
         return Ok(outcome?);
-    } else if let Some(outcome) = host::runner::run_if_requested() {
+    } else if let Some(outcome) = hearsay_host::runner::run_if_requested() {
         return Ok(outcome.map(|()| ExitCode::SUCCESS)?);
     }
 

@@ -4,8 +4,8 @@
 use std::fmt::Display;
 use std::io::{self, Write as _};
 
-use base::log_lines::message_line;
-pub(crate) use base::terminal::{escape, is_unsafe};
+use hearsay_base::log_lines::message_line;
+pub(crate) use hearsay_base::terminal::{escape, is_unsafe};
 use serde_json::value::RawValue;
 
 use crate::error::Error;

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use home_core::model::Now;
+use hearsay_home_core::model::Now;
 use rustix::time::{ClockId, clock_gettime};
 
 /// The monotonic clock. On Linux it also counts time in suspension, so that a command does not outlive its deadline on

@@ -7,8 +7,8 @@ use crate::problem::Problem;
 #[error("{0}")]
 pub(crate) struct Error(pub(crate) String);
 
-impl From<server_base::Error> for Error {
-    fn from(error: server_base::Error) -> Self {
+impl From<hearsay_service::Error> for Error {
+    fn from(error: hearsay_service::Error) -> Self {
         Self(error.to_string())
     }
 }

@@ -4,10 +4,10 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use base::stored::is_missing;
-use server_base::folder::write_secret;
-use server_base::identity::Identity;
-use server_base::secret;
+use hearsay_base::stored::is_missing;
+use hearsay_service::folder::write_secret;
+use hearsay_service::identity::Identity;
+use hearsay_service::secret;
 
 use crate::error::Error;
 
@@ -98,7 +98,7 @@ pub(crate) fn random_hex() -> Result<String, Error> {
 
 /// Reads a secret's file, which the owner may have written with any editor.
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
-    Ok(base::text::decode(&fs::read(path)?)?)
+    Ok(hearsay_base::text::decode(&fs::read(path)?)?)
 }
 
 /// Returns the secret in a file, after creating the file with a random secret if it is missing.

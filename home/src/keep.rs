@@ -1,7 +1,7 @@
 //! Defines the flags that set how long the history of a home is kept, both by a module (the process in the household)
 //! and by a provider (the service for many homes).
 
-use home_core::model::DAY;
+use hearsay_home_core::model::DAY;
 
 use crate::flags::{parse_period, usage_error};
 

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use axum::response::{IntoResponse, Response};
 use gossip_node::http;
-use home_core::model::Error;
+use hearsay_home_core::model::Error;
 use serde::Serialize;
 
 /// An error of the API: `application/problem+json` (RFC 9457).

@@ -4,9 +4,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use server_base::certificate::crypto_provider;
-use server_base::identity::SERVER_NAME;
-use server_base::tls::{Stream, read_trusted_certificates};
+use hearsay_service::certificate::crypto_provider;
+use hearsay_service::identity::SERVER_NAME;
+use hearsay_service::tls::{Stream, read_trusted_certificates};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -46,7 +46,7 @@ impl TrustStore {
         });
 
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(base::pem::system_authorities());
+        roots.add_parsable_certificates(hearsay_base::pem::system_authorities());
         roots.add_parsable_certificates(authorities);
         Self {
             pinned,

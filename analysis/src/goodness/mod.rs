@@ -496,9 +496,9 @@ mod tests {
                 .collect()
         };
 
-        // `test_support::size` chooses between a value for quick test runs and one for thorough runs.
-        let clusters = play(&model, test_support::size(99, 199));
-        let (runs, rejected_max) = test_support::size((40, 8), (200, 22));
+        // `hearsay_testing::size` chooses between a value for quick test runs and one for thorough runs.
+        let clusters = play(&model, hearsay_testing::size(99, 199));
+        let (runs, rejected_max) = hearsay_testing::size((40, 8), (200, 22));
         let same = play(&model, runs);
         let rejected = same
             .iter()

@@ -220,8 +220,8 @@ pub(crate) fn growth(fanout: u32, loss: f64, latency: f64) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
+    use hearsay_testing::size;
     use netem::spec::{Direction, Span};
-    use test_support::size;
 
     use super::*;
     use crate::stats::{median, rng};

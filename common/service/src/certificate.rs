@@ -61,15 +61,15 @@ impl Certificate {
     /// Parses a certificate chain and its key from PEM. `origin` says in error messages where they came from.
     pub fn new(certificates: &[u8], key: &[u8], origin: &str) -> Result<Self, Error> {
         let invalid = |error: &dyn Display| Error(format!("{origin}: {error}. Both must be PEM, and belong together"));
-        let chain = base::pem::certificates(certificates).map_err(|error| invalid(&error))?;
+        let chain = hearsay_base::pem::certificates(certificates).map_err(|error| invalid(&error))?;
         let der = chain[0].clone();
-        let key = base::pem::key(key).map_err(|error| invalid(&error))?;
+        let key = hearsay_base::pem::key(key).map_err(|error| invalid(&error))?;
         if crypto_provider()
             .key_provider
             .load_private_key(key.clone_key())
             .is_err()
         {
-            return Err(Error(format!("{origin}: {}", base::pem::UNSUPPORTED_KEY)));
+            return Err(Error(format!("{origin}: {}", hearsay_base::pem::UNSUPPORTED_KEY)));
         }
 
         let config = ServerConfig::builder_with_provider(crypto_provider()).with_safe_default_protocol_versions();

@@ -60,6 +60,6 @@ pub fn lock_folder(data: &Path) -> Result<FolderLock, Error> {
 
 /// Writes a file that only its owner may read. The write is atomic, so nobody sees a partial file.
 pub fn write_secret(path: &Path, text: &str) -> Result<(), Error> {
-    let written = base::atomic::write(path, text.as_bytes());
+    let written = hearsay_base::atomic::write(path, text.as_bytes());
     written.map_err(|error| Error(format!("cannot write {}: {error}", path.display())))
 }

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use base::stored::is_missing;
+use hearsay_base::stored::is_missing;
 use pem::{EncodeConfig, LineEnding, Pem};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PKCS_ECDSA_P256_SHA256};
 
@@ -42,7 +42,7 @@ impl Identity {
             ))
         };
         let pem = fs::read(path).map_err(|error| unreadable(&error.to_string()))?;
-        Self::from_pem(base::pem::normalise(&pem)).map_err(|error| unreadable(&error.0))
+        Self::from_pem(hearsay_base::pem::normalise(&pem)).map_err(|error| unreadable(&error.0))
     }
 
     /// Creates a new identity without saving it. The certificate is also valid for the name `host`.

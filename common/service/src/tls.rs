@@ -44,9 +44,13 @@ pub fn client_config_with_hint(address: &ServiceAddress, ca_option: &str) -> Res
     if let Some(path) = address.options.get("ca") {
         let ca_error =
             |problem: &dyn Display| format!("ca={path}: {problem}. Name a PEM file with an authority's certificate");
-        let certificates = base::pem::read_certificates(path.as_ref()).map_err(|error| ca_error(&error))?;
+        let certificates = hearsay_base::pem::read_certificates(path.as_ref()).map_err(|error| ca_error(&error))?;
         add_authorities(&mut roots, certificates).map_err(|problem| ca_error(&problem))?;
-    } else if roots.add_parsable_certificates(base::pem::system_authorities()).0 == 0 {
+    } else if roots
+        .add_parsable_certificates(hearsay_base::pem::system_authorities())
+        .0
+        == 0
+    {
         return Err(format!(
             "this system has no certificate authorities: install ca-certificates, or add {ca_option}"
         ));
@@ -66,18 +70,18 @@ pub fn client_config_with_hint(address: &ServiceAddress, ca_option: &str) -> Res
 
 /// Reads the PEM files of a client's certificate and key.
 pub(crate) fn read_client_identity(certificate: &str, key: &str) -> Result<Arc<SingleCertAndKey>, String> {
-    let chain = base::pem::read_certificates(certificate.as_ref());
+    let chain = hearsay_base::pem::read_certificates(certificate.as_ref());
     let chain = chain.map_err(|error| format!("client certificate {certificate}: {error}. Name a PEM file"))?;
 
     let key_error =
         |problem: &dyn Display| format!("client key {key}: {problem}. Name a PEM file without a passphrase");
     let private_key = std::fs::read(key)
-        .and_then(|bytes| base::pem::key(&bytes))
+        .and_then(|bytes| hearsay_base::pem::key(&bytes))
         .map_err(|error| key_error(&error))?;
     let signing_key = crypto_provider()
         .key_provider
         .load_private_key(private_key)
-        .map_err(|_| format!("client key {key}: {}", base::pem::UNSUPPORTED_KEY))?;
+        .map_err(|_| format!("client key {key}: {}", hearsay_base::pem::UNSUPPORTED_KEY))?;
     let pair = CertifiedKey::new(chain, signing_key);
 
     // Only a definite mismatch is refused here. Other errors are left to the server, because rustls cannot read X.509
@@ -93,7 +97,7 @@ pub(crate) fn read_client_identity(certificate: &str, key: &str) -> Result<Arc<S
 
 /// Returns TLS settings that trust only the authorities in a PEM text.
 pub fn config_trusting(pem: &[u8]) -> Result<Arc<ClientConfig>, String> {
-    let certificates = base::pem::certificates(pem).map_err(|error| error.to_string())?;
+    let certificates = hearsay_base::pem::certificates(pem).map_err(|error| error.to_string())?;
     let mut roots = RootCertStore::empty();
     add_authorities(&mut roots, certificates)?;
     config_with_roots(roots)
@@ -101,7 +105,7 @@ pub fn config_trusting(pem: &[u8]) -> Result<Arc<ClientConfig>, String> {
 
 /// Reads the certificates to trust from a PEM file. Fails if one of them is damaged, because a verifier would skip it.
 pub fn read_trusted_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let certificates = base::pem::read_certificates(file).map_err(|error| error.to_string())?;
+    let certificates = hearsay_base::pem::read_certificates(file).map_err(|error| error.to_string())?;
     add_authorities(&mut RootCertStore::empty(), certificates.clone())?;
     Ok(certificates)
 }

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use control::engine::{self, Answer, Effect, Enrolment, Input, Problem, Refusal, Submission};
-use control::fleet::batches::{Change, Request, SavedBatch, Start};
-use control::fleet::{self, Decisions, Fleet, Save};
-use control::model::batch::{BatchId, Progress};
-use control::model::job::State;
-use control::model::time::{Now, Time};
-use control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
+use hearsay_control::engine::{self, Answer, Effect, Enrolment, Input, Problem, Refusal, Submission};
+use hearsay_control::fleet::batches::{Change, Request, SavedBatch, Start};
+use hearsay_control::fleet::{self, Decisions, Fleet, Save};
+use hearsay_control::model::batch::{BatchId, Progress};
+use hearsay_control::model::job::State;
+use hearsay_control::model::time::{Now, Time};
+use hearsay_control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
 use serde_json::{Value, json};
 
 /// A fleet, which is the server's state machine, with stand-ins for its clock, its database and its hosts.

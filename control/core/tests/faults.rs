@@ -5,7 +5,7 @@
 //! simulation without tracing it.
 
 use gossip_sim::control::{Tally, run, run_batches, run_updates};
-use test_support::size;
+use hearsay_testing::size;
 
 #[test]
 fn the_promises_hold_among_faults() {

@@ -13,7 +13,7 @@ use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use control::model::step::Step;
+use hearsay_control::model::step::Step;
 use rustix::fs::{Access, MemfdFlags, access, memfd_create};
 use rustix::io::{Errno, ioctl_fionread};
 use rustix::process::{Pid, Signal, WaitOptions, getpid, set_child_subreaper, wait};

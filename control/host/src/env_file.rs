@@ -111,7 +111,7 @@ fn parse_as_sh(bytes: &[u8], inner_quotes: InnerQuotes) -> Result<EnvFile, Diagn
 
     loop {
         let entry = rest.trim_start_matches(|character: char| {
-            character.is_whitespace() || character == base::text::BYTE_ORDER_MARK
+            character.is_whitespace() || character == hearsay_base::text::BYTE_ORDER_MARK
         });
         line += rest[..rest.len() - entry.len()].matches('\n').count();
         if entry.is_empty() {
@@ -164,14 +164,15 @@ impl EnvFile {
 
 /// Decodes the bytes of a file, and converts each kind of line ending to `\n`.
 fn decode(bytes: &[u8]) -> Result<String, Diagnostic> {
-    let text = base::text::decode(bytes).map_err(|error| Diagnostic { line: error.line, text: error.reason })?;
+    let text =
+        hearsay_base::text::decode(bytes).map_err(|error| Diagnostic { line: error.line, text: error.reason })?;
     Ok(text.replace('\r', "\n"))
 }
 
 /// Decodes the bytes of a file. In valid UTF-8 it keeps carriage returns, which may be part of a literal value.
 fn decode_literally(bytes: &[u8]) -> Result<String, Diagnostic> {
     let text = str::from_utf8(bytes).map_or_else(|_| decode(bytes), |text| Ok(text.to_owned()))?;
-    Ok(base::text::strip_bom(&text).to_owned())
+    Ok(hearsay_base::text::strip_bom(&text).to_owned())
 }
 
 /// Reads the value at the start of a text.

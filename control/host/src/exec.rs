@@ -5,12 +5,12 @@
 
 use std::fs;
 
-use base::log_lines;
-use control::installer::CANCELLED;
-use control::model::action::Exec;
-use control::model::options::HostOptions;
-use control::model::step::Step;
-use control::session::Outcome;
+use hearsay_base::log_lines;
+use hearsay_control::installer::CANCELLED;
+use hearsay_control::model::action::Exec;
+use hearsay_control::model::options::HostOptions;
+use hearsay_control::model::step::Step;
+use hearsay_control::session::Outcome;
 
 use super::account::Account;
 use super::command::CommandSpec;

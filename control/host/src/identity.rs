@@ -20,12 +20,12 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use base::atomic::{self, write};
-use base::stored;
-use control::host::Orders;
-use control::session::grpc::proto::{EnrolReply, EnrolRequest};
-use control::session::token::JoinToken;
 use gossip_node::{Config, keyring_file};
+use hearsay_base::atomic::{self, write};
+use hearsay_base::stored;
+use hearsay_control::host::Orders;
+use hearsay_control::session::grpc::proto::{EnrolReply, EnrolRequest};
+use hearsay_control::session::token::JoinToken;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 use serde::{Deserialize, Serialize};

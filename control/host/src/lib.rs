@@ -64,9 +64,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
 use std::time::Instant;
 
-use control::host::{self, Host};
-use control::session::{FromHost, ToHost};
 use gossip_node::Config;
+use hearsay_control::host::{self, Host};
+use hearsay_control::session::{FromHost, ToHost};
 use tokio::sync::mpsc::{Receiver, Sender, UnboundedSender, channel};
 use tokio::time::timeout;
 
@@ -126,7 +126,7 @@ impl SshProxyState {
 /// Returns whether a data folder belongs to a host that is reached by SSH. If the marker file cannot be examined, the
 /// answer is yes.
 fn is_ssh_host(data: &Path) -> bool {
-    !base::stored::is_missing(&data.join(SSH_FILE))
+    !hearsay_base::stored::is_missing(&data.join(SSH_FILE))
 }
 
 impl EnrolledHost {

@@ -10,8 +10,8 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use base::stored;
-use control::host::System;
+use hearsay_base::stored;
+use hearsay_control::host::System;
 use rustix::process::Signal;
 
 use super::command::step_environment;
@@ -22,7 +22,7 @@ use super::{facts, log, processes, reboot, runner, wake};
 pub(super) struct Machine;
 
 /// The folder of an order on this machine.
-pub(super) type OrderFolder<'a> = control::host::Folder<'a, Machine>;
+pub(super) type OrderFolder<'a> = hearsay_control::host::Folder<'a, Machine>;
 
 impl System for Machine {
     type File = File;
@@ -83,7 +83,7 @@ impl System for Machine {
     }
 
     fn sync(&self, folder: &Path) -> io::Result<()> {
-        base::atomic::sync_folder(folder)
+        hearsay_base::atomic::sync_folder(folder)
     }
 
     fn remove(&self, file: &Path) -> io::Result<()> {

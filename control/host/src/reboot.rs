@@ -12,9 +12,9 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
-use base::stored;
-use control::model::options::HostOptions;
-use control::model::step::{MEMBER_RULES_VARIABLE, MemberRules, MemberWait, Step};
+use hearsay_base::stored;
+use hearsay_control::model::options::HostOptions;
+use hearsay_control::model::step::{MEMBER_RULES_VARIABLE, MemberRules, MemberWait, Step};
 
 use super::command::CommandSpec;
 use super::machine::OrderFolder;
@@ -128,7 +128,7 @@ fn save_boot_identity(folder: &OrderFolder<'_>) -> io::Result<()> {
     let mut file = File::create_new(folder.path().join(BOOT_FILE))?;
     file.write_all(processes::boot_identity()?.as_bytes())?;
     file.sync_all()?;
-    base::atomic::sync_folder(folder.path())
+    hearsay_base::atomic::sync_folder(folder.path())
 }
 
 /// Returns whether the machine has rebooted since the task with this folder asked it to. Returns `None` if the task is

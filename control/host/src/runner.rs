@@ -9,11 +9,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use control::model::action::Action;
-use control::model::options::Work;
-use control::model::step::Step;
-use control::services::MASKED_SERVICE_VARIABLE;
-use control::session::Order;
+use hearsay_control::model::action::Action;
+use hearsay_control::model::options::Work;
+use hearsay_control::model::step::Step;
+use hearsay_control::services::MASKED_SERVICE_VARIABLE;
+use hearsay_control::session::Order;
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::setsid;
 

@@ -37,7 +37,7 @@ pub(super) struct SavedScript {
 impl SavedScript {
     /// Saves a script so that `user` can read it. `order_folder` is the task's folder.
     pub(super) fn save(name: &str, text: &str, user: Option<&Account>, order_folder: &Path) -> Result<Self, String> {
-        let text = base::text::strip_bom(text);
+        let text = hearsay_base::text::strip_bom(text);
         let interpreter = interpreter(text).map_err(|problem| format!("{name}:1: {problem}"))?;
         let file = file_name(name);
 

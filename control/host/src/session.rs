@@ -3,11 +3,11 @@
 
 use std::time::{Duration, Instant};
 
-use control::session::ToHost;
-use control::session::grpc::proto::control_client::ControlClient;
-use control::session::grpc::{KEY, proto};
-use control::session::token::{JoinToken, SERVER_NAME};
 use futures_util::stream;
+use hearsay_control::session::ToHost;
+use hearsay_control::session::grpc::proto::control_client::ControlClient;
+use hearsay_control::session::grpc::{KEY, proto};
+use hearsay_control::session::token::{JoinToken, SERVER_NAME};
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 use tokio::sync::mpsc::{Sender, unbounded_channel};

@@ -9,9 +9,9 @@ use std::io::Read as _;
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::time::{Duration, Instant};
 
-use base::log_lines;
-use control::host::without_code;
-use control::session::{Order, Outcome, TaskResult};
+use hearsay_base::log_lines;
+use hearsay_control::host::without_code;
+use hearsay_control::session::{Order, Outcome, TaskResult};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::log::LogWriter;

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
 
 /// Returns the time of the wall clock.
 pub(crate) fn wall_time() -> Time {

@@ -5,8 +5,8 @@
 #[error("{0}")]
 pub struct Error(pub(crate) String);
 
-impl From<server_base::Error> for Error {
-    fn from(error: server_base::Error) -> Self {
+impl From<hearsay_service::Error> for Error {
+    fn from(error: hearsay_service::Error) -> Self {
         Self(error.to_string())
     }
 }

@@ -8,10 +8,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use control::engine::Change;
-use control::fleet;
-use control::model::event;
-use control::model::job::{Job, JobId, State, Task};
+use hearsay_control::engine::Change;
+use hearsay_control::fleet;
+use hearsay_control::model::event;
+use hearsay_control::model::job::{Job, JobId, State, Task};
 use tokio::sync::{Notify, watch};
 
 use crate::logs::TaskLog;

@@ -11,8 +11,8 @@ use std::ops::Bound;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use control::engine::SavedJob;
-use control::model::job::{Job, Stage, State, Task};
+use hearsay_control::engine::SavedJob;
+use hearsay_control::model::job::{Job, Stage, State, Task};
 
 use crate::feed::JobChanges;
 use crate::logs::{LogChunk, TaskLog};

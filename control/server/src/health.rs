@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use control::model::text;
-use control::model::time::Time;
+use hearsay_control::model::text;
+use hearsay_control::model::time::Time;
 use serde::Serialize;
 
 /// The maximum length of a problem's text, in bytes. The text may quote the outside service.

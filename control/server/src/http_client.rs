@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use hearsay_service::tls;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
@@ -10,7 +11,6 @@ use hyper::header::{CONTENT_TYPE, HOST, USER_AGENT};
 use hyper::http::request::Builder;
 use hyper::{Method, Response};
 use hyper_util::rt::TokioIo;
-use server_base::tls;
 use tokio_rustls::rustls::ClientConfig;
 
 pub(crate) type HttpClientError = Box<dyn std::error::Error + Send + Sync>;

@@ -62,10 +62,10 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
 use gossip_node::Agent;
-use server_base::certificate::Certificate;
-use server_base::folder::{FolderLock, lock_folder};
-use server_base::identity::Identity;
-use server_base::listener::{self, bind};
+use hearsay_service::certificate::Certificate;
+use hearsay_service::folder::{FolderLock, lock_folder};
+use hearsay_service::identity::Identity;
+use hearsay_service::listener::{self, bind};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 
@@ -146,7 +146,7 @@ impl Server {
             )
         };
         // A missing identity is made only once the database has shown that no host relies on the old one.
-        let identity = (!base::stored::is_missing(&identity_file))
+        let identity = (!hearsay_base::stored::is_missing(&identity_file))
             .then(open_identity)
             .transpose()?;
 

@@ -9,7 +9,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
-use control::model::job::{JobId, Task};
+use hearsay_control::model::job::{JobId, Task};
 
 /// The size in bytes at which a piece is full, so that the next write starts a new piece.
 const PIECE_BYTES: u64 = 8 << 20;
@@ -191,7 +191,7 @@ impl TaskLog {
         if self.pieces.is_empty() {
             Ok(())
         } else {
-            base::atomic::sync_folder(&self.folder)
+            hearsay_base::atomic::sync_folder(&self.folder)
         }
     }
 
@@ -229,7 +229,7 @@ impl TaskLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use control::model::job::State;
+    use hearsay_control::model::job::State;
 
     fn task(host: &str) -> Task {
         Task {

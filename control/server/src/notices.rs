@@ -6,12 +6,12 @@
 //! A *batch* runs a job for each of many items. An *update* installs a version of a component on hosts, and a *patch*
 //! upgrades their system packages.
 
-use control::model::action::Action;
-use control::model::event::Event;
-use control::model::event_detail::{ComponentSubject, MemberSubject};
-use control::model::job::{JobId, State};
-use control::model::step::Step;
-use control::model::update;
+use hearsay_control::model::action::Action;
+use hearsay_control::model::event::Event;
+use hearsay_control::model::event_detail::{ComponentSubject, MemberSubject};
+use hearsay_control::model::job::{JobId, State};
+use hearsay_control::model::step::Step;
+use hearsay_control::model::update;
 use serde_json::{Value, json};
 
 use crate::files::last_backup::SERVER_BACKED_UP;

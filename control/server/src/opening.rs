@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use server_base::folder::write_secret;
+use hearsay_service::folder::write_secret;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use gossip_node::{Agent, Builder, Config, State};
-use server_base::folder;
+use hearsay_service::folder;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::warn;
@@ -24,7 +24,7 @@ const MEMBER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// missing.
 pub(crate) fn ensure_own_keyring(data: &Path) -> Result<PathBuf, Error> {
     let keyring = data.join("keyring");
-    if base::stored::is_missing(&keyring) {
+    if hearsay_base::stored::is_missing(&keyring) {
         let key = secret::hash(&secret::encode(&secret::generate()?));
         // A line of a keyring file has the id of a key and its secret.
         folder::write_secret(&keyring, &format!("1 {key}\n"))?;

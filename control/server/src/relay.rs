@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::body::to_bytes;
 use axum::response::IntoResponse as _;
-use control::session::grpc::transfer::{UpdateReply, UpdateRequest};
+use hearsay_control::session::grpc::transfer::{UpdateReply, UpdateRequest};
 use tonic::Status;
 
 use crate::api::{App, updates};

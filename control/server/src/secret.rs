@@ -4,7 +4,7 @@
 use argon2::Argon2;
 use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher as _, PasswordVerifier as _};
-pub(crate) use server_base::secret::{encode, generate, hash};
+pub(crate) use hearsay_service::secret::{encode, generate, hash};
 
 use crate::error::Error;
 

@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::time::Duration;
 
-use control::session::grpc::transfer::transfer_server::TransferServer;
-use control::session::grpc::{self, proto};
-use control::session::{FromHost, Hello};
 use futures_util::Stream;
 use futures_util::stream::unfold;
 use gossip_node::reply::wait_for_reply;
+use hearsay_control::session::grpc::transfer::transfer_server::TransferServer;
+use hearsay_control::session::grpc::{self, proto};
+use hearsay_control::session::{FromHost, Hello};
 use proto::control_server::{Control, ControlServer};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
@@ -103,7 +103,7 @@ impl Control for SessionService {
             // Read the file each time, because the operator may have changed the keys.
             Some(keyring) => tokio::fs::read(keyring)
                 .await
-                .and_then(|bytes| Ok(base::text::decode(&bytes)?))
+                .and_then(|bytes| Ok(hearsay_base::text::decode(&bytes)?))
                 .map_err(|error| Status::unavailable(format!("the server cannot read its keys: {error}")))?,
             None => String::new(),
         };

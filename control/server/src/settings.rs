@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use control::model::text;
+use hearsay_control::model::text;
 
 use crate::error::Error;
 

@@ -10,16 +10,16 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::model::digest::Digest;
-use control::model::step::transfer::SIZE_MAX;
-use control::session::grpc::KEY;
-use control::session::grpc::transfer::transfer_server::Transfer;
-use control::session::grpc::transfer::{
-    FetchReply, FetchRequest, UpdateReply, UpdateRequest, UploadReply, UploadRequest,
-};
 use futures_util::Stream;
 use futures_util::stream::poll_fn;
 use gossip_node::http::Problem;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::step::transfer::SIZE_MAX;
+use hearsay_control::session::grpc::KEY;
+use hearsay_control::session::grpc::transfer::transfer_server::Transfer;
+use hearsay_control::session::grpc::transfer::{
+    FetchReply, FetchRequest, UpdateReply, UpdateRequest, UploadReply, UploadRequest,
+};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 use tonic::metadata::MetadataMap;

@@ -27,11 +27,11 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use control::session::{LogSaved, ToHost};
+use hearsay_control::session::{LogSaved, ToHost};
+use hearsay_server::{Config, Server};
+use hearsay_testing::{TIMEOUT, until_async, until_seen_async, within_async};
 use serde_json::{Value, json};
-use server::{Config, Server};
 use support::{ApiClient, MockAgent, block_writes, config, database, start_server};
-use test_support::{TIMEOUT, until_async, until_seen_async, within_async};
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
 use tonic::Code;

@@ -166,12 +166,12 @@ fn read_private(path: &Path, readers: AllowedReaders) -> Result<String, KeyFileP
     let mode = metadata.mode() & 0o777;
     check_mode(mode, metadata.uid(), crate::os::is_mounted_read_only(&file), readers)?;
 
-    Ok(base::text::read(file, FILE_BYTES_MAX)?)
+    Ok(hearsay_base::text::read(file, FILE_BYTES_MAX)?)
 }
 
 #[cfg(not(unix))]
 fn read_private(path: &Path, _readers: AllowedReaders) -> Result<String, KeyFileProblem> {
-    Ok(base::text::read(file::open(path)?, FILE_BYTES_MAX)?)
+    Ok(hearsay_base::text::read(file::open(path)?, FILE_BYTES_MAX)?)
 }
 
 /// Checks that a file's mode grants no more access than `readers` allows for its owner.

@@ -3,8 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
-use base::stored::is_missing;
 use gossip_core::{Key, Keyring};
+use hearsay_base::stored::is_missing;
 use tracing::warn;
 
 use super::secret::fingerprint;

@@ -187,7 +187,7 @@ fn read_file(setting: &'static str, path: &Path) -> Result<Vec<u8>, Error> {
 /// Like [`read_file`], but refuses a file with which every user of the machine could become a member.
 fn read_secret_file(setting: &'static str, path: &Path) -> Result<Vec<u8>, Error> {
     let bytes = read_file(setting, path)?;
-    if base::pem::key(&bytes).is_ok() && file::open(path).is_ok_and(|file| os::is_public(&file)) {
+    if hearsay_base::pem::key(&bytes).is_ok() && file::open(path).is_ok_and(|file| os::is_public(&file)) {
         return Err(file_error(
             setting,
             path,
@@ -201,7 +201,7 @@ fn read_secret_file(setting: &'static str, path: &Path) -> Result<Vec<u8>, Error
 /// Parses the certificate and the key, and checks that they belong together.
 fn parse_identity(files: &CredentialFiles, provider: &CryptoProvider) -> Result<CertifiedKey, Error> {
     let settings = &files.settings;
-    let chain = base::pem::certificates(&files.certificate).map_err(|error| {
+    let chain = hearsay_base::pem::certificates(&files.certificate).map_err(|error| {
         let remedy = "Name a complete PEM file with this agent's certificate";
         file_error("tls_certificate", &settings.certificate, &error, remedy)
     })?;
@@ -210,7 +210,7 @@ fn parse_identity(files: &CredentialFiles, provider: &CryptoProvider) -> Result<
         let remedy = "Name a complete PEM file with this agent's key, without a passphrase";
         file_error("tls_key", &settings.key, problem, remedy)
     };
-    let key = base::pem::key(&files.key).map_err(|error| key_error(&error))?;
+    let key = hearsay_base::pem::key(&files.key).map_err(|error| key_error(&error))?;
     let key = provider
         .key_provider
         .load_private_key(key)
@@ -242,7 +242,7 @@ fn parse_verifier(files: &CredentialFiles, provider: &Arc<CryptoProvider>) -> Re
     };
 
     let mut authorities = RootCertStore::empty();
-    let certificates = base::pem::certificates(&files.authorities).map_err(|error| invalid(&error))?;
+    let certificates = hearsay_base::pem::certificates(&files.authorities).map_err(|error| invalid(&error))?;
     for (number, certificate) in (1..).zip(certificates) {
         authorities
             .add(certificate)
@@ -278,7 +278,7 @@ fn has_supported_key(authority: &TrustAnchor<'_>, provider: &CryptoProvider) -> 
 }
 
 fn unsupported_key_error(setting: &'static str, place: impl Display) -> Error {
-    Error::config(setting, format!("{place}: {}", base::pem::UNSUPPORTED_KEY))
+    Error::config(setting, format!("{place}: {}", hearsay_base::pem::UNSUPPORTED_KEY))
 }
 
 fn certificate_error(settings: &CredentialSettings, error: &rustls::Error) -> Error {

@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use gossip_node::{Agent, Builder, CommandError, Config, Error};
+use hearsay_testing::until_async;
 use tempfile::NamedTempFile;
-use test_support::until_async;
 use tokio::net::UdpSocket;
 
 use crate::{config, next_non_member_line};

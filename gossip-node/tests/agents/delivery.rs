@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use gossip_node::{Agent, Builder, Error, EventKind, Events, Hook, Way};
-use test_support::until_async;
+use hearsay_testing::until_async;
 use tokio::task::JoinSet;
 
 use crate::{config, next_line, start_cluster, start_cluster_with};

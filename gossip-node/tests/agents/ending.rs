@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use gossip_node::{Agent, Builder, Error, State};
-use test_support::until_async;
+use hearsay_testing::until_async;
 
 use crate::{config, next_line, start_cluster};
 

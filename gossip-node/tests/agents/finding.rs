@@ -97,7 +97,7 @@ async fn a_function_is_asked_until_it_gives_seeds_and_each_failure_is_named() {
         "no answer from 10.0.0.9:7400",
     ] {
         let reason = async || agent.check_joined().await.unwrap_err().to_string();
-        test_support::until_seen_async(cause, reason, |reason| reason.contains(cause)).await;
+        hearsay_testing::until_seen_async(cause, reason, |reason| reason.contains(cause)).await;
         assert_not_joined(&agent, cause).await;
     }
 

@@ -23,7 +23,7 @@ mod tls;
 mod trouble;
 
 use gossip_node::{Agent, Builder, Config, Event, EventKind, Events};
-use test_support::{TIMEOUT, until_async};
+use hearsay_testing::{TIMEOUT, until_async};
 
 /// Returns the configuration of an agent at an unused loopback address, which joins through `seeds`.
 fn config(name: &str, seeds: &[&Agent]) -> Config {

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use gossip_node::{Builder, Change, EventKind, Tags};
-use test_support::until_async;
+use hearsay_testing::until_async;
 
 use crate::{config, next_line, next_non_member_line, start_cluster};
 

@@ -1,7 +1,7 @@
 //! Tests long tags, which do not fit into a member's gossiped metadata and have to be fetched from that member.
 
 use gossip_node::{Builder, Change, EventKind, Events, Tags};
-use test_support::until_async;
+use hearsay_testing::until_async;
 
 use crate::{config, next_line};
 

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use gossip_core::Fanout;
 use gossip_core::protocol::FanoutLaw;
 use gossip_node::{Agent, Builder, Config, Error, Tags};
-use test_support::until_async;
+use hearsay_testing::until_async;
 
 use crate::{config, start_cluster};
 

@@ -5,8 +5,8 @@
 use std::net::TcpStream;
 use std::process::{Child, Command};
 
-use test_support::http::{Request, Response, connect};
-use test_support::until;
+use hearsay_testing::http::{Request, Response, connect};
+use hearsay_testing::until;
 
 use crate::example_program;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use test_support::until_async;
+use hearsay_testing::until_async;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout};
 

@@ -15,10 +15,10 @@ use std::path::PathBuf;
 
 use gossip_node::http::{self, Listen, Server};
 use gossip_node::{Agent, Builder, Config};
+use hearsay_testing::http::{Request, Response};
+use hearsay_testing::{TIMEOUT, until_async};
 use serde_json::Value;
 use tempfile::TempDir;
-use test_support::http::{Request, Response};
-use test_support::{TIMEOUT, until_async};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::time::timeout;

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use axum::Router;
 use gossip_node::http::{self, Listen};
-use test_support::{need, require};
+use hearsay_testing::{need, require};
 use tokio::task::spawn_blocking;
 
 use crate::TestNode;

@@ -2,9 +2,9 @@
 //!
 //! `TestNode::start` takes the agent's name, and the nodes through which it joins.
 
+use hearsay_testing::http::Request;
+use hearsay_testing::until_async;
 use serde_json::json;
-use test_support::http::Request;
-use test_support::until_async;
 
 use crate::{EventStream, TestNode};
 

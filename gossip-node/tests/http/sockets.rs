@@ -8,7 +8,7 @@ use std::os::unix::net::UnixListener;
 use axum::Router;
 use axum::routing::post;
 use gossip_node::http::{self, Listen, Problem};
-use test_support::http::Request;
+use hearsay_testing::http::Request;
 use tokio::net::TcpStream;
 
 use crate::TestNode;

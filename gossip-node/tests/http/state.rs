@@ -1,7 +1,7 @@
 //! Tests the routes for the members' replicated state (their keys and values), as JSON and as a stream.
 
+use hearsay_testing::until_async;
 use serde_json::json;
-use test_support::until_async;
 
 use crate::TestNode;
 

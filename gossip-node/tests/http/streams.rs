@@ -1,8 +1,8 @@
 //! Tests `/api/events`, which returns the agent's history as a list or as a stream. An entry of the history is called a
 //! line.
 
+use hearsay_testing::http::Request;
 use serde_json::{Value, json};
-use test_support::http::Request;
 
 use crate::TestNode;
 

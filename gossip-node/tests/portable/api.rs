@@ -13,7 +13,7 @@ use gossip_node::{
     Agent, Change, CommandError, Error, Event, EventKind, EventOptions, Member, MemoryNetwork, MemoryTransport,
     Priority, Query, Transport,
 };
-use test_support::until_async;
+use hearsay_testing::until_async;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{S, address, alive_count, builder, start_cluster};

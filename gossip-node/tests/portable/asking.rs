@@ -61,7 +61,7 @@ async fn has_relayed(agents: &[Agent]) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_datagram_costs_a_request_a_few_round_trips() {
-    let seed_count = test_support::size(2, 20);
+    let seed_count = hearsay_testing::size(2, 20);
     let mut seeds_with_relaying = 0;
 
     for seed in 1..=seed_count {

@@ -87,7 +87,7 @@ async fn an_agent_on_its_own_thread_stays_alive_while_the_runtime_is_blocked() {
             .map(|member| member.state)
     };
     // This wait is synchronous, so it blocks the runtime on which the agent `shared` runs.
-    test_support::until("the blocked agent is declared dead", || {
+    hearsay_testing::until("the blocked agent is declared dead", || {
         observed_state("shared") == Some(State::Dead)
     });
     assert_eq!(observed_state("own"), Some(State::Alive));

@@ -109,7 +109,7 @@ async fn a_relayed_message_crosses_a_cut_link_and_reports_whether_it_was_taken()
     ));
 
     let relay = SendOptions::default().relay(true);
-    for len in [0, 1, test_support::size(1 << 20, LONG_MESSAGE_MAX)] {
+    for len in [0, 1, hearsay_testing::size(1 << 20, LONG_MESSAGE_MAX)] {
         let payload = patterned_bytes(len);
         let (sent, received) = tokio::join!(n1.send_long_with("n2", payload.clone(), relay), n2.receive_long());
         sent.unwrap();

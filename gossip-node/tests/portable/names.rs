@@ -44,7 +44,7 @@ async fn changes_at_nine(events: &mut Events) -> Vec<String> {
 async fn another_name_at_an_address_ends_the_old_member_for_every_reader() {
     // The seed also selects the case: how the old member ends, the new name, and whether the network loses datagrams.
     // The small run takes every fifth seed, which still covers each of these choices.
-    for seed in (0..24).step_by(test_support::size(5, 1)) {
+    for seed in (0..24).step_by(hearsay_testing::size(5, 1)) {
         // A pause of 22 s is long enough for a stopped member to be declared dead.
         let (pause, leaves) = [(0, false), (22, false), (22, true)][seed % 3];
         let (name, role_repeats) = [("db3", 1), ("zoo", 1), ("db3", 200), ("", 0)][seed / 3 % 4];

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use gossip_node::{Agent, Builder, Error, LeaveOptions, MemoryNetwork, Preset, Protocol};
-use test_support::size;
+use hearsay_testing::size;
 use tokio::time::{Instant, sleep};
 
 use crate::{MS, S, address, builder, start_cluster, start_cluster_of_size};

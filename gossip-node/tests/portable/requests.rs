@@ -49,7 +49,7 @@ fn one_byte_query(to: &[&str]) -> Query {
 #[tokio::test(start_paused = true)]
 async fn a_query_to_one_of_many_members_takes_five_datagrams() {
     // The greater size is for a full run of the tests.
-    let size = test_support::size(30, 100);
+    let size = hearsay_testing::size(30, 100);
     let agents = crate::start_cluster_of_size(size, &MemoryNetwork::seeded(1), |builder| builder).await;
     spawn_responder(&agents[6]);
     sleep(S(30)).await;

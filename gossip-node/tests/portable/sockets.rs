@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use gossip_node::{Agent, Builder, Preset, Protocol, State};
-use test_support::until_async;
+use hearsay_testing::until_async;
 
 use crate::alive_count;
 

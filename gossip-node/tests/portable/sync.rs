@@ -14,7 +14,7 @@ use crate::{MS, S, address, builder, start_cluster, start_cluster_of_size};
 async fn after_the_wait_an_agent_knows_all_members_tags_and_state() {
     let network = MemoryNetwork::seeded(1);
     // The greater size is for a full run of the tests.
-    let size = test_support::size(40, 100);
+    let size = hearsay_testing::size(40, 100);
     let agents = start_cluster_of_size(size, &network, |builder| {
         builder.tag("role", "web").state("k", [7; 1_000])
     })

@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 
 use gossip_node::serf::{Access, Server, serve};
 use gossip_node::{Agent, Builder, Config, EventKind, Events, State};
+use hearsay_testing::{TIMEOUT, need, require, until};
 use rmpv::Value;
-use test_support::{TIMEOUT, need, require, until};
 use tokio::runtime::Runtime;
 
 /// The loopback address with port 0, which binds to a free port.

@@ -8,8 +8,8 @@
 
 use std::net::UdpSocket;
 
+use hearsay_testing::TIMEOUT;
 use rmpv::Value;
-use test_support::TIMEOUT;
 
 use crate::{RpcClient, SerfCluster, map};
 
@@ -124,7 +124,7 @@ fn a_join_returns_with_all_members_and_a_pruned_one_is_gone_everywhere() {
         let members = cluster.agents[number].0.members_now();
         members.iter().any(|member| member.state == gossip_node::State::Dead)
     };
-    test_support::until("all hold it dead", || (0..3).all(lists_dead_member));
+    hearsay_testing::until("all hold it dead", || (0..3).all(lists_dead_member));
 
     let other = SerfCluster::start_with(1, |_, config| config.name = Some("new".into()));
     let mut client = other.client(1);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::time::Duration;
 
-use control::model::time::{Now, Time};
+use hearsay_control::model::time::{Now, Time};
 
 use super::checkers::Checkers;
 use crate::chaos::draw::RandomStream;

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use control::engine::Request;
-use control::model::time::Time;
+use hearsay_control::engine::Request;
+use hearsay_control::model::time::Time;
 
 use super::world::World;
 use crate::chaos::draw::RandomStream;

@@ -1,4 +1,4 @@
-//! A managed host in the control plane's simulation. Its agent runs the real logic of `control::host` on simulated
+//! A managed host in the control plane's simulation. Its agent runs the real logic of `hearsay_control::host` on simulated
 //! files and processes.
 //!
 //! The server sends the agent orders, each of which tells it to run one task. The agent starts a runner process for
@@ -12,8 +12,8 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use control::host::Orders;
-use control::session::{FromHost, ToHost};
+use hearsay_control::host::Orders;
+use hearsay_control::session::{FromHost, ToHost};
 
 use super::base::SimContext;
 use super::checkers::check_old_state_refusal;
@@ -59,7 +59,7 @@ pub(super) struct Host {
 
 /// A running agent process.
 struct Agent {
-    host: control::host::Host<Process>,
+    host: hearsay_control::host::Host<Process>,
     process: Process,
     /// The number of the agent's connection to the server, if it has one.
     link: Option<u64>,
@@ -254,7 +254,7 @@ impl Host {
             return;
         }
 
-        if let Ok(host) = control::host::Host::open(process.clone(), data_folder) {
+        if let Ok(host) = hearsay_control::host::Host::open(process.clone(), data_folder) {
             context.log(|| format!("{}: the agent starts", self.name));
             self.agent = Some(Agent {
                 host,

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use control::session::{FromHost, ToHost};
+use hearsay_control::session::{FromHost, ToHost};
 
 use crate::chaos::draw::RandomStream;
 

@@ -10,8 +10,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use control::host::System;
-use control::session::Order;
+use hearsay_control::host::System;
+use hearsay_control::session::Order;
 
 use super::disk::{Disk, File};
 use super::updates::UpdateSite;
@@ -245,8 +245,8 @@ impl System for Process {
 
 #[cfg(test)]
 mod tests {
-    use control::host::{Host, Orders};
-    use control::session::ToHost;
+    use hearsay_control::host::{Host, Orders};
+    use hearsay_control::session::ToHost;
 
     use super::*;
     use crate::chaos::draw::RandomStream;

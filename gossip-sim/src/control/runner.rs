@@ -9,12 +9,12 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use control::host::{Folder, without_code};
-use control::installer::Failure;
-use control::model::action::Action;
-use control::model::options::Work;
-use control::model::step::{LATER, Step, YIELDED};
-use control::session::{Order, Outcome, TaskResult};
+use hearsay_control::host::{Folder, without_code};
+use hearsay_control::installer::Failure;
+use hearsay_control::model::action::Action;
+use hearsay_control::model::options::Work;
+use hearsay_control::model::step::{LATER, Step, YIELDED};
+use hearsay_control::session::{Order, Outcome, TaskResult};
 
 use super::base::SimContext;
 use super::checkers::{ExclusiveChecker, output_byte};

@@ -10,10 +10,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use control::engine::{Answer, Change, Effect, Engine, Enrolment, Input, Problem, Refusal, Request};
-use control::fleet::{self, Decisions, Fleet, Save};
-use control::model::job::{State, Task};
-use control::session::{FromHost, Hello, Log, LogSaved, ToHost, Welcome};
+use hearsay_control::engine::{Answer, Change, Effect, Engine, Enrolment, Input, Problem, Refusal, Request};
+use hearsay_control::fleet::{self, Decisions, Fleet, Save};
+use hearsay_control::model::job::{State, Task};
+use hearsay_control::session::{FromHost, Hello, Log, LogSaved, ToHost, Welcome};
 
 use super::base::SimContext;
 use super::batches;

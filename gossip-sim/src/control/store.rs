@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use control::engine::{Change, Former, Saved, SavedJob};
-use control::model::host::Host;
-use control::model::job::{Job, JobId, Stage, Task};
+use hearsay_control::engine::{Change, Former, Saved, SavedJob};
+use hearsay_control::model::host::Host;
+use hearsay_control::model::job::{Job, JobId, Stage, Task};
 
 use super::checkers::{Checkers, Verdict, check_job_change, check_stage_change, check_task_change};
 use super::updates::UpdateTables;

@@ -8,10 +8,10 @@
 
 use std::time::Duration;
 
-use control::engine::{Input, Request, Submission};
-use control::model::action::{Action, Exec};
-use control::model::job::{NewJob, NewStage};
-use control::model::spec::Parallel;
+use hearsay_control::engine::{Input, Request, Submission};
+use hearsay_control::model::action::{Action, Exec};
+use hearsay_control::model::job::{NewJob, NewStage};
+use hearsay_control::model::spec::Parallel;
 
 use super::Outcome;
 use super::base::{SimContext, Trace};

@@ -167,7 +167,7 @@ impl SweepStore {
         });
         log.finish(manifest)?;
 
-        base::atomic::rename(&sorted, &self.folder.join(RECORDS))?;
+        hearsay_base::atomic::rename(&sorted, &self.folder.join(RECORDS))?;
         remove_journal(&self.folder)
     }
 }

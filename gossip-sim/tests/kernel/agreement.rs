@@ -5,7 +5,7 @@
 //!
 //! A `Stream` is a seeded generator of random numbers. `Detail` says whether a simulation skips the calls that can
 //! have no effect (`Fast`), draws them all (`EveryCall`), or also counts the datagrams at each node (`Loads`).
-//! `test_support::size` selects its first argument in a small test run, and its second in a full one. `scaled_runs`
+//! `hearsay_testing::size` selects its first argument in a small test run, and its second in a full one. `scaled_runs`
 //! divides a number of runs by 25 in a small test run.
 
 use gossip_sim::kernel::{Detail, HeavyTail, Options, Outcome, Spec, Strategy, Stream, simulate_chain, simulate_nodes};
@@ -80,7 +80,7 @@ fn assert_samples_agree(name: &str, a: &[Outcome], b: &[Outcome], continuous: bo
 fn the_chain_agrees_with_every_node_from_a_hundred_to_a_million() {
     // The small test size would make only two of the forty runs, which can show no difference. It therefore makes more
     // runs of smaller clusters, which still span two of the kernel's chunks of 65,536 nodes.
-    let largest = test_support::size((70_000, 500, 5000), (1_000_000, 40, 1000));
+    let largest = hearsay_testing::size((70_000, 500, 5000), (1_000_000, 40, 1000));
 
     // Each case has the cluster size, the number of runs that simulate every node, and the number of runs of the chain.
     for (size, node_runs, chain_runs) in [(100, 8000, 8000), (1000, 2000, 4000), (10_000, 400, 2000), largest] {
@@ -232,7 +232,7 @@ fn a_run_is_the_same_on_any_number_of_threads() {
     {
         for detail in [Detail::Fast, Detail::Loads] {
             // These sizes make two or three of the kernel's chunks of 65,536 nodes, and the last chunk is not full.
-            let nodes = test_support::size(70_000, 140_000);
+            let nodes = hearsay_testing::size(70_000, 140_000);
             let spec = Spec { strategy, nodes, loss: 0.05, seed: 9 };
             let run =
                 |threads| simulate_nodes(&spec, 1, &Options { threads, detail }, &mut |_, _| {}).expect("a sound spec");

@@ -10,7 +10,7 @@ use crate::stats::{assert_p_value, counts, scaled_runs, two_sample_p};
 #[test]
 fn the_chain_of_ranks_has_the_rounds_of_every_node() {
     // The first number is for a small test run, and the second for a full one.
-    let largest = test_support::size(20_000, 100_000);
+    let largest = hearsay_testing::size(20_000, 100_000);
 
     for (nodes, count) in [(30, 40_000), (300, 20_000), (3_000, 5_000), (largest, 400)] {
         for loss in [0.0, 0.2] {

@@ -135,10 +135,10 @@ fn model_rounds(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
 
 #[test]
 fn the_real_core_takes_the_rounds_of_its_model() {
-    // `test_support::size` returns its first argument in a small test run, and its second in a full one. In a small
+    // `hearsay_testing::size` returns its first argument in a small test run, and its second in a full one. In a small
     // one, `scaled_runs` divides the runs by 25. The largest cluster is then left out, because two runs show nothing.
-    let largest = test_support::size(None, Some((10_000, 0.0, 40)));
-    let medium = test_support::size(256, 1024);
+    let largest = hearsay_testing::size(None, Some((10_000, 0.0, 40)));
+    let medium = hearsay_testing::size(256, 1024);
 
     for (size, loss, real_runs) in [(64, 0.0, 2000), (64, 0.2, 2000), (medium, 0.0, 1000)]
         .into_iter()

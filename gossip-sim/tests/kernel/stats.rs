@@ -9,7 +9,7 @@ pub(crate) const P_MIN: f64 = 1e-6;
 
 /// Returns the number of runs to make: `full` at the full test size, and a twenty-fifth of that at the small size.
 pub(crate) fn scaled_runs(full: u64) -> u64 {
-    test_support::size(full.div_ceil(25), full)
+    hearsay_testing::size(full.div_ceil(25), full)
 }
 
 /// Values and how often each was seen.

@@ -48,7 +48,7 @@ fn a_file_that_cannot_be_written_is_refused_before_the_work() {
 
 #[test]
 fn real_code_in_synchronous_rounds_follows_the_chain() {
-    let only = test_support::size(" --strategy push-pull", "");
+    let only = hearsay_testing::size(" --strategy push-pull", "");
     assert_contains(
         &Workdir::with_plan("").run(&format!("ladder chain --quick{only}"), 0),
         "holds",

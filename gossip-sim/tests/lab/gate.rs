@@ -7,7 +7,7 @@
 //! `rows(table, "20,")` returns the cells of each line that begins with `20,`, which are the rows for 20 nodes.
 //! `size(small, full)` chooses a number by whether this is a small or a full run of the tests.
 
-use test_support::size;
+use hearsay_testing::size;
 
 use crate::{Workdir, assert_contains, rows};
 

@@ -18,7 +18,7 @@ fn measure_with_fanout(fanout: &str) -> Table {
         .replace("sizes = [50, 150]", "sizes = [50]")
         .replace("\"logarithmic\"", fanout);
     // A small test run uses two seeds, and a full one four.
-    let seeds = test_support::size(2, 4);
+    let seeds = hearsay_testing::size(2, 4);
     let threads = 2;
 
     let plan = Plan::parse("gate.toml", &text).expect("a valid plan");

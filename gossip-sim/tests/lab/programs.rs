@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use event_log::record::RecordBody;
-use test_support::{need, require};
+use hearsay_testing::{need, require};
 
 use super::*;
 

@@ -442,7 +442,7 @@ fn messages_between_applications_carry_events() {
 fn an_event_comes_once_although_a_machine_was_suspended() {
     // The machine is suspended for `span` seconds, when the events are `2 + before` seconds old.
     for (seed, span) in [(1, 20), (2, 40), (3, 100), (4, 600), (5, 3_600)] {
-        for before in test_support::size(vec![0, 58], vec![0, 30, 58]) {
+        for before in hearsay_testing::size(vec![0, 58], vec![0, 30, 58]) {
             let mut cluster = converged_cluster(seed, &Config::lan(), 6);
             let events = [1, 6].map(|id| cluster.start_event(id, b"deploy"));
             cluster.run_for(S(2 + before));

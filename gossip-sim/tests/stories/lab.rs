@@ -66,7 +66,7 @@ fn the_rounds_are_those_of_synchronous_push_pull() {
     let mut random = |below: usize| (rng.next_u64() % below as u64) as usize;
     // Each pair is a cluster size and a number of runs. The first list is for a small test run, and the second for a
     // full one.
-    let sizes = test_support::size(vec![(64, 60), (256, 40)], vec![(64, 60), (256, 40), (1_024, 20)]);
+    let sizes = hearsay_testing::size(vec![(64, 60), (256, 40)], vec![(64, 60), (256, 40), (1_024, 20)]);
 
     for (size, runs) in sizes {
         let mean = |total: u32, runs: u32| f64::from(total) / f64::from(runs);

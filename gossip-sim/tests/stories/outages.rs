@@ -3,7 +3,7 @@
 //!
 //! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
 //! *complete* if every live node sees exactly the live nodes. A journal's `changes` are the changes that one node has
-//! reported, as (time, member, new state). `test_support::size(small, full)` picks a value by the size of the test run.
+//! reported, as (time, member, new state). `hearsay_testing::size(small, full)` picks a value by the size of the test run.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ fn deaths_between_others(cluster: &Cluster, excluded: NodeId) -> Vec<(NodeId, No
 fn members_that_were_well_are_not_declared_dead_because_another_was_away() {
     for size in [3, 4, 5, 6, 8, 10, 14, 20] {
         for away in [20, 40, 100, 300] {
-            for seed in 1..=test_support::size(2, 6) {
+            for seed in 1..=hearsay_testing::size(2, 6) {
                 let mut cluster = converged_cluster(seed, &Config::lan(), size);
                 cluster.run_for(S(60));
 
@@ -99,7 +99,7 @@ fn a_death_is_reported_once_although_a_member_that_missed_it_returns() {
 
 #[test]
 fn two_groups_that_reach_each_other_through_a_third_soon_stop_suspecting() {
-    let largest = test_support::size(None, Some((50, 24)));
+    let largest = hearsay_testing::size(None, Some((50, 24)));
 
     for (size, group) in [(6, 2), (9, 3), (20, 5), (20, 8), (21, 10)].into_iter().chain(largest) {
         let mut cluster = converged_cluster(3, &Config::lan(), size);

@@ -66,7 +66,7 @@ fn datagrams_relayed(cluster: &Cluster) -> u64 {
 fn a_burst_crosses_a_broken_link() {
     let longest = event_payload_max::<u16>(&Config::lan());
     // The largest cluster has 7 nodes in a small test run, and 12 in a full one.
-    let largest = test_support::size(7, 12);
+    let largest = hearsay_testing::size(7, 12);
 
     // `cut` says how the link between nodes 2 and 3 is broken: 0 in both directions, 1 from 2 to 3, and 2 from 3 to 2.
     for (size, cut, len) in [

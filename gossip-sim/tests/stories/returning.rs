@@ -4,7 +4,7 @@
 //! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
 //! *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each of them sees. A
 //! journal's `changes` are the changes that one node has reported, as (time, member, new state). A *life* is one start
-//! of a node's process, and `Restart::Fresh` begins one without saved state. `test_support::size(small, full)` chooses
+//! of a node's process, and `Restart::Fresh` begins one without saved state. `hearsay_testing::size(small, full)` chooses
 //! between the cases of a small and of a full test run.
 //!
 //! The last argument of `start_newcomer` and of `join` lists the seeds. While a machine is *suspended*, it sends and
@@ -78,7 +78,7 @@ fn a_crashed_node_that_nobody_has_as_a_seed_is_found_again() {
 
 #[test]
 fn two_sides_of_a_long_partition_meet_although_most_members_were_replaced() {
-    for (seed, size) in test_support::size(vec![(1, 6), (2, 12)], vec![(1, 6), (2, 12), (3, 20)]) {
+    for (seed, size) in hearsay_testing::size(vec![(1, 6), (2, 12)], vec![(1, 6), (2, 12), (3, 20)]) {
         let mut cluster = converged_cluster(seed, &Config::lan(), size);
         cluster.run_for(S(60));
 
@@ -113,7 +113,7 @@ fn two_sides_of_a_long_partition_meet_although_most_members_were_replaced() {
 
 #[test]
 fn hundreds_of_short_lived_former_members_do_not_delay_those_that_were_there_for_long() {
-    for (seed, workers) in test_support::size(vec![(1, 400)], vec![(1, 400), (2, 900)]) {
+    for (seed, workers) in hearsay_testing::size(vec![(1, 400)], vec![(1, 400), (2, 900)]) {
         let mut cluster = converged_cluster(seed, &Config::lan(), 4);
 
         for first in (1_000..1_000 + workers).step_by(50) {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Subcommand;
-use control::model::account::{ALL, Roles};
+use hearsay_control::model::account::{ALL, Roles};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

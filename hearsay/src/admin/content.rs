@@ -6,10 +6,10 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use control::model::action::{Action, File, PrivateSource};
-use control::model::job::NewJob;
-use control::model::step::Step;
-use control::model::step::transfer::Put;
+use hearsay_control::model::action::{Action, File, PrivateSource};
+use hearsay_control::model::job::NewJob;
+use hearsay_control::model::step::Step;
+use hearsay_control::model::step::transfer::Put;
 
 use super::artifact::folder::FolderOptions;
 use super::artifact::source::{OpenedInput, UploadSource};

@@ -6,9 +6,9 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use control::model::action::{Action, Exec};
-use control::model::job::NewJob;
-use control::model::options::HostOptions;
+use hearsay_control::model::action::{Action, Exec};
+use hearsay_control::model::job::NewJob;
+use hearsay_control::model::options::HostOptions;
 
 use super::submit::{self, SubmitFlags};
 use super::target::TargetFlags;

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use control::fleet::HostComponent;
-use control::model::component::Health;
-use control::model::patch;
+use hearsay_control::fleet::HostComponent;
+use hearsay_control::model::component::Health;
+use hearsay_control::model::patch;
 use serde::Deserialize;
 
 use super::target::expand_host_files;

@@ -2,9 +2,9 @@
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use control::model::duration;
-use control::model::event::Event;
-use control::model::time::Time;
+use hearsay_control::model::duration;
+use hearsay_control::model::event::Event;
+use hearsay_control::model::time::Time;
 use tokio::time::{sleep, timeout};
 
 use super::follow::stream::{READ_TIMEOUT, RECONNECT_DELAY, RECONNECT_TIMEOUT};

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use control::model::action::Action;
+use hearsay_control::model::action::Action;
 
 use crate::error::Error;
 
@@ -50,9 +50,9 @@ pub(super) fn read_script(path: &Path) -> Result<String, Error> {
     Ok(text)
 }
 
-/// Decodes the bytes of a file. See [`base::text::decode`].
+/// Decodes the bytes of a file. See [`hearsay_base::text::decode`].
 pub(super) fn decode(bytes: &[u8], path: &Path) -> Result<String, Error> {
-    base::text::decode(bytes)
+    hearsay_base::text::decode(bytes)
         .map_err(|error| Error::Usage(format!("{}:{}: {}", path.display(), error.line, error.reason)))
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use control::model::job::JobId;
+use hearsay_control::model::job::JobId;
 
 use super::follow::{self, Interrupts, OutputStyle};
 use super::submit::{self, SubmitFlags};

@@ -1,7 +1,7 @@
 //! `hearsay job log`: prints the output of a job, for all its hosts or for one. A job is a sequence of *stages*, and a
 //! *task* is the work of one stage on one host.
 
-use control::model::job::JobId;
+use hearsay_control::model::job::JobId;
 
 use super::follow::live::LivePrinter;
 use super::follow::progress::JobProgress;

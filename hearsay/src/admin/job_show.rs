@@ -3,8 +3,8 @@
 //! A *task* is the work of one stage on one host. A *step* is an action that the agent's own program carries out, such
 //! as putting an uploaded file in place.
 
-use control::model::action::Action;
-use control::model::step::Step;
+use hearsay_control::model::action::Action;
+use hearsay_control::model::step::Step;
 
 use super::view::{ActionOptions, Job, Stage, Task};
 use crate::error::Error;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use control::model::text;
+use hearsay_control::model::text;
 use serde::Deserialize;
 use serde_json::json;
 

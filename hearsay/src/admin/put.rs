@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use control::model::action::{Action, File};
-use control::model::options::HostOptions;
+use hearsay_control::model::action::{Action, File};
+use hearsay_control::model::options::HostOptions;
 
 use super::artifact::folder::FolderOptions;
 use super::content::LocalFiles;

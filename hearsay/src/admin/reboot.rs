@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use control::model::action::{Action, Reboot};
-use control::model::duration;
-use control::model::job::NewJob;
-use control::model::options::HostOptions;
-use control::model::spec::Parallel;
+use hearsay_control::model::action::{Action, Reboot};
+use hearsay_control::model::duration;
+use hearsay_control::model::job::NewJob;
+use hearsay_control::model::options::HostOptions;
+use hearsay_control::model::spec::Parallel;
 use serde_json::{Value, json};
 
 use super::submit::{self, SubmitFlags};

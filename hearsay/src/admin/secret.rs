@@ -5,10 +5,10 @@ use std::io::{self, IsTerminal as _};
 use std::path::Path;
 
 use clap::Subcommand;
-use control::model::account::ALL;
-use control::model::secret::{self, SecretReferences, VALUE_BYTES_MAX};
-use control::model::text;
-use control::model::time::Time;
+use hearsay_control::model::account::ALL;
+use hearsay_control::model::secret::{self, SecretReferences, VALUE_BYTES_MAX};
+use hearsay_control::model::text;
+use hearsay_control::model::time::Time;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -139,7 +139,7 @@ fn read_value(name: &str, keep_line_ends: bool) -> Result<String, Error> {
 
 /// Decodes the content of a file or pipe, without the byte order mark and the line ends that editors and `echo` add.
 fn decode_value(bytes: &[u8], keep_line_ends: bool) -> Result<String, Error> {
-    let text = base::text::decode_keeping_line_ends(bytes).map_err(|error| {
+    let text = hearsay_base::text::decode_keeping_line_ends(bytes).map_err(|error| {
         let reason = error.reason;
         Error::Usage(format!("standard input: {reason}. Encode binary data with base64"))
     })?;

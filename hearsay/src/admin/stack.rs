@@ -165,7 +165,7 @@ async fn export(client: &Client, name: &str, folder: &Path) -> Result<(), Error>
 }
 
 /// Uploads a stack's folder or archive to the server, and returns the digest of the stored archive.
-async fn upload_stack(client: &Client, path: &Path) -> Result<control::model::digest::Digest, Error> {
+async fn upload_stack(client: &Client, path: &Path) -> Result<hearsay_control::model::digest::Digest, Error> {
     if !path.is_dir() {
         return artifact::upload(client, path).await;
     }

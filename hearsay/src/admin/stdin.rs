@@ -9,7 +9,7 @@ use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
-use control::model::action::Action;
+use hearsay_control::model::action::Action;
 
 use super::input;
 use crate::error::Error;

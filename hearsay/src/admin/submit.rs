@@ -7,7 +7,7 @@
 
 use std::time::{Duration, Instant};
 
-use control::model::job::NewJob;
+use hearsay_control::model::job::NewJob;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 use serde::Deserialize;

@@ -7,12 +7,12 @@
 use std::path::Path;
 use std::time::Duration;
 
-use control::model::action::Action;
-use control::model::duration;
-use control::model::job::{NewJob, NewStage};
-use control::model::options::HostOptions;
-use control::model::select::Select;
-use control::model::spec::Parallel;
+use hearsay_control::model::action::Action;
+use hearsay_control::model::duration;
+use hearsay_control::model::job::{NewJob, NewStage};
+use hearsay_control::model::options::HostOptions;
+use hearsay_control::model::select::Select;
+use hearsay_control::model::spec::Parallel;
 
 use super::import::inventory::is_yaml;
 use super::input;

@@ -1,7 +1,7 @@
 //! Implements `hearsay token`, which creates API tokens for programs, and lists and removes the server's tokens.
 
 use clap::Subcommand;
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
 use serde::Deserialize;
 use serde_json::json;
 

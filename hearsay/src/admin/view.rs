@@ -3,12 +3,12 @@
 //! A job is a list of stages. A stage is one action on some hosts, and a task is that action on one host. A *step* is
 //! an action that the agent's own program performs, such as installing an update.
 
-use control::model::action::Action;
-use control::model::job::{JobId, State};
-use control::model::secret::SecretReferences;
-use control::model::step::Step;
-use control::model::time::Time;
-use control::template::is_plain_word;
+use hearsay_control::model::action::Action;
+use hearsay_control::model::job::{JobId, State};
+use hearsay_control::model::secret::SecretReferences;
+use hearsay_control::model::step::Step;
+use hearsay_control::model::time::Time;
+use hearsay_control::template::is_plain_word;
 use serde::Deserialize;
 
 use crate::client::Client;

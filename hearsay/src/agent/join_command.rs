@@ -54,7 +54,7 @@ impl JoinCommand {
             .and_then(|output| parse_seeds(&output));
 
         let message = if result.is_err() {
-            base::text::decode_lossy(&message)
+            hearsay_base::text::decode_lossy(&message)
         } else {
             String::new()
         };
@@ -142,7 +142,8 @@ async fn keep_tail(mut pipe: impl AsyncRead + Unpin, tail: &mut Vec<u8>) {
 /// Splits the output at white space and commas. It refuses output that is not a list of seeds, such as JSON, whose
 /// words would otherwise be sent to the name server.
 fn parse_seeds(output: &[u8]) -> Result<Vec<String>, String> {
-    let text = base::text::decode(output).map_err(|error| format!("prints no UTF-8 text in line {}", error.line))?;
+    let text =
+        hearsay_base::text::decode(output).map_err(|error| format!("prints no UTF-8 text in line {}", error.line))?;
     let is_seed_character = |c: char| c.is_ascii_alphanumeric() || ".-_:[]+%".contains(c);
 
     let mut seeds = Vec::new();

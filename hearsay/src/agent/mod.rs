@@ -129,7 +129,7 @@ async fn run_once(
         Some(token) => tokio::select! {
             // Enrolment waits until the server is up, so a signal must be able to interrupt it. The settings are then
             // read again, because the server may have said how to join its gossip network.
-            tasks = host::EnrolledHost::prepare(token, &settings.config) => (Some(tasks?), sources.read()?),
+            tasks = hearsay_host::EnrolledHost::prepare(token, &settings.config) => (Some(tasks?), sources.read()?),
             _ = signals.interrupt.recv() => return Ok(None),
             _ = signals.terminate.recv() => return Ok(None),
         },
@@ -284,7 +284,7 @@ impl RunningAgent {
         // The relay serves `POST /agent/update`, which asks the control server to update this host. It gets the data
         // folder only if the agent has a server.
         #[cfg(feature = "tasks")]
-        let routes = routes.merge(host::relay::routes(
+        let routes = routes.merge(hearsay_host::relay::routes(
             settings.server.as_ref().and(self.settings.borrow().config.data.clone()),
         ));
         let api = http::serve(&self.agent, listen, routes)

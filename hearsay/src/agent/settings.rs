@@ -288,7 +288,7 @@ impl SettingsSources {
         #[cfg(feature = "tasks")]
         if let Some(token) = &settings.program.server {
             // An enrolled host joins the gossip network of its control server.
-            host::join_network(token, &mut settings.config);
+            hearsay_host::join_network(token, &mut settings.config);
         }
 
         Ok(settings)
@@ -427,7 +427,7 @@ impl ProgramSettings {
 
 /// Reads a file with settings, which may also be a pipe.
 pub(super) fn read_text(path: &Path) -> Result<String, Error> {
-    let text = File::open(path).and_then(|file| base::text::read(file, FILE_BYTES_MAX));
+    let text = File::open(path).and_then(|file| hearsay_base::text::read(file, FILE_BYTES_MAX));
     text.map_err(|error| Error::Usage(format!("cannot read {}: {error}", path.display())))
 }
 

@@ -20,7 +20,7 @@ pub(super) async fn run(settings: &Settings, destination: &str, signals: &mut Si
 
     let file = settings.program.ssh_config.as_deref();
     tokio::select! {
-        ended = host::ssh::agent::run(token, destination, file, &settings.config) => Ok(ended?),
+        ended = hearsay_host::ssh::agent::run(token, destination, file, &settings.config) => Ok(ended?),
         _ = signals.interrupt.recv() => Ok(()),
         _ = signals.terminate.recv() => Ok(()),
     }

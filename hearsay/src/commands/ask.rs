@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use control::model::job::JobId;
+use hearsay_control::model::job::JobId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

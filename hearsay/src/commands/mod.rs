@@ -52,7 +52,7 @@ pub(crate) enum Command {
     Agent(agent::SettingsSources),
     /// Run the server that gives jobs to hosts.
     #[cfg(feature = "server")]
-    Server(Box<server::ServerArguments>),
+    Server(Box<hearsay_server::ServerArguments>),
     /// List the members.
     Members(members::MembersArguments),
     /// Start an event, which all members receive.
@@ -146,7 +146,7 @@ impl Command {
             Self::Keygen(arguments) => arguments.run(),
             Self::Completions(arguments) => arguments.run(),
             #[cfg(feature = "tasks")]
-            Self::Runner { folder } => Ok(host::runner::run_order(folder)?),
+            Self::Runner { folder } => Ok(hearsay_host::runner::run_order(folder)?),
         }
     }
 }

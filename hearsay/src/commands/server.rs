@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
-use control::model::duration;
+use hearsay_control::model::duration;
+use hearsay_server::{Config, Model, Server, Source};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use sd_notify::NotifyState;
-use server::{Config, Model, Server, Source};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info};
 
@@ -217,7 +217,7 @@ fn check_certificate_files(files: Option<(PathBuf, PathBuf)>) -> Result<(), Erro
     let Some((certificate, key)) = files else {
         return output::print(NO_CERTIFICATE_MESSAGE);
     };
-    let fingerprint = server::check_certificate(&certificate, &key).map_err(Error::failed)?;
+    let fingerprint = hearsay_server::check_certificate(&certificate, &key).map_err(Error::failed)?;
     output::print(format_args!(
         "{} is valid, with the fingerprint {fingerprint}",
         certificate.display()

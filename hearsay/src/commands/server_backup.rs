@@ -3,8 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
+use hearsay_server::{Backup, RestoredAccess};
 use serde_json::json;
-use server::{Backup, RestoredAccess};
 use tokio::task::spawn_blocking;
 
 use crate::error::Error;
@@ -63,8 +63,8 @@ impl BackupCommand {
         let file = arguments.file.clone();
         let folder = data.clone();
         let work = move || match restored_access {
-            Some(access) => server::restore(&file, &folder, database, access),
-            None => server::back_up(&folder, database, &file),
+            Some(access) => hearsay_server::restore(&file, &folder, database, access),
+            None => hearsay_server::back_up(&folder, database, &file),
         };
         let backup = spawn_blocking(work)
             .await

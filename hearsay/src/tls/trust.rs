@@ -12,7 +12,8 @@ use webpki::{EndEntityCert, Error, KeyUsage, anchor_from_trusted_cert};
 
 /// The system's certificate authorities, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. They are loaded on first use,
 /// because reading them takes longer than a request.
-static SYSTEM_AUTHORITIES: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(base::pem::system_authorities);
+static SYSTEM_AUTHORITIES: LazyLock<Vec<CertificateDer<'static>>> =
+    LazyLock::new(hearsay_base::pem::system_authorities);
 
 /// The rule by which a server's certificate is accepted. No rule accepts a certificate outside its period of validity.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,8 +11,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use test_support::http::Request;
-use test_support::{need, require, require_that, until};
+use hearsay_testing::http::Request;
+use hearsay_testing::{need, require, require_that, until};
 
 use crate::support::{CommandOutput, Process, Sandbox, Signal, clean_command, hearsay, run, wait_for_text};
 

@@ -8,10 +8,10 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
+use hearsay_testing::http::{self, Request};
+use hearsay_testing::{need, require, until, within};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::http::{self, Request};
-use test_support::{need, require, until, within};
 
 use crate::support::{Process, hearsay};
 

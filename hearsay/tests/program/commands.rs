@@ -12,7 +12,7 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixListener;
 use std::process::Stdio;
 
-use test_support::until;
+use hearsay_testing::until;
 
 use crate::support::{Agent, CommandOutput, Sandbox, run};
 

@@ -6,7 +6,7 @@ use std::fs::{self, Permissions};
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 
-use test_support::until;
+use hearsay_testing::until;
 
 use crate::following::{spawn_hearsay, wait_for_output};
 use crate::jobs::Demo;

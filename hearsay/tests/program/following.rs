@@ -5,9 +5,9 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Stdio};
 
+use hearsay_testing::until;
 use rustix::process::{Pid, kill_process};
 use serde_json::{Value, json};
-use test_support::until;
 
 use crate::jobs::Demo;
 use crate::support::{CommandOutput, Signal, hearsay};

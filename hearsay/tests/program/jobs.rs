@@ -6,7 +6,7 @@ use std::io::Read as _;
 use std::path::Path;
 use std::process::Stdio;
 
-use test_support::until;
+use hearsay_testing::until;
 
 use crate::following::stop_process;
 use crate::support::{CommandOutput, Sandbox, hearsay};

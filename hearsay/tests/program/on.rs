@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
-use test_support::until;
+use hearsay_testing::until;
 
 use crate::support::{Agent, CommandOutput, Process, Sandbox, Signal, hearsay, wait_for_text};
 

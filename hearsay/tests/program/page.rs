@@ -3,8 +3,8 @@
 
 use std::fs;
 
+use hearsay_testing::{need, require};
 use rustix::process::{Pid, kill_process};
-use test_support::{need, require};
 
 use crate::browser::Browser;
 use crate::support::{Sandbox, Signal, hearsay};

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use test_support::{need, require};
+use hearsay_testing::{need, require};
 
 use crate::support::{Sandbox, clean_command};
 

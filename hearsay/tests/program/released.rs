@@ -9,7 +9,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::process::Stdio;
 
-use test_support::until;
+use hearsay_testing::until;
 
 use crate::jobs::Demo;
 use crate::support::{CommandOutput, Process, RELEASED_HOST_FOLDER, Sandbox, hearsay};

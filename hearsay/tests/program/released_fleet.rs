@@ -13,7 +13,7 @@ mod times;
 use std::fs::{self, File};
 use std::path::Path;
 
-use test_support::need::{APT, require};
+use hearsay_testing::need::{APT, require};
 
 use self::answers::{RELEASE_0_1_2, RELEASE_0_1_3, create_database};
 use crate::following::stop_process;

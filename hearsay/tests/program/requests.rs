@@ -7,7 +7,7 @@
 use std::fs;
 use std::process::Stdio;
 
-use test_support::until;
+use hearsay_testing::until;
 
 use crate::support::{Agent, Process, Sandbox};
 

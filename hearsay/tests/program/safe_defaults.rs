@@ -9,9 +9,9 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::{fs, thread};
 
+use hearsay_testing::http::Request;
+use hearsay_testing::{need, require, until};
 use rustix::process::Signal;
-use test_support::http::Request;
-use test_support::{need, require, until};
 
 use crate::support::{CommandOutput, Process, Sandbox, clean_command, run};
 

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use hearsay_testing::until;
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::{Pid, kill_process};
 use serde_json::Value;
-use test_support::until;
 
 use crate::jobs::Demo;
 use crate::support::{CommandOutput, Signal, hearsay};
@@ -209,7 +209,7 @@ fn the_skips_that_a_long_run_causes_do_not_hide_its_failure() {
     ]);
 
     let wait_for_last_run = |last: &str| {
-        test_support::until_seen(
+        hearsay_testing::until_seen(
             last,
             || demo.run_ok(&["schedule", "ls"]),
             |table| table.trim_end().ends_with(last),

@@ -6,8 +6,8 @@
 
 use std::fs::{self, File};
 
+use hearsay_testing::until;
 use serde_json::{Value, json};
-use test_support::until;
 
 use crate::support::{Agent, Process, Sandbox, Signal, hearsay, run, wait_for_text};
 

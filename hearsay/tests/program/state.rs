@@ -7,7 +7,7 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Output, Stdio};
 
-use test_support::until;
+use hearsay_testing::until;
 
 use crate::support::{Agent, CommandOutput, Process, Sandbox};
 

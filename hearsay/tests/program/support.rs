@@ -6,10 +6,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
+use hearsay_testing::{until, until_seen};
 pub(crate) use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 use tempfile::TempDir;
-use test_support::{until, until_seen};
 
 /// The folder with files that a host and the command line of release 0.1.1 (commit 5318529) have stored.
 #[cfg(feature = "tasks")]

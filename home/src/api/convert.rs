@@ -1,10 +1,10 @@
 //! Converts the types of the smart home's model, such as devices, commands and history, to gRPC messages. A
 //! *point* is one value of a device.
 
-use home_core::model::command::Command;
-use home_core::model::history::History;
-use home_core::model::point::{DeviceGroup, Value};
-use home_core::model::view::{DeviceList, DeviceView, PointView};
+use hearsay_home_core::model::command::Command;
+use hearsay_home_core::model::history::History;
+use hearsay_home_core::model::point::{DeviceGroup, Value};
+use hearsay_home_core::model::view::{DeviceList, DeviceView, PointView};
 
 use super::proto::{self, value};
 

@@ -16,7 +16,7 @@ pub(crate) mod web;
 pub(crate) fn key_hash(authorization: Option<&str>) -> String {
     let bearer = authorization.and_then(|value| value.split_once(' '));
     let bearer = bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-    server_base::secret::hash(bearer.map_or("", |(_, key)| key.trim()))
+    hearsay_service::secret::hash(bearer.map_or("", |(_, key)| key.trim()))
 }
 
 /// The code generated from `proto/home.proto`. A test keeps it up to date.

@@ -8,10 +8,10 @@ use axum::extract::FromRequestParts;
 use axum::http::HeaderMap;
 use axum::routing::{get, post};
 use gossip_node::http::Body;
-use home_core::model::heartbeat::Heartbeat;
-use home_core::model::settings::Role;
-use home_core::model::status::Inquiry;
-use home_core::model::{Error, check_text};
+use hearsay_home_core::model::heartbeat::Heartbeat;
+use hearsay_home_core::model::settings::Role;
+use hearsay_home_core::model::status::Inquiry;
+use hearsay_home_core::model::{Error, check_text};
 use serde::Deserialize;
 use serde_json::json;
 

@@ -12,9 +12,9 @@ use axum::routing::get;
 use axum::{Json, Router};
 use futures_util::{Stream, StreamExt as _, stream};
 use gossip_node::http::page_routes;
-use home_core::model::view::StreamUpdate;
+use hearsay_home_core::model::view::StreamUpdate;
+use hearsay_service::listener::read_body;
 use serde::Serialize;
-use server_base::listener::read_body;
 
 use crate::limits::LimitCounters;
 use crate::page;

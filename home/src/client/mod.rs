@@ -12,8 +12,8 @@ use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use home_core::model::command::LIFETIME_MAX;
-use home_core::model::point::Value;
+use hearsay_home_core::model::command::LIFETIME_MAX;
+use hearsay_home_core::model::point::Value;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::proto::{self, Command, DeviceList, Range};

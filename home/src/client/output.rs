@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::io::{self, ErrorKind, Write as _};
 use std::time::{Duration, UNIX_EPOCH};
 
-use home_core::model::point::Value;
+use hearsay_home_core::model::point::Value;
 use serde_json::{Map, Value as Json, json};
 
 use crate::api::proto::{self, Command, Device, DeviceList, Point, Readings};

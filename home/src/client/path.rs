@@ -72,7 +72,7 @@ impl GrpcPath {
         }
 
         // A key that comes from a file may begin with a byte order mark.
-        let authorization = format!("Bearer {}", base::text::strip_bom(key).trim()).parse();
+        let authorization = format!("Bearer {}", hearsay_base::text::strip_bom(key).trim()).parse();
         Ok(Self {
             url: url.to_string().trim_end_matches('/').to_owned(),
             client: HomeClient::new(endpoint.connect_lazy()).max_decoding_message_size(RESPONSE_BYTES_MAX),

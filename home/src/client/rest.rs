@@ -49,7 +49,7 @@ impl RestClient {
         body: &Value,
     ) -> Result<Response<Body>, Error> {
         // A key that comes from a file may begin with a byte order mark.
-        let authorization = format!("Bearer {}", base::text::strip_bom(key).trim());
+        let authorization = format!("Bearer {}", hearsay_base::text::strip_bom(key).trim());
         let body = if body.is_null() {
             Body::empty()
         } else {

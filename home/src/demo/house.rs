@@ -4,8 +4,8 @@
 //! This code does no IO and reads no clock. The caller passes in the time and the received MQTT messages, and publishes
 //! the messages that it gets back.
 
-use home_core::house::SavedPoint;
-use home_core::model::point::Value;
+use hearsay_home_core::house::SavedPoint;
+use hearsay_home_core::model::point::Value;
 use serde_json::{Value as Json, json};
 
 use super::descriptions::{esphome_descriptions, kettle_description, zigbee_descriptions};
@@ -488,8 +488,8 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
     use super::{DemoHouse, DemoMessage, message};
-    use home_core::devices::{DeviceChange, DeviceTranslator};
-    use home_core::model::point::{PointKind, Value};
+    use hearsay_home_core::devices::{DeviceChange, DeviceTranslator};
+    use hearsay_home_core::model::point::{PointKind, Value};
 
     /// Delivers messages, and all messages that they cause, both to the simulated devices and to the decoder `devices`.
     /// Returns the changes that the decoder reports.

@@ -3,10 +3,10 @@
 //! The simulated devices report to a `House`, the logic of a home, whose clock is set back. The history thus takes the
 //! same way as real readings.
 
-use home_core::house::{House, SavedHouse, UnsavedChanges};
-use home_core::model::rule::PointDescriptions;
-use home_core::model::settings::Settings;
-use home_core::model::{Error, Now};
+use hearsay_home_core::house::{House, SavedHouse, UnsavedChanges};
+use hearsay_home_core::model::rule::PointDescriptions;
+use hearsay_home_core::model::settings::Settings;
+use hearsay_home_core::model::{Error, Now};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
@@ -69,8 +69,8 @@ fn parse<T: DeserializeOwned>(json: serde_json::Value) -> Result<T, Error> {
 
 #[cfg(test)]
 mod tests {
-    use home_core::house::SavedPoint;
-    use home_core::model::point::Value;
+    use hearsay_home_core::house::SavedPoint;
+    use hearsay_home_core::model::point::Value;
 
     use super::*;
 

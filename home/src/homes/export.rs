@@ -6,8 +6,8 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use axum::http::Method;
-use base::stored::is_missing;
 use futures_util::StreamExt as _;
+use hearsay_base::stored::is_missing;
 use serde_json::Value;
 use tokio::time::timeout;
 

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use axum::http::Uri;
-use home_core::model::check_id;
+use hearsay_home_core::model::check_id;
 
 use super::list::SortColumn;
 use crate::client::parse_url;

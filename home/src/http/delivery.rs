@@ -11,9 +11,9 @@ use axum::http::request::Builder;
 use axum::http::{Method, Request, Uri, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use home_core::house::DeliveryError;
-use home_core::model::channel::{Alert, Channel, Notification, NotificationCause};
-use home_core::model::heartbeat::Heartbeat;
+use hearsay_home_core::house::DeliveryError;
+use hearsay_home_core::model::channel::{Alert, Channel, Notification, NotificationCause};
+use hearsay_home_core::model::heartbeat::Heartbeat;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 

@@ -7,10 +7,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use home_core::model::command::{Command, CommandState, Order, RemoteCommand};
-use home_core::model::point::{Description, PointKind, Value};
-use home_core::model::settings::Settings;
-use server_base::secret;
+use hearsay_home_core::model::command::{Command, CommandState, Order, RemoteCommand};
+use hearsay_home_core::model::point::{Description, PointKind, Value};
+use hearsay_home_core::model::settings::Settings;
+use hearsay_service::secret;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 

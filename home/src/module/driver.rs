@@ -11,13 +11,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use home_core::house::{House, OutgoingMessage};
-use home_core::model;
-use home_core::model::Now;
-use home_core::model::command::{Command, CommandState, Order};
-use home_core::model::rule::PointDescriptions;
-use home_core::model::settings::{Key, Settings};
-use home_core::model::status::Inquiry;
+use hearsay_home_core::house::{House, OutgoingMessage};
+use hearsay_home_core::model;
+use hearsay_home_core::model::Now;
+use hearsay_home_core::model::command::{Command, CommandState, Order};
+use hearsay_home_core::model::rule::PointDescriptions;
+use hearsay_home_core::model::settings::{Key, Settings};
+use hearsay_home_core::model::status::Inquiry;
 use tokio::sync::{Notify, broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};

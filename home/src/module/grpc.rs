@@ -2,9 +2,9 @@
 //! command to a device.
 
 use futures_util::TryStreamExt as _;
-use home_core::model::command::{Command, Order};
-use home_core::model::history::{History, HistoryQuery};
-use home_core::model::view::{DeviceList, DeviceView, StreamUpdate};
+use hearsay_home_core::model::command::{Command, Order};
+use hearsay_home_core::model::history::{History, HistoryQuery};
+use hearsay_home_core::model::view::{DeviceList, DeviceView, StreamUpdate};
 
 use super::service::HomeHandle;
 use crate::api::grpc::{ChangeStream, GrpcBackend};

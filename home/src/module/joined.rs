@@ -7,11 +7,11 @@
 
 use std::collections::VecDeque;
 
-use home_core::house::{House, ProviderMirror};
-use home_core::model::command::{Command, RemoteCommand};
-use home_core::model::rule::PointDescriptions;
-use home_core::model::settings::{LocalEdits, Settings};
-use home_core::model::{self, Now};
+use hearsay_home_core::house::{House, ProviderMirror};
+use hearsay_home_core::model::command::{Command, RemoteCommand};
+use hearsay_home_core::model::rule::PointDescriptions;
+use hearsay_home_core::model::settings::{LocalEdits, Settings};
+use hearsay_home_core::model::{self, Now};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 

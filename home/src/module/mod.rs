@@ -19,10 +19,10 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
-use home_core::house::{House, SavedHouse};
-use server_base::folder::lock_folder;
-use server_base::listener::CONNECTIONS_MAX;
-use server_base::secret;
+use hearsay_home_core::house::{House, SavedHouse};
+use hearsay_service::folder::lock_folder;
+use hearsay_service::listener::CONNECTIONS_MAX;
+use hearsay_service::secret;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};

@@ -2,7 +2,7 @@
 //!
 //! A *channel* is a configured destination of notifications. The *driver* is the thread that owns the home's state.
 
-use home_core::model::Now;
+use hearsay_home_core::model::Now;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 

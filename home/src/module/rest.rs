@@ -9,11 +9,11 @@ use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::routing::{delete, get, post};
 use gossip_node::http::{Body, Parameters, Segment};
-use home_core::model::command::Order;
-use home_core::model::history::HistoryQuery;
-use home_core::model::settings::ReplacedSettings;
-use home_core::model::settings::{DevicePatch, Key, Role};
-use home_core::model::summary::consumption;
+use hearsay_home_core::model::command::Order;
+use hearsay_home_core::model::history::HistoryQuery;
+use hearsay_home_core::model::settings::ReplacedSettings;
+use hearsay_home_core::model::settings::{DevicePatch, Key, Role};
+use hearsay_home_core::model::summary::consumption;
 
 use super::service::{Caller, HomeHandle};
 use crate::api::automation::HomeAccess as _;

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt as _, stream};
-use home_core::house::StreamCursor;
-use home_core::model;
-use home_core::model::command::{Command, CommandState, Order};
-use home_core::model::settings::Role;
-use home_core::model::view::StreamUpdate;
+use hearsay_home_core::house::StreamCursor;
+use hearsay_home_core::model;
+use hearsay_home_core::model::command::{Command, CommandState, Order};
+use hearsay_home_core::model::settings::Role;
+use hearsay_home_core::model::view::StreamUpdate;
 use tokio::sync::{OwnedSemaphorePermit, broadcast, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 

@@ -10,10 +10,10 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use bytes::{Buf as _, BytesMut};
+use hearsay_service::tls::Stream;
 use rmqtt::codec::error::DecodeError;
 use rmqtt::codec::types::{Publish, QoS};
 use rmqtt::codec::v3::{Codec, Connect, ConnectAckReason, Packet, SubscribeReturnCode};
-use server_base::tls::Stream;
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use home_core::house::OutgoingMessage;
+use hearsay_home_core::house::OutgoingMessage;
 use rmqtt::codec::types::QoS;
 use rmqtt::codec::v5::{DisconnectReasonCode, PublishProperties, SubscribeAckReason};
 use rmqtt::context::ServerContext;

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
-use home_core::house::OutgoingMessage;
+use hearsay_home_core::house::OutgoingMessage;
 use rmqtt::codec::types::Publish;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};

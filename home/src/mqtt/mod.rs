@@ -14,8 +14,8 @@ mod retained;
 pub(crate) mod url;
 
 use bytes::Bytes;
-use home_core::house::OutgoingMessage;
-use home_core::model::Now;
+use hearsay_home_core::house::OutgoingMessage;
+use hearsay_home_core::model::Now;
 use rmqtt::codec::types::{Publish, QoS};
 use tokio::sync::{mpsc, oneshot};
 

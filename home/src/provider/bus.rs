@@ -17,7 +17,7 @@ use async_nats::{Client, HeaderMap, Request, RequestErrorKind, Subscriber};
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
-use home_core::model::command::Command;
+use hearsay_home_core::model::command::Command;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, mpsc, oneshot};

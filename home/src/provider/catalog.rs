@@ -6,12 +6,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use home_core::model;
-use home_core::model::point::{Description, PointSample};
-use home_core::model::rule::PointDescriptions;
-use home_core::model::settings::{Key, Settings};
-use home_core::model::view::DeviceView;
-use home_core::model::{check_text, no_device, no_point};
+use hearsay_home_core::model;
+use hearsay_home_core::model::point::{Description, PointSample};
+use hearsay_home_core::model::rule::PointDescriptions;
+use hearsay_home_core::model::settings::{Key, Settings};
+use hearsay_home_core::model::view::DeviceView;
+use hearsay_home_core::model::{check_text, no_device, no_point};
 use serde::{Deserialize, Serialize};
 
 use crate::uplink::LiveMessage;

@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use home_core::model;
-use home_core::model::command::{Command, Order};
-use home_core::model::rule::PointDescriptions;
-use home_core::model::settings::{Key, Role, Settings};
-use home_core::model::status::Inquiry;
-use server_base::secret;
+use hearsay_home_core::model;
+use hearsay_home_core::model::command::{Command, Order};
+use hearsay_home_core::model::rule::PointDescriptions;
+use hearsay_home_core::model::settings::{Key, Role, Settings};
+use hearsay_home_core::model::status::Inquiry;
+use hearsay_service::secret;
 
 use super::activity::ModuleActivity;
 use super::bus::Bus;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use async_nats::{Auth, AuthError, Client, ConnectOptions, Event, ServerAddr};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use hearsay_service::address::{self, ServiceAddress};
+use hearsay_service::tls;
 use nkeys::KeyPair;
-use server_base::address::{self, ServiceAddress};
-use server_base::tls;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use home_core::model::check_id;
+use hearsay_home_core::model::check_id;
 
 use super::activity::ModuleActivity;
 use super::bus::Bus;

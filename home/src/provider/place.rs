@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use server_base::secret;
+use hearsay_service::secret;
 
 use super::database::Database;
 use crate::problem::Problem;

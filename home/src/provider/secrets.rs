@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use base::stored::is_missing;
+use hearsay_base::stored::is_missing;
+use hearsay_service::folder::write_secret;
+use hearsay_service::identity::Identity;
 use rusqlite::{Connection, OptionalExtension as _};
-use server_base::folder::write_secret;
-use server_base::identity::Identity;
 use tracing::warn;
 
 use super::database::{Database, Home};

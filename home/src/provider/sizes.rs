@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use home_core::model::DAY;
-use home_core::model::summary::HOUR;
+use hearsay_home_core::model::DAY;
+use hearsay_home_core::model::summary::HOUR;
 use tokio::time::{Instant, sleep};
 
 use super::context::ProviderContext;

@@ -10,10 +10,10 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use base::atomic::{folder_of, sync_folder};
-use base::stored::is_missing;
+use hearsay_base::atomic::{folder_of, sync_folder};
+use hearsay_base::stored::is_missing;
+use hearsay_service::folder::{lock_folder, write_secret};
 use rusqlite::{Connection, OptionalExtension as _};
-use server_base::folder::{lock_folder, write_secret};
 use tracing::warn;
 
 use super::{MODULE_FILE, PROVIDER_FILE, open_reader, outdated, schema_version};
@@ -117,7 +117,7 @@ fn restore_secret(data: &Path, name: &str, text: &str) -> Result<(), Error> {
         let existing = read_text(&path).map_err(unreadable)?;
         // The text is decoded for the comparison, because earlier releases stored a secret with its byte order mark and
         // its original line endings.
-        if base::text::decode(text.as_bytes()).as_ref() != Ok(&existing) {
+        if hearsay_base::text::decode(text.as_bytes()).as_ref() != Ok(&existing) {
             let kept = save_replaced(data, name, &existing)?;
             warn!(
                 "the backup has another {name}: the folder's own is now {}",

@@ -1,7 +1,7 @@
 //! Converts the values of points and the states of commands to and from SQLite's columns.
 
-use home_core::model::command::CommandState;
-use home_core::model::point::Value;
+use hearsay_home_core::model::command::CommandState;
+use hearsay_home_core::model::point::Value;
 use rusqlite::types::{Assign, FromSql, FromSqlError, FromSqlResult, ValueRef};
 use rusqlite::{Result, Row, ToSql};
 

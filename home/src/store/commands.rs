@@ -1,8 +1,8 @@
 //! Saves and reads commands in the SQLite database of the smart home's module, the process in one household. A command
 //! is a request to set one point of a device, such as its brightness, to a value. Its row records the outcome.
 
-use home_core::model::command::{Command, RECENT_COMMANDS_MAX};
-use home_core::model::settings::FORMER_KEY_SUFFIX;
+use hearsay_home_core::model::command::{Command, RECENT_COMMANDS_MAX};
+use hearsay_home_core::model::settings::FORMER_KEY_SUFFIX;
 use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
 
 use super::Store;

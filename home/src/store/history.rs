@@ -7,11 +7,11 @@
 use std::ops::Range;
 use std::path::PathBuf;
 
-use home_core::model::energy::overview::{EnergyOverview, OverviewCount};
-use home_core::model::energy::plan::CorrectionPlan;
-use home_core::model::history::{DiscardedRun, History, HistoryPeriod, PAGE_ITEMS_MAX};
-use home_core::model::summary::consumption::{Consumption, PreparedConsumption};
-use home_core::model::summary::{Chart, Sample, Summaries};
+use hearsay_home_core::model::energy::overview::{EnergyOverview, OverviewCount};
+use hearsay_home_core::model::energy::plan::CorrectionPlan;
+use hearsay_home_core::model::history::{DiscardedRun, History, HistoryPeriod, PAGE_ITEMS_MAX};
+use hearsay_home_core::model::summary::consumption::{Consumption, PreparedConsumption};
+use hearsay_home_core::model::summary::{Chart, Sample, Summaries};
 use rusqlite::{Connection, Params, Result};
 
 use super::column;

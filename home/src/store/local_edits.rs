@@ -1,6 +1,6 @@
 //! Keeps what a module with a provider must remember about its own edits of the settings.
 
-use home_core::model::settings::LocalEdits;
+use hearsay_home_core::model::settings::LocalEdits;
 use rusqlite::{OptionalExtension as _, Result};
 
 use super::Store;

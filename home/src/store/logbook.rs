@@ -1,7 +1,7 @@
 //! Saves and reads the logbook of a home. A page merges the table `log` with the table `commands`.
 
-use home_core::model::logbook::{LogEntry, LogPage, LogScope};
-use home_core::model::settings::Settings;
+use hearsay_home_core::model::logbook::{LogEntry, LogPage, LogScope};
+use hearsay_home_core::model::settings::Settings;
 use rusqlite::types::Type;
 use rusqlite::{Connection, Error, Result, Row};
 use serde_json::json;

@@ -27,7 +27,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use home_core::house::{SavedHouse, SavedPoint, Series, UnsavedChanges};
+use hearsay_home_core::house::{SavedHouse, SavedPoint, Series, UnsavedChanges};
 use rusqlite::types::Type;
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Result, Row, TransactionBehavior, params};
 

@@ -1,7 +1,7 @@
 //! Takes from a restored database what may have changed since its backup, and would do harm if it were believed.
 
-use home_core::house::BACKUP_VALUE_PREFIX;
-use home_core::model::settings::Settings;
+use hearsay_home_core::house::BACKUP_VALUE_PREFIX;
+use hearsay_home_core::model::settings::Settings;
 use rusqlite::types::Type;
 use rusqlite::{Connection, Error, OptionalExtension as _, Result};
 

@@ -9,10 +9,10 @@
 
 use std::path::Path;
 
-use home_core::model::command::ID_LIFETIME;
-use home_core::model::summary::HOUR;
-use home_core::model::summary::ahead::FutureHistory;
-use home_core::model::{DAY, Now};
+use hearsay_home_core::model::command::ID_LIFETIME;
+use hearsay_home_core::model::summary::HOUR;
+use hearsay_home_core::model::summary::ahead::FutureHistory;
+use hearsay_home_core::model::{DAY, Now};
 use rusqlite::{Connection, OptionalExtension as _, Result, TransactionBehavior};
 
 use super::{Store, logbook, retained, summaries};

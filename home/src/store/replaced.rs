@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::path::PathBuf;
 use std::{fs, io};
 
-use home_core::model::settings::{REPLACED_MAX, ReplacedSettings};
+use hearsay_home_core::model::settings::{REPLACED_MAX, ReplacedSettings};
 
 use super::Store;
 use crate::error::Error;

@@ -14,8 +14,8 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use home_core::model::DAY;
-use home_core::model::summary::{BATCH_DAYS_MAX, Sample, Summaries, SummaryProgress, covering_ranges, day_of};
+use hearsay_home_core::model::DAY;
+use hearsay_home_core::model::summary::{BATCH_DAYS_MAX, Sample, Summaries, SummaryProgress, covering_ranges, day_of};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OptionalExtension as _, Result};
 use tracing::warn;

@@ -16,10 +16,10 @@ mod tests;
 pub(crate) mod token;
 
 use bytes::Bytes;
-use home_core::model::command::{Command, CommandState, RemoteCommand};
-use home_core::model::point::{Description, PointSample, TEXT_BYTES_MAX, Value};
-use home_core::model::settings::OLDEST_PEER_LEVEL;
-use home_core::model::settings::Settings;
+use hearsay_home_core::model::command::{Command, CommandState, RemoteCommand};
+use hearsay_home_core::model::point::{Description, PointSample, TEXT_BYTES_MAX, Value};
+use hearsay_home_core::model::settings::OLDEST_PEER_LEVEL;
+use hearsay_home_core::model::settings::Settings;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

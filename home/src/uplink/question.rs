@@ -5,7 +5,7 @@
 //! A *module* is the process that runs one household. The *provider* is the service that gives many homes access from
 //! outside.
 
-use home_core::model::status::Inquiry;
+use hearsay_home_core::model::status::Inquiry;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -12,11 +12,11 @@
 use std::collections::VecDeque;
 use std::mem;
 
-use home_core::house::PointDifference;
-use home_core::model::command::Command;
-use home_core::model::point::{Description, PointSample, Value};
-use home_core::model::settings::SETTINGS_LEVEL;
-use home_core::model::settings::Settings;
+use hearsay_home_core::house::PointDifference;
+use hearsay_home_core::model::command::Command;
+use hearsay_home_core::model::point::{Description, PointSample, Value};
+use hearsay_home_core::model::settings::SETTINGS_LEVEL;
+use hearsay_home_core::model::settings::Settings;
 
 use super::question::Answer;
 use super::{BATCH_READINGS_MAX, BatchAck, DownMessage, LiveAck, LiveMessage, Reading, ReadingsBatch, encode};

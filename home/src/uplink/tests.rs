@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use home_core::model::point::Value;
-use home_core::model::settings::Settings;
+use hearsay_home_core::model::point::Value;
+use hearsay_home_core::model::settings::Settings;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use home_core::model::check_id;
+use hearsay_home_core::model::check_id;
 use serde::{Deserialize, Serialize};
 
 use super::{decode, encode};

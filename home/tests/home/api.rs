@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
+use hearsay_testing::until_seen;
 use serde_json::{Value, json};
-use test_support::until_seen;
 
 use crate::support::house::{LEVEL_POINT, POWER_POINT, start_house, switch_command, switch_on};
 use crate::support::http::ApiClient;

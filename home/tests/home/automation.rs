@@ -7,8 +7,8 @@
 //! A rule with `keep` retries until the device confirms the wanted value, which is its *goal*. `start_house` starts a
 //! module with the devices `lamp` and `meter`.
 
+use hearsay_testing::until_seen;
 use serde_json::{Value, json};
-use test_support::until_seen;
 
 use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, PRESS_POINT, start_house, switch_command};
 use crate::support::http::ApiClient;

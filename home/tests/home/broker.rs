@@ -7,10 +7,10 @@
 
 use std::net::SocketAddr;
 
+use hearsay_testing::until_seen;
 use rumqttc::QoS;
 use serde_json::json;
 use socket2::{Domain, Socket, Type};
-use test_support::until_seen;
 
 use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, start_house, switch_command, switch_on};
 use crate::support::module::Module;

@@ -8,9 +8,9 @@ use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use hearsay_testing::{TIMEOUT, until_seen, within};
 use rumqttc::{Connect, QoS};
 use serde_json::{Value, json};
-use test_support::{TIMEOUT, until_seen, within};
 
 use crate::support::module::Module;
 use crate::support::mosquitto::Mosquitto;

@@ -9,9 +9,9 @@
 use std::io::{Read as _, Write as _};
 use std::process::Command;
 
+use hearsay_testing::http::connect;
+use hearsay_testing::until_seen;
 use serde_json::{Value, json};
-use test_support::http::connect;
-use test_support::until_seen;
 use tokio::net::TcpSocket;
 
 use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, start_house};

@@ -4,9 +4,9 @@
 //! These tests use SQLite. `.ci/long provider/deletion` covers the external databases and caches. A `Relay` with
 //! `Route::Close` plays a server that is unreachable.
 
+use hearsay_testing::until_seen;
 use rusqlite::Connection;
 use serde_json::{Value, json};
-use test_support::until_seen;
 
 use crate::support::await_match;
 use crate::support::house::{LEVEL_POINT, switch_on};

@@ -8,11 +8,11 @@
 use std::thread::sleep;
 use std::time::Duration;
 
+use hearsay_testing::until_seen;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use rumqttc::{Connect, LastWill, QoS};
 use serde_json::{Value, json};
-use test_support::until_seen;
 
 use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, start_house, switch_command, switch_on};
 use crate::support::load::CountingMeter;

@@ -3,8 +3,8 @@
 use std::thread::sleep;
 use std::time::Duration;
 
+use hearsay_testing::until;
 use serde_json::{Value, json};
-use test_support::until;
 
 use crate::support::house::{LEVEL_POINT, POWER_POINT, start_house, switch_command};
 use crate::support::plant::Plant;

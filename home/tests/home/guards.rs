@@ -1,8 +1,8 @@
 //! Tests guards and thermostats through the API. `Plant` is a module with one plug and one sensor.
 
+use hearsay_testing::until_seen;
 use rumqttc::QoS;
 use serde_json::{Value, json};
-use test_support::until_seen;
 
 use crate::support::house::{FakeDevices, POWER_POINT, switch_command};
 use crate::support::module::Module;

@@ -9,10 +9,10 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
+use hearsay_testing::http::connect;
+use hearsay_testing::until_seen;
 use rusqlite::Connection;
 use rustix::process::Signal;
-use test_support::http::connect;
-use test_support::until_seen;
 
 use crate::support::house::{switch_command, switch_on};
 use crate::support::http::ApiClient;

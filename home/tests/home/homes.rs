@@ -125,7 +125,7 @@ fn an_export_has_everything_but_secrets() {
         &text.lines().map(|line| line.parse::<Value>().unwrap()).collect(),
         &expected,
     );
-    assert!(!text.contains("secret") && !text.contains(&server_base::secret::hash(api.key.as_ref().unwrap())));
+    assert!(!text.contains("secret") && !text.contains(&hearsay_service::secret::hash(api.key.as_ref().unwrap())));
 }
 
 #[test]

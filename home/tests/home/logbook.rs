@@ -19,7 +19,7 @@ fn entries(api: &ApiClient, query: &str) -> Value {
 /// Waits for the next millisecond, so that the order of the entries is that of the test's steps.
 fn let_time_pass(api: &ApiClient) {
     let start = api.now();
-    test_support::until("a later time", || api.now() > start);
+    hearsay_testing::until("a later time", || api.now() > start);
 }
 
 #[test]

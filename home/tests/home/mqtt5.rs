@@ -9,13 +9,13 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
 
 use bytes::BytesMut;
+use hearsay_testing::{TIMEOUT, until_seen};
 use rumqttc::v5::mqttbytes::v5::{
     ConnAckProperties, Connect, ConnectProperties, Filter, LastWill, LastWillProperties, Login, Packet, Publish,
     PublishProperties, Subscribe, SubscribeReasonCode,
 };
 use rumqttc::v5::mqttbytes::{Error, QoS};
 use serde_json::json;
-use test_support::{TIMEOUT, until_seen};
 
 use crate::support::await_match;
 use crate::support::house::{LEVEL_POINT, start_house};

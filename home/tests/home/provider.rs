@@ -10,9 +10,9 @@
 
 use std::time::{Duration, Instant};
 
+use hearsay_testing::until_seen;
 use rumqttc::{Connect, ConnectReturnCode, QoS};
 use serde_json::{Value, json};
-use test_support::until_seen;
 
 use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, switch_command, switch_on};
 use crate::support::http::{ApiClient, history_path};

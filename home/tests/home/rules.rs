@@ -9,8 +9,8 @@
 use std::thread::sleep;
 use std::time::Duration;
 
+use hearsay_testing::until_seen;
 use serde_json::{Value, json};
-use test_support::until_seen;
 
 use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, PRESS_POINT, start_house, switch_command};
 use crate::support::http::ApiClient;

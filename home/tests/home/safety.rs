@@ -2,8 +2,8 @@
 //!
 //! The timing of reminders and of a provider's notices is tested in virtual time, next to their code.
 
+use hearsay_testing::until_seen;
 use serde_json::{Value, json};
-use test_support::until_seen;
 
 use crate::support::house::start_house;
 use crate::support::http::ApiClient;

@@ -3,8 +3,8 @@
 
 use std::{fs, mem};
 
+use hearsay_testing::until_seen;
 use serde_json::{Value, json};
-use test_support::until_seen;
 
 use crate::support::house::{LEVEL_POINT, switch_command};
 use crate::support::http::ApiClient;

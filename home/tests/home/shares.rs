@@ -3,8 +3,8 @@
 //!
 //! A home's *module* is its process in the household, and a *point* is one value of a device.
 
+use hearsay_testing::until_seen;
 use serde_json::{Value, json};
-use test_support::until_seen;
 
 use crate::support::house::{LEVEL_POINT, switch_on};
 use crate::support::provider::Provider;

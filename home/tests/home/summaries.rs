@@ -7,12 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use hearsay_testing::until_seen;
 use jiff::Timestamp;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use rusqlite::Connection;
 use serde_json::{Value, json};
-use test_support::until_seen;
 
 use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, start_house};
 use crate::support::http::{ApiClient, history_path};

@@ -1,11 +1,11 @@
 //! Tests that a provider does not trust its *modules*, the processes in the households. A fake module sends it outdated
 //! messages, and seeded mutations of valid ones. `HOME_TEST_SEEDS` sets the number of seeds.
 
+use hearsay_testing::until_seen;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus as Random;
 use rumqttc::{Connect, QoS};
 use serde_json::{Value, json};
-use test_support::until_seen;
 
 use crate::support::await_match;
 use crate::support::house::LEVEL_POINT;
@@ -27,7 +27,7 @@ fn live_message(key: &str, n: i64) -> Value {
     let when = json!({ "device": "d", "point": "p", "above": 1 });
     let settings = json!({ "version": n + 1, "labels": { "d": { "name": "D", "room": "R" } },
         "rules": { "r": { "when": when, "then": { "device": "d", "point": "p", "value": 0 } } },
-        "keys": { server_base::secret::hash(key): { "name": "owner", "role": "owner", "expires_at": 1_i64 << 50 } } });
+        "keys": { hearsay_service::secret::hash(key): { "name": "owner", "role": "owner", "expires_at": 1_i64 << 50 } } });
     // `boot` identifies the module's start, and `ticks` is its clock. With `full`, the message replaces all points and
     // values. `catalog` is the number of the last earlier message that changed the descriptions of points. A value
     // lists its device, point, value, time and availability.

@@ -9,7 +9,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use server_base::identity::Identity;
+use hearsay_service::identity::Identity;
 use tempfile::TempDir;
 use tokio_rustls::rustls::ServerConnection;
 

@@ -9,10 +9,10 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use hearsay_testing::http::{Request, Response, connect};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::http::{Request, Response, connect};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-page");
 const MANIFEST: &str = include_str!("manifest.json");

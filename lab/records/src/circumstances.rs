@@ -166,7 +166,7 @@ fn cpu_model(cpuinfo: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use test_support::{need, require, require_that};
+    use hearsay_testing::{need, require, require_that};
 
     use std::time::Duration;
 

@@ -53,7 +53,7 @@ pub fn read_to_string(path: &Path) -> io::Result<String> {
 /// Reads a regular file that a person wrote, in UTF-8 or UTF-16. Line endings are kept as they are, because the strings
 /// in a plan file are compared with those of the plan in a stored result.
 pub fn read_text(path: &Path) -> io::Result<String> {
-    Ok(base::text::decode_keeping_line_ends(&read(path)?)?)
+    Ok(hearsay_base::text::decode_keeping_line_ends(&read(path)?)?)
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ pub struct Row {
 /// # Errors
 /// If the bytes are not text.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
-    let text = base::text::decode_lossy(bytes);
+    let text = hearsay_base::text::decode_lossy(bytes);
     // Some DOS programs end a file with Ctrl-Z.
     let text = text.trim_end_matches('\u{1a}');
     if text.contains('\0') {

@@ -123,7 +123,7 @@ pub(crate) async fn remove_link(name: &str) -> Result<bool, BackendError> {
 
 #[cfg(test)]
 mod tests {
-    use test_support::{need, require};
+    use hearsay_testing::{need, require};
 
     use super::*;
 

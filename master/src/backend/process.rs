@@ -382,7 +382,7 @@ fn last_log_line_clause(logs: &Path, name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use test_support::{until, until_seen_async};
+    use hearsay_testing::{until, until_seen_async};
 
     use super::*;
 

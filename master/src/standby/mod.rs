@@ -42,7 +42,7 @@ pub(crate) fn read_shared_token(file: Option<&Path>) -> Result<Token, BackendErr
 
     let fail = |why| BackendError::new(format!("read the token from {source}"), format!("{why}: {advice}"));
     let secret = secret.map_err(fail)?;
-    let secret = base::text::strip_bom(&secret).trim();
+    let secret = hearsay_base::text::strip_bom(&secret).trim();
     if secret.len() < TOKEN_BYTES_MIN || secret.contains(char::is_control) {
         return Err(fail(format!(
             "a token is one line of {TOKEN_BYTES_MIN} characters or more"

@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use event_log::read::Log;
 use event_log::record::{EventKey, MASTER, RecordBody};
-use test_support::{need, require, within};
+use hearsay_testing::{need, require, within};
 
 use crate::images::{ImageGuard, import_image};
 use crate::replays::{regular_ends, replay_recordings};

@@ -139,12 +139,12 @@ impl TlsSettings {
         let default_file = || Some(std::env::home_dir()?.join(".postgresql/root.crt")).filter(|file| file.exists());
         let file = match self.roots.as_deref() {
             _ if self.mode == TlsMode::Disable => return Ok(None),
-            Some(SYSTEM_ROOTS) => return Ok(Some(base::pem::system_authorities())),
+            Some(SYSTEM_ROOTS) => return Ok(Some(hearsay_base::pem::system_authorities())),
             named => named.map(PathBuf::from).or_else(default_file),
         };
 
         if file.is_none() && self.is_verified_by_default {
-            return Ok(Some(base::pem::system_authorities()));
+            return Ok(Some(hearsay_base::pem::system_authorities()));
         }
         if file.is_none() && self.mode >= TlsMode::VerifyCa {
             return Err(PostgresError(

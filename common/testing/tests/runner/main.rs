@@ -9,9 +9,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use hearsay_testing::need::GIT_CHECKOUT;
+use hearsay_testing::{require, require_that, until};
 use tempfile::TempDir;
-use test_support::need::GIT_CHECKOUT;
-use test_support::{require, require_that, until};
 
 /// Returns whether this machine has Python 3.11 or later and a Git checkout, which the runner needs.
 fn can_run() -> bool {

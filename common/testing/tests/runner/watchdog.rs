@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, Stdio};
 
-use test_support::until;
+use hearsay_testing::until;
 
 use crate::{can_run, is_running, repository, run};
 

@@ -8,9 +8,9 @@
 
 use std::collections::BTreeMap;
 
-use control::engine;
-use control::model::update::State;
-use control::services::Kind;
+use hearsay_control::engine;
+use hearsay_control::model::update::State;
+use hearsay_control::services::Kind;
 use serde_json::json;
 
 use crate::world::{World, add_request, settings_request, test_stack};
@@ -72,7 +72,7 @@ fn finish_under_faults(world: &mut World, rng: &mut SplitMix64, service: &str, j
 
 fn seed_count() -> u64 {
     // The first number is for a quick test run, and the second for a full one.
-    let default_seeds = test_support::size(100, 300);
+    let default_seeds = hearsay_testing::size(100, 300);
     std::env::var("HEARSAY_SERVICE_SEEDS").map_or(default_seeds, |count| count.parse().unwrap())
 }
 

@@ -3,11 +3,11 @@
 //! Each test starts from `World::new`, in which the service `zk` runs on h1 to h3 and needs two of them.
 //! `World::versions` has one character per member: the settings version that it runs, or `-` if it is not running.
 
-use control::engine::Problem;
-use control::model::step::service::Verb;
-use control::model::update::State::{Failed, RolledBack, RollingBack, Successful};
-use control::services::draft::Request;
-use control::services::{Kind, Wanted};
+use hearsay_control::engine::Problem;
+use hearsay_control::model::step::service::Verb;
+use hearsay_control::model::update::State::{Failed, RolledBack, RollingBack, Successful};
+use hearsay_control::services::draft::Request;
+use hearsay_control::services::{Kind, Wanted};
 use serde_json::json;
 
 use crate::world::{World, add_request, settings_request, test_stack};

@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use control::model::digest::Digest;
-use control::model::step::service::{ServiceStep, Verb};
-use control::services::member::{self, Record, Release, Verdict};
-use control::services::repair::Findings;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::step::service::{ServiceStep, Verb};
+use hearsay_control::services::member::{self, Record, Release, Verdict};
+use hearsay_control::services::repair::Findings;
 
 /// The names of a member's service and host.
 type MemberKey = (String, String);

@@ -17,12 +17,12 @@ mod machines;
 mod repair;
 mod world;
 
-use control::engine::Input;
-use control::engine::{self, Problem};
-use control::model::step::service::Verb;
-use control::model::update::State::{Failed, Inconsistent, RolledBack, RollingBack, Successful};
-use control::services::draft::Request;
-use control::services::{Kind, Wanted};
+use hearsay_control::engine::Input;
+use hearsay_control::engine::{self, Problem};
+use hearsay_control::model::step::service::Verb;
+use hearsay_control::model::update::State::{Failed, Inconsistent, RolledBack, RollingBack, Successful};
+use hearsay_control::services::draft::Request;
+use hearsay_control::services::{Kind, Wanted};
 use serde_json::json;
 use world::{World, add_request, settings_request, test_stack};
 

@@ -1,10 +1,10 @@
 //! Tests the decisions about empty storage, with each combination of the members' states, and who may take part.
 
-use control::engine::{Input, Problem};
-use control::model::update::State::Successful;
-use control::services::draft::Request;
-use control::services::repair::{Findings, Layout, Plan, Situation};
-use control::services::{Kind, Manner};
+use hearsay_control::engine::{Input, Problem};
+use hearsay_control::model::update::State::Successful;
+use hearsay_control::services::draft::Request;
+use hearsay_control::services::repair::{Findings, Layout, Plan, Situation};
+use hearsay_control::services::{Kind, Manner};
 use serde_json::json;
 
 use crate::assert_refused;

@@ -4,8 +4,8 @@
 //! order that it has ever accepted, and then the orders that it still has. The last argument of `submit_exec` holds
 //! further keys of the job's only stage. `World::connected(N)` is a server with the connected hosts h1 to hN.
 
-use control::engine::{Input, Problem};
-use control::model::job::State::{Failed, Running};
+use hearsay_control::engine::{Input, Problem};
+use hearsay_control::model::job::State::{Failed, Running};
 
 use crate::{TWO_STAGE_JOB, World};
 

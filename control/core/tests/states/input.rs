@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use control::engine::{Problem, Request};
-use control::model::job::NewJob;
+use hearsay_control::engine::{Problem, Request};
+use hearsay_control::model::job::NewJob;
 
 use crate::World;
 

@@ -7,11 +7,11 @@
 //! `World::new(n)` has n enrolled hosts, none of them connected. `TWO_STAGE_JOB` runs its first stage on h1 and then on
 //! h2, and its second stage on all hosts.
 
-use control::engine::{Answer, OPEN_TASKS_MAX, Plan, Problem, Request};
-use control::model::event;
-use control::model::job::Stage;
-use control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
-use control::session::Outcome;
+use hearsay_control::engine::{Answer, OPEN_TASKS_MAX, Plan, Problem, Request};
+use hearsay_control::model::event;
+use hearsay_control::model::job::Stage;
+use hearsay_control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
+use hearsay_control::session::Outcome;
 
 use crate::{TWO_STAGE_JOB, World};
 

@@ -15,9 +15,9 @@ mod tasks;
 
 use std::time::Duration;
 
-use control::engine::{Answer, Effect, Enrolment, Input, Refusal, Request, Submission};
-use control::model::job::{JobId, NewJob, State, Task};
-use control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
+use hearsay_control::engine::{Answer, Effect, Enrolment, Input, Refusal, Request, Submission};
+use hearsay_control::model::job::{JobId, NewJob, State, Task};
+use hearsay_control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
 
 use support::EngineServer;
 
@@ -191,7 +191,7 @@ impl World {
     fn submit_with_key(&mut self, job: &str, key: Option<&str>) -> Result<JobId, Refusal> {
         let key = key.map(|key| (key.to_owned(), format!("hash of {job}")));
         let mut rows = self.server.store.jobs.values();
-        let has_same_key = |row: &&control::model::job::Job| {
+        let has_same_key = |row: &&hearsay_control::model::job::Job| {
             row.request_key.is_some() && row.request_key == key.clone().map(|key| key.0)
         };
         let job_with_same_key = rows

@@ -5,11 +5,11 @@
 //! takes such a number. `open_session` takes the highest order that the agent has accepted, and those that it still
 //! has. A host's *facts* are the JSON in which its agent says, among other things, its version.
 
-use control::engine::{Answer, Effect, Input, Problem, Refusal, Request, Submission};
-use control::model::job::JobId;
-use control::model::job::NewJob;
-use control::model::job::State::{self, Canceled, Failed, Pending, Running, Successful};
-use control::session::{Outcome, ToHost};
+use hearsay_control::engine::{Answer, Effect, Input, Problem, Refusal, Request, Submission};
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::job::NewJob;
+use hearsay_control::model::job::State::{self, Canceled, Failed, Pending, Running, Successful};
+use hearsay_control::session::{Outcome, ToHost};
 
 use crate::World;
 

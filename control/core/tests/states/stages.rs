@@ -6,8 +6,8 @@
 //!
 //! The first stage of `TWO_STAGE_JOB` runs on h1 and then on h2, and its second stage on all hosts.
 
-use control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
-use control::session::Outcome;
+use hearsay_control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
+use hearsay_control::session::Outcome;
 
 use crate::{TWO_STAGE_JOB, World};
 

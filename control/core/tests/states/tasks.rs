@@ -11,10 +11,10 @@
 
 use std::time::Duration;
 
-use control::engine::{Effect, Input, Problem, Request};
-use control::model::event;
-use control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
-use control::session::{Hello, Order, Outcome, ToHost, VERSION};
+use hearsay_control::engine::{Effect, Input, Problem, Request};
+use hearsay_control::model::event;
+use hearsay_control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
+use hearsay_control::session::{Hello, Order, Outcome, ToHost, VERSION};
 
 use crate::{TWO_STAGE_JOB, World};
 

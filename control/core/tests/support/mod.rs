@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use control::engine::{Change, Effect, Engine, Former, Input, Saved, SavedJob};
-use control::model::event::Event;
-use control::model::host::Host;
-use control::model::job::{Job, JobId, Stage, Task};
-use control::model::time::{Now, Time};
+use hearsay_control::engine::{Change, Effect, Engine, Former, Input, Saved, SavedJob};
+use hearsay_control::model::event::Event;
+use hearsay_control::model::host::Host;
+use hearsay_control::model::job::{Job, JobId, Stage, Task};
+use hearsay_control::model::time::{Now, Time};
 
 /// The database tables. Each write asserts the constraints that a database would enforce, and that an ended job, stage
 /// or task keeps its state.

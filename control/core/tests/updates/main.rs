@@ -16,19 +16,21 @@ mod maintenance;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use control::engine::{self, Answer, Effect, Engine, Enrolment, Former, Input, Problem, Refusal, Saved, SavedJob};
-use control::fleet::{self, Change, Decisions, Fleet, HostComponent, Request, Save, Start};
-use control::model::action::Action;
-use control::model::component::Health;
-use control::model::host::Host;
-use control::model::job::{self, Job, JobId, Stage, Task};
-use control::model::options::Work;
-use control::model::patch::NewPatch;
-use control::model::step::{LATER, MEMBER_RULES_VARIABLE, MemberWait, Step};
-use control::model::time::{Now, Time};
-use control::model::update::{SavedUpdate, State, Update, UpdateHost};
-use control::services::Service;
-use control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
+use hearsay_control::engine::{
+    self, Answer, Effect, Engine, Enrolment, Former, Input, Problem, Refusal, Saved, SavedJob,
+};
+use hearsay_control::fleet::{self, Change, Decisions, Fleet, HostComponent, Request, Save, Start};
+use hearsay_control::model::action::Action;
+use hearsay_control::model::component::Health;
+use hearsay_control::model::host::Host;
+use hearsay_control::model::job::{self, Job, JobId, Stage, Task};
+use hearsay_control::model::options::Work;
+use hearsay_control::model::patch::NewPatch;
+use hearsay_control::model::step::{LATER, MEMBER_RULES_VARIABLE, MemberWait, Step};
+use hearsay_control::model::time::{Now, Time};
+use hearsay_control::model::update::{SavedUpdate, State, Update, UpdateHost};
+use hearsay_control::services::Service;
+use hearsay_control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 

@@ -3,9 +3,9 @@
 //! A host has its *turn* from the order to install until it is healthy again. In `running_steps`, `wait` is the step
 //! that follows a patch's reboot, or a job's reboot, and `roll` is a restore.
 
-use control::fleet::tested::tested_versions;
-use control::model::patch::Choice;
-use control::model::step::{MemberRules, YIELDED};
+use hearsay_control::fleet::tested::tested_versions;
+use hearsay_control::model::patch::Choice;
+use hearsay_control::model::step::{MemberRules, YIELDED};
 
 use super::*;
 

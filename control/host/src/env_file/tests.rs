@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use base::text::{BAD_UTF_16, HAS_NUL, NOT_UTF_8};
+use hearsay_base::text::{BAD_UTF_16, HAS_NUL, NOT_UTF_8};
 
 use super::*;
 

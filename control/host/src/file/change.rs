@@ -16,7 +16,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
-use base::stored;
+use hearsay_base::stored;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 

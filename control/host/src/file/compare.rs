@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use base::log_lines::{FileOutcome, FileResult};
-use control::model::digest::Digest;
+use hearsay_base::log_lines::{FileOutcome, FileResult};
+use hearsay_control::model::digest::Digest;
 use similar::TextDiff;
 
 use super::target::{OldFile, WantedFile};

@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use base::stored;
+use hearsay_base::stored;
 use rustix::fs::OFlags;
 use rustix::process::geteuid;
 

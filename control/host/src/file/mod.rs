@@ -24,10 +24,10 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
-use base::log_lines::{FileOutcome, FileResult};
-use control::model::action::{File, PrivateSource};
-use control::model::digest::Digest;
-use control::model::step::transfer::Put;
+use hearsay_base::log_lines::{FileOutcome, FileResult};
+use hearsay_control::model::action::{File, PrivateSource};
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::step::transfer::Put;
 
 use super::account::Owner;
 use super::command::CommandSpec;

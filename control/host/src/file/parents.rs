@@ -4,7 +4,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use base::stored;
+use hearsay_base::stored;
 
 use super::folder::create_folder;
 use crate::account::Owner;
@@ -36,7 +36,7 @@ pub(super) fn create_and_run(
 
         // The default `Owner` leaves the new folder's user and group unchanged.
         let made = create_folder(path, PARENT_MODE, Owner::default()).inspect(|()| created.push(path));
-        match made.and_then(|()| base::atomic::sync_folder(path.parent().unwrap_or(path))) {
+        match made.and_then(|()| hearsay_base::atomic::sync_folder(path.parent().unwrap_or(path))) {
             // Another host that shares the file system may have just created the folder.
             Err(error) if error.kind() != ErrorKind::AlreadyExists => {
                 Err(format!("cannot create {}: {error}", path.display()).into())

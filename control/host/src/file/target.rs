@@ -78,7 +78,7 @@ impl TargetPath {
 
     /// Syncs the target's folder, so that created, renamed and removed entries are durable.
     pub(super) fn sync_folder(&self) -> io::Result<()> {
-        base::atomic::sync_folder(self.folder())
+        hearsay_base::atomic::sync_folder(self.folder())
     }
 
     /// Returns the path of the hidden file `.NAME.hearsay-SUFFIX` beside the target.

@@ -7,7 +7,7 @@ use std::ops::Range;
 use aho_corasick::Anchored;
 use aho_corasick::automaton::{Automaton as _, StateID};
 use aho_corasick::nfa::noncontiguous::NFA;
-use control::model::secret::PRESUMED_SECRET_BYTES_MIN;
+use hearsay_control::model::secret::PRESUMED_SECRET_BYTES_MIN;
 
 const REPLACEMENT: &[u8] = b"***";
 

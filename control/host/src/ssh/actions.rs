@@ -8,11 +8,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::log_lines::MESSAGE_PREFIX;
-use control::model::action::{Action, Exec, File, PrivateSource};
-use control::model::digest::Digest;
-use control::model::options::{HostOptions, Work};
-use control::model::step::Step;
+use hearsay_base::log_lines::MESSAGE_PREFIX;
+use hearsay_control::model::action::{Action, Exec, File, PrivateSource};
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::options::{HostOptions, Work};
+use hearsay_control::model::step::Step;
 
 use super::RemoteMachine;
 use super::probe::MachineProbe;
@@ -92,7 +92,7 @@ fn run_command(
     let mut files = vec![("stdin", options.stdin.as_deref().unwrap_or_default())];
     let mut file_name = "";
     if let Some((text, name)) = options.script.as_ref().zip(exec.command.first()) {
-        let text = base::text::strip_bom(text);
+        let text = hearsay_base::text::strip_bom(text);
         let interpreter = script::interpreter(text).map_err(|problem| format!("{name}:1: {problem}"))?;
         let script_path = r#""$dir/run/$script""#.to_owned();
         argv.splice(..1, interpreter.into_iter().map(quote).chain([script_path]));

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use base::stored;
 use gossip_node::Config;
+use hearsay_base::stored;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
@@ -102,7 +102,7 @@ async fn probe_until_reachable(remote: &RemoteMachine) -> MachineProbe {
         match probe_once(remote).await {
             Ok(probe) => return probe,
             Err(reason) if reason != last_error => {
-                warn!("{}", base::terminal::escape(&reason));
+                warn!("{}", hearsay_base::terminal::escape(&reason));
                 last_error = reason;
             }
             Err(_) => {}
@@ -119,7 +119,7 @@ async fn probe_until_lost(remote: &RemoteMachine, proxy: &SshProxyState) {
         match probe_once(remote).await {
             Ok(probe) => *proxy.facts() = probe.facts(&remote.destination).to_string(),
             Err(reason) => {
-                warn!("ending the session: {}", base::terminal::escape(&reason));
+                warn!("ending the session: {}", hearsay_base::terminal::escape(&reason));
                 break;
             }
         }

@@ -77,7 +77,7 @@ impl RemoteMachine {
     }
 
     fn save(&self, data: &Path) -> io::Result<()> {
-        base::atomic::write(&data.join(SSH_FILE), &serde_json::to_vec(self)?)
+        hearsay_base::atomic::write(&data.join(SSH_FILE), &serde_json::to_vec(self)?)
     }
 
     /// Returns the `ssh` command that starts `sh` on the remote machine. The user's login shell, whichever it is, sees

@@ -4,7 +4,7 @@
 //! A *report* is a line by which a remote script gives its result. It is marked with the connection's *token*, a random
 //! word, to tell it from other output.
 
-use control::model::text;
+use hearsay_control::model::text;
 
 use super::RemoteMachine;
 use super::connection::SshConnection;

@@ -8,10 +8,10 @@
 
 use std::path::{Path, PathBuf};
 
-use control::installer::{self, Failure, Record};
-use control::model::patch::RebootRule;
-use control::model::release::Release;
-use control::model::step::MemberWait;
+use hearsay_control::installer::{self, Failure, Record};
+use hearsay_control::model::patch::RebootRule;
+use hearsay_control::model::release::Release;
+use hearsay_control::model::step::MemberWait;
 
 use super::health::CHECK_TIMEOUT;
 use super::kind::StepContext;

@@ -35,9 +35,9 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use base::atomic::sync_folder;
-use control::installer::{FORMAT, Record, Verdict};
-use control::model::release::check_folder_name;
+use hearsay_base::atomic::sync_folder;
+use hearsay_control::installer::{FORMAT, Record, Verdict};
+use hearsay_control::model::release::check_folder_name;
 use serde_json::Value;
 
 use super::{cannot, lock, reserved};

@@ -11,10 +11,10 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base::atomic::AtomicFile;
-use control::installer::{Findings, Phase, Record, Side};
-use control::model::release::Release;
-use control::model::step::Ticket;
+use hearsay_base::atomic::AtomicFile;
+use hearsay_control::installer::{Findings, Phase, Record, Side};
+use hearsay_control::model::release::Release;
+use hearsay_control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Builder;
 use tokio::time::timeout;

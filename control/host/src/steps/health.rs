@@ -7,8 +7,8 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use control::installer::{Record, Side, current, unfinished};
-use control::model::release::Kind;
+use hearsay_control::installer::{Record, Side, current, unfinished};
+use hearsay_control::model::release::Kind;
 use serde::Deserialize;
 
 use super::cannot;

@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use control::installer::{Findings, Record, Side};
-use control::model::digest::Digest;
-use control::model::release::{self, Release};
-use control::model::step::Ticket;
+use hearsay_control::installer::{Findings, Record, Side};
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::release::{self, Release};
+use hearsay_control::model::step::Ticket;
 use rustix::process::geteuid;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

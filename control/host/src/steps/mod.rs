@@ -1,5 +1,5 @@
 //! Runs the *steps* of software updates on a managed host: prepare, install, verify and restore. Each step is a process
-//! `hearsay step VERB JSON`, and `control::installer` decides what it does in which order. A *component* is a piece of
+//! `hearsay step VERB JSON`, and `hearsay_control::installer` decides what it does in which order. A *component* is a piece of
 //! software that updates manage.
 //!
 //! - `site` is the machine as the installer sees it. It hands the work to the component's `kind` (its way of
@@ -51,10 +51,10 @@ use std::pin::pin;
 use std::process::ExitCode;
 use std::task::{Context, Poll, Waker};
 
-use base::log_lines::message_line;
-use control::installer::{self, Failure};
-use control::model::step::{LATER, Step, Target, Ticket, YIELDED};
-use control::model::text;
+use hearsay_base::log_lines::message_line;
+use hearsay_control::installer::{self, Failure};
+use hearsay_control::model::step::{LATER, Step, Target, Ticket, YIELDED};
+use hearsay_control::model::text;
 
 use super::processes::TASK_MARK;
 use crate::Error;

@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use control::model::release::Release;
+use hearsay_control::model::release::Release;
 use serde::{Deserialize, Serialize};
 
 use super::component::list_names;

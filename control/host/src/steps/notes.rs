@@ -5,8 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
-use control::model::report::Report;
-use control::model::step::Ticket;
+use hearsay_control::model::report::Report;
+use hearsay_control::model::step::Ticket;
 
 use super::{cannot, reserved};
 

@@ -139,7 +139,7 @@ pub(super) fn print(bytes: &[u8]) {
 /// Joins a text into one line, with a space in place of line breaks and control characters.
 pub(super) fn one_line(text: &str) -> String {
     let words = text
-        .split(base::terminal::is_unsafe)
+        .split(hearsay_base::terminal::is_unsafe)
         .map(str::trim)
         .filter(|part| !part.is_empty());
     words.collect::<Vec<_>>().join(" ")

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use control::model::release::Release;
+use hearsay_control::model::release::Release;
 
 use super::driver::check_server_reachable;
 use crate::identity;
@@ -106,7 +106,7 @@ fn connected_sockets(pid: &str, port: u16) -> Vec<String> {
 mod tests {
     use std::net::{TcpListener, TcpStream};
 
-    use control::model::release::Kind;
+    use hearsay_control::model::release::Kind;
 
     use super::*;
 

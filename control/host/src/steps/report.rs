@@ -4,9 +4,9 @@
 
 use std::path::Path;
 
-use control::installer::{Record, describe};
-use control::model::component::{self, COMPONENTS_MAX, Facts, Health};
-use control::model::text;
+use hearsay_control::installer::{Record, describe};
+use hearsay_control::model::component::{self, COMPONENTS_MAX, Facts, Health};
+use hearsay_control::model::text;
 
 use super::component::ComponentFolder;
 use super::{lock, notes, packages};

@@ -9,8 +9,8 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use base::atomic::sync_folder;
-use base::stored;
+use hearsay_base::atomic::sync_folder;
+use hearsay_base::stored;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

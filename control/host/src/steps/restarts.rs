@@ -6,10 +6,10 @@
 
 use std::time::{Duration, Instant};
 
-use control::installer::{Phase, Record};
-use control::model::patch::{Choice, RebootRule};
-use control::model::release::Kind;
-use control::model::report::Staleness;
+use hearsay_control::installer::{Phase, Record};
+use hearsay_control::model::patch::{Choice, RebootRule};
+use hearsay_control::model::release::Kind;
+use hearsay_control::model::report::Staleness;
 
 use super::kind::StepContext;
 use super::neighbours::Neighbours;

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use control::model::{duration, text};
+use hearsay_control::model::{duration, text};
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};

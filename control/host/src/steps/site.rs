@@ -1,6 +1,6 @@
 //! Does the IO for one step of an update on this host, such as preparing, installing or restoring a component.
 //!
-//! `control::installer` decides what happens, and calls the trait `Surroundings`, which this file implements. The code
+//! `hearsay_control::installer` decides what happens, and calls the trait `Surroundings`, which this file implements. The code
 //! here handles locks, records, systemd units and syncing, and leaves the installation itself to the update's kind
 //! (archive, apt and so on).
 //!
@@ -15,12 +15,12 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use control::installer::{Findings, HostMember, MemberCheck, Record, Side, Sparing, Surroundings, unfinished};
-use control::model::component::COMPONENTS_MAX;
-use control::model::patch;
-use control::model::release::Release;
-use control::model::report::Notes;
-use control::model::step::{MemberRules, Ticket};
+use hearsay_control::installer::{Findings, HostMember, MemberCheck, Record, Side, Sparing, Surroundings, unfinished};
+use hearsay_control::model::component::COMPONENTS_MAX;
+use hearsay_control::model::patch;
+use hearsay_control::model::release::Release;
+use hearsay_control::model::report::Notes;
+use hearsay_control::model::step::{MemberRules, Ticket};
 use rustix::fs::syncfs;
 use rustix::io::retry_on_intr;
 use rustix::process::getpid;

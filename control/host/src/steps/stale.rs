@@ -6,8 +6,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use control::model::report::Staleness;
-use control::model::select::fits;
+use hearsay_control::model::report::Staleness;
+use hearsay_control::model::select::fits;
 use rustix::system::uname;
 
 use super::component::list_names;

@@ -14,10 +14,10 @@ use std::process::Stdio;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use control::host::FACTS as FACTS_INTERVAL;
-use control::installer::{self, Duty, Failure, Side, Surroundings as _, Tracker, current, unfinished};
-use control::model::component;
-use control::model::step::LATER;
+use hearsay_control::host::FACTS as FACTS_INTERVAL;
+use hearsay_control::installer::{self, Duty, Failure, Side, Surroundings as _, Tracker, current, unfinished};
+use hearsay_control::model::component;
+use hearsay_control::model::step::LATER;
 use rustix::process::setsid;
 use tokio::process::{Child, Command};
 use tracing::{info, warn};

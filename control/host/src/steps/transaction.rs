@@ -11,9 +11,9 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use control::model::action::Action;
-use control::model::options::HostOptions;
-use control::model::step::Step;
+use hearsay_control::model::action::Action;
+use hearsay_control::model::options::HostOptions;
+use hearsay_control::model::step::Step;
 
 use super::component::ComponentFolder;
 use super::kind::StepContext;

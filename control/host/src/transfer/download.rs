@@ -5,8 +5,8 @@ use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 
-use control::model::digest::Digest;
-use control::session::grpc::transfer::{FetchReply, FetchRequest};
+use hearsay_control::model::digest::Digest;
+use hearsay_control::session::grpc::transfer::{FetchReply, FetchRequest};
 use sha2::{Digest as _, Sha256};
 
 use super::{RetryState, TransferError, connect};

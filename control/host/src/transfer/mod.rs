@@ -16,10 +16,10 @@ use std::path::Path;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-use base::atomic::AtomicFile;
-use control::model::digest::Digest;
-use control::session::grpc::KEY;
-use control::session::grpc::transfer::transfer_client::TransferClient;
+use hearsay_base::atomic::AtomicFile;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::session::grpc::KEY;
+use hearsay_control::session::grpc::transfer::transfer_client::TransferClient;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;

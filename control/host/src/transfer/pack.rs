@@ -9,8 +9,8 @@ use std::io::{self, BufReader, BufWriter, ErrorKind, Read};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use control::model::step::patterns::{Exclusions, Selection};
-use control::model::step::transfer::{ENTRIES_MAX, FOLDER_BYTES_MAX, Get};
+use hearsay_control::model::step::patterns::{Exclusions, Selection};
+use hearsay_control::model::step::transfer::{ENTRIES_MAX, FOLDER_BYTES_MAX, Get};
 use rustix::fs::{Mode, OFlags};
 use tar::{Builder, EntryType, Header};
 
@@ -79,8 +79,10 @@ fn is_gone(error: &io::Error) -> bool {
 impl Packer<'_> {
     fn skip(&mut self, path: &Path, reason: &str) {
         let path = self.selection.base.join(path);
-        self.skipped
-            .push(format!("{}: {reason}", base::terminal::escape(&path.to_string_lossy())));
+        self.skipped.push(format!(
+            "{}: {reason}",
+            hearsay_base::terminal::escape(&path.to_string_lossy())
+        ));
     }
 
     fn is_excluded(&self, path: &Path, is_folder: bool) -> bool {

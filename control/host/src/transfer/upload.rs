@@ -6,11 +6,11 @@ use std::io::{self, Read as _, Seek as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use control::model::digest::Digest;
-use control::model::step::patterns::has_wildcard;
-use control::model::step::transfer::Get;
-use control::session::grpc::transfer::UploadRequest;
 use futures_util::stream::poll_fn;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::step::patterns::has_wildcard;
+use hearsay_control::model::step::transfer::Get;
+use hearsay_control::session::grpc::transfer::UploadRequest;
 use rustix::fs::{Mode, OFlags};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc::{Sender, channel};

@@ -8,9 +8,9 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use control::model::event::Event;
 use futures_util::stream::try_unfold;
 use gossip_node::http::{Parameters, Problem};
+use hearsay_control::model::event::Event;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
 

@@ -9,10 +9,10 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::{HeaderName, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use control::model::account::Role;
-use control::model::job;
 use futures_util::stream::try_unfold;
 use gossip_node::http::{Parameters, Problem, Segment};
+use hearsay_control::model::account::Role;
+use hearsay_control::model::job;
 use serde::Deserialize;
 
 use super::access::Account;

@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use control::engine::SavedJob;
-use control::model::action::{Action, Exec};
-use control::model::job::{Job, JobId, Stage, Task};
-use control::model::options::HostOptions;
-use control::model::update::Update;
+use hearsay_control::engine::SavedJob;
+use hearsay_control::model::action::{Action, Exec};
+use hearsay_control::model::job::{Job, JobId, Stage, Task};
+use hearsay_control::model::options::HostOptions;
+use hearsay_control::model::update::Update;
 use serde::Serialize;
 
 use super::access::Visibility;

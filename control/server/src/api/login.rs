@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use axum::extract::State;
 use axum::{Extension, Json};
 use gossip_node::http::{Body, Problem};
+use hearsay_service::listener::PeerAddress;
 use serde::{Deserialize, Serialize};
-use server_base::listener::PeerAddress;
 use tokio::task::spawn_blocking;
 
 use super::{App, AppState, internal_error};

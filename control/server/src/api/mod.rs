@@ -50,9 +50,9 @@ use std::time::Instant;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::{MethodRouter, delete, get, patch, post};
 use axum::{Router, middleware};
-use control::engine::{Problem as RefusalKind, Refusal};
 use gossip_node::http::Problem;
 use gossip_node::reply::wait_for_reply;
+use hearsay_control::engine::{Problem as RefusalKind, Refusal};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::driver::{DriverMessage, Reply, SharedState};
@@ -253,7 +253,7 @@ fn database_error(error: impl std::fmt::Display) -> Problem {
 /// Converts an error of the check of a release or a batch into a response with status 400, which points to the field
 /// that is wrong.
 fn check_error_to_problem(error: &str) -> Problem {
-    let field = control::model::field::of_check_error(error).unwrap_or_default();
+    let field = hearsay_control::model::field::of_check_error(error).unwrap_or_default();
     Problem::new(400, "not valid", error).at(field)
 }
 
@@ -279,7 +279,7 @@ async fn read_body(request: axum::extract::Request, next: middleware::Next) -> a
         // An artifact is streamed instead, and only after the request's token has been checked.
         return next.run(request).await;
     }
-    server_base::listener::read_body(request, next).await
+    hearsay_service::listener::read_body(request, next).await
 }
 
 #[cfg(test)]

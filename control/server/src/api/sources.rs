@@ -4,8 +4,8 @@
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Extension, Json};
-use control::model::account::{ALL, Role};
 use gossip_node::http::gauge;
+use hearsay_control::model::account::{ALL, Role};
 
 use super::access::Account;
 use super::{App, AppState, Routes};

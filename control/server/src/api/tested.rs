@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use control::fleet::tested::tested_versions;
-use control::model::account::Role;
-use control::model::patch::{Choice, Like};
 use gossip_node::http::Problem;
+use hearsay_control::fleet::tested::tested_versions;
+use hearsay_control::model::account::Role;
+use hearsay_control::model::patch::{Choice, Like};
 
 use super::App;
 use super::access::Account;

@@ -2,7 +2,7 @@
 //! with one that clients parse strictly.
 
 use axum::http::{HeaderMap, HeaderValue};
-use control::model::text;
+use hearsay_control::model::text;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 /// The name of the header. A response has one for each warning.

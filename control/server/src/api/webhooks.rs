@@ -11,9 +11,9 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{delete, get, post};
 use axum::{Extension, Json};
-use control::model::account::{ALL, Role};
-use control::model::time::Time;
 use gossip_node::http::{Body, Parameters, Problem, Segment, gauge};
+use hearsay_control::model::account::{ALL, Role};
+use hearsay_control::model::time::Time;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -10,8 +10,8 @@ mod write;
 use std::fs;
 use std::path::Path;
 
-use control::model::time::Time;
-use server_base::folder::write_secret;
+use hearsay_control::model::time::Time;
+use hearsay_service::folder::write_secret;
 use tracing::warn;
 
 use crate::error::Error;

@@ -6,10 +6,10 @@ use std::io::{self, BufReader, Read};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, lchown};
 use std::path::{Component, Path, PathBuf};
 
-use base::atomic::sync_folder;
-use control::model::job::JobId;
 use flate2::bufread::GzDecoder;
-use server_base::folder::{lock_folder, write_secret};
+use hearsay_base::atomic::sync_folder;
+use hearsay_control::model::job::JobId;
+use hearsay_service::folder::{lock_folder, write_secret};
 use tar::{Archive, Entries};
 
 use super::{Backup, BackupManifest, FORMAT_VERSION, MANIFEST_FILE, SQLITE_FILE, UNFINISHED_MARKER, record_database};
@@ -165,7 +165,7 @@ fn unpack(entries: Entries<'_, BackupDecoder>, data: &Path) -> io::Result<u64> {
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
-            .create(base::atomic::folder_of(&target))?;
+            .create(hearsay_base::atomic::folder_of(&target))?;
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(target)?;
         if io::copy(&mut entry, &mut file)? < entry.size() {
             return Err(io::ErrorKind::UnexpectedEof.into());

@@ -8,9 +8,9 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Seek as _, Write};
 use std::path::{Path, PathBuf};
 
-use base::atomic::{AtomicFile, folder_of};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use hearsay_base::atomic::{AtomicFile, folder_of};
 use tar::{Builder, Header};
 
 use super::{
@@ -113,7 +113,7 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
 /// Copies the manifest of a complete backup into the data folder, where the server finds it.
 fn leave_manifest(data: &Path, manifest: &str) -> io::Result<()> {
     let path = data.join(LAST_BACKUP_FILE);
-    base::atomic::write(&path, manifest.as_bytes())?;
+    hearsay_base::atomic::write(&path, manifest.as_bytes())?;
     restore::give_to_owner(data, &path)
 }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use control::model::event;
+use hearsay_control::model::event;
 
 /// The time without a session after which a host is lost.
 const LOST_TIMEOUT: Duration = Duration::from_secs(60);

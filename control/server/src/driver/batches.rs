@@ -3,11 +3,11 @@
 //! The *fleet* is the control server's state machine, which decides about requests, and the *driver* does the IO for
 //! it. The driver adds the rows that a request needs from the database, and passes the request to the fleet.
 
-use control::engine::{Answer, Problem, Refusal};
-use control::fleet::Input;
-use control::fleet::batches::Request;
-use control::model::batch::BatchId;
-use control::model::job::JobId;
+use hearsay_control::engine::{Answer, Problem, Refusal};
+use hearsay_control::fleet::Input;
+use hearsay_control::fleet::batches::Request;
+use hearsay_control::model::batch::BatchId;
+use hearsay_control::model::job::JobId;
 
 use super::{Driver, Reply, WaitingCaller};
 use crate::clock::wall_time;

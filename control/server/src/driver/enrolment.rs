@@ -1,8 +1,8 @@
 //! The driver's handling of enrolment, in which a machine presents a join token to become a host. The *driver* is the
 //! thread that runs the control plane's state machines and saves their decisions.
 
-use control::engine::{Answer, Enrolment, Problem, Refusal, Request};
-use control::session::grpc::proto;
+use hearsay_control::engine::{Answer, Enrolment, Problem, Refusal, Request};
+use hearsay_control::session::grpc::proto;
 
 use super::{Driver, Reply, WaitingCaller};
 use crate::clock::wall_time;

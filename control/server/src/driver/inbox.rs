@@ -5,7 +5,7 @@
 //! A position records how far the server has read a source. The position after a message is saved in the same
 //! transaction as the message's job or answer.
 
-use control::engine::{self, Request, Submission};
+use hearsay_control::engine::{self, Request, Submission};
 use tokio::sync::oneshot;
 
 use super::{Driver, Reply, WaitingCaller};

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use control::engine::{Answer, Problem, Refusal, Request};
-use control::fleet;
-use control::model::job::JobId;
-use control::model::update::{NewUpdate, Preview};
-use control::session::grpc::proto;
-use control::session::{FromHost, Hello};
+use hearsay_control::engine::{Answer, Problem, Refusal, Request};
+use hearsay_control::fleet;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::update::{NewUpdate, Preview};
+use hearsay_control::session::grpc::proto;
+use hearsay_control::session::{FromHost, Hello};
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 

@@ -34,11 +34,11 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use control::engine::{self, Answer, Effect, Input, Problem, Refusal, Request};
-use control::fleet::{self, Fleet};
-use control::model::job::JobId;
-use control::model::time::Now;
-use control::session::ToHost;
+use hearsay_control::engine::{self, Answer, Effect, Input, Problem, Refusal, Request};
+use hearsay_control::fleet::{self, Fleet};
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::time::Now;
+use hearsay_control::session::ToHost;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tonic::Status;

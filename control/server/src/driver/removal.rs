@@ -1,8 +1,8 @@
 //! The driver's handling of a request to remove a job that has ended. The driver is the thread that writes the database
 //! and owns the *fleet*, the server's state machine, whose method `note` records an event.
 
-use control::engine::Answer;
-use control::model::job::JobId;
+use hearsay_control::engine::Answer;
+use hearsay_control::model::job::JobId;
 
 use super::{Driver, Reply};
 use crate::store::{self, StoreWrite};

@@ -4,7 +4,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
 use tracing::warn;
 
 use super::Driver;

@@ -2,8 +2,8 @@
 //! it. The driver is the thread that writes the database and owns the *fleet*, the server's state machine, whose method
 //! `note` records an event.
 
-use control::engine::Answer;
-use control::model::job::JobId;
+use hearsay_control::engine::Answer;
+use hearsay_control::model::job::JobId;
 use tokio::sync::oneshot;
 
 use super::{Driver, Reply};

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use control::engine::{Answer, Problem, Refusal};
-use control::fleet::Input;
-use control::model::account::ALL;
-use control::model::secret::Secret;
+use hearsay_control::engine::{Answer, Problem, Refusal};
+use hearsay_control::fleet::Input;
+use hearsay_control::model::account::ALL;
+use hearsay_control::model::secret::Secret;
 
 use super::{Driver, Reply};
 use crate::store::secrets::SecretChange;

@@ -2,9 +2,9 @@
 //! run some software, and a *service* is a stack that runs in one cluster. The driver is the thread that writes the
 //! database.
 
-use control::engine::Answer;
-use control::fleet::{Begin, Input};
-use control::services::stack::Stack;
+use hearsay_control::engine::Answer;
+use hearsay_control::fleet::{Begin, Input};
+use hearsay_control::services::stack::Stack;
 
 use super::{Driver, Reply, WaitingCaller};
 use crate::store::services::ServiceTableChange;

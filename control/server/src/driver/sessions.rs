@@ -7,8 +7,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, PoisonError};
 
-use control::engine::{Answer, Input, OPEN_TASKS_MAX, Refusal, Request};
-use control::session::{FromHost, Log as LogPart, LogSaved, ToHost, Welcome};
+use hearsay_control::engine::{Answer, Input, OPEN_TASKS_MAX, Refusal, Request};
+use hearsay_control::session::{FromHost, Log as LogPart, LogSaved, ToHost, Welcome};
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 use tracing::info;

@@ -6,7 +6,7 @@
 use std::collections::hash_map::Entry;
 use std::sync::mpsc::Receiver;
 
-use control::session::ToHost;
+use hearsay_control::session::ToHost;
 use tokio::sync::mpsc;
 use tonic::Status;
 use tracing::warn;

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
 use tracing::warn;
 
 use super::Driver;

@@ -2,9 +2,9 @@
 //! driver adds the rows that a request needs from the database, and passes the request to the fleet, the state machine
 //! that decides about it.
 
-use control::engine::{Answer, Problem, Refusal};
-use control::fleet::{Input, Request};
-use control::model::job::JobId;
+use hearsay_control::engine::{Answer, Problem, Refusal};
+use hearsay_control::fleet::{Input, Request};
+use hearsay_control::model::job::JobId;
 
 use super::{Driver, Reply, WaitingCaller};
 use crate::store;

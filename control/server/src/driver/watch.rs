@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use control::engine::Change;
-use control::model::event::Event;
+use hearsay_control::engine::Change;
+use hearsay_control::model::event::Event;
 use tokio::sync::oneshot;
 use tracing::warn;
 

@@ -2,7 +2,7 @@
 //! an event. The driver is the thread that writes the database and owns the *fleet*, the server's state machine, whose
 //! method `note` records an event.
 
-use control::engine::Answer;
+use hearsay_control::engine::Answer;
 
 use super::{Driver, Reply};
 use crate::store::webhooks::{SetAsideOutcome, WebhookChange, WebhookChangeRequest};

@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use control::model::digest::Digest;
-use control::model::job::Task;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::job::Task;
 use serde::{Deserialize, Serialize};
 
 use super::parts::PathClaim;

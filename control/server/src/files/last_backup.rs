@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::Path;
 
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
 use serde::{Deserialize, Serialize};
 
 /// The file in the data folder that has the manifest of the latest complete backup.

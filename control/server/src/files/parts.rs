@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use control::model::digest::Digest;
+use hearsay_control::model::digest::Digest;
 
 use super::sink::{HashProgress, HashingFile};
 use super::{is_older_than, list_folder, remove_if_exists, sync_ancestors};

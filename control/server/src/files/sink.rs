@@ -7,7 +7,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use control::model::digest::Digest;
+use hearsay_control::model::digest::Digest;
 use sha2::{Digest as _, Sha256};
 
 /// The timeout for a sender that has stopped sending a file. Until it expires, no other request can resume the file.

@@ -1,11 +1,11 @@
 //! Computes the due times of a schedule from a cron expression and a time zone, following the rules of Debian's cron.
 
-use control::model::text;
-use control::model::time::Time;
-use control::schedules::Calendar;
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use gossip_node::http::Problem;
+use hearsay_control::model::text;
+use hearsay_control::model::time::Time;
+use hearsay_control::schedules::Calendar;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{Timestamp, ZonedDateTime};
 

@@ -1,7 +1,7 @@
 //! Schedules: saved jobs, patches and syncs that the control server runs on request or at set times. A sync installs
 //! the latest release of a component on the hosts that lack it.
 //!
-//! [`control::schedules`] decides when schedules run, and `api::schedules` has their HTTP routes and starts their runs.
+//! [`hearsay_control::schedules`] decides when schedules run, and `api::schedules` has their HTTP routes and starts their runs.
 
 mod calendar;
 mod saved;
@@ -16,11 +16,11 @@ pub(crate) use work::{ScheduledWork, SyncOptions, WorkKind};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use control::model::duration;
-use control::model::job::JobId;
-use control::model::time::Time;
-use control::schedules::{Progress, Skip};
 use gossip_node::http::Problem;
+use hearsay_control::model::duration;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::time::Time;
+use hearsay_control::schedules::{Progress, Skip};
 use serde::{Deserialize, Serialize};
 
 /// The kind of the event that reports due times for which no run started.

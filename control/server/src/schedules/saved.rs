@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use control::model::digest::Digest;
-use control::model::job::NewJob;
-use control::template::withheld::{self, Fingerprint, Withhold};
-use control::template::{self, JobTemplate, TemplateError, Values, job_file};
 use gossip_node::http::Problem;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::job::NewJob;
+use hearsay_control::template::withheld::{self, Fingerprint, Withhold};
+use hearsay_control::template::{self, JobTemplate, TemplateError, Values, job_file};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

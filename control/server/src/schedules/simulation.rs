@@ -10,8 +10,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use control::model::time::{Now, Time};
-use control::schedules::{COUNTED_MAX, Calendar as _, CatchUp, Cause, Outcome, Progress, Situation, Skip};
+use hearsay_control::model::time::{Now, Time};
+use hearsay_control::schedules::{COUNTED_MAX, Calendar as _, CatchUp, Cause, Outcome, Progress, Situation, Skip};
 use proptest::prelude::RngExt as _;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 
@@ -370,7 +370,7 @@ fn a_year_of_faults_starts_no_time_twice_and_reports_each_that_does_not_start() 
     }
 
     // Every kind of fault and of event must have occurred.
-    let least_count = test_support::size(1, 5);
+    let least_count = hearsay_testing::size(1, 5);
     assert!(
         seen.len() == 14 && seen.values().all(|&count| count >= least_count),
         "{seen:?}"

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use control::model::digest::Digest;
-use control::model::job::NewJob;
-use control::model::patch::NewPatch;
-use control::model::select::Select;
-use control::model::spec::Parallel;
-use control::model::step::Step;
-use control::model::update::NewUpdate;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::job::NewJob;
+use hearsay_control::model::patch::NewPatch;
+use hearsay_control::model::select::Select;
+use hearsay_control::model::spec::Parallel;
+use hearsay_control::model::step::Step;
+use hearsay_control::model::update::NewUpdate;
 use serde::{Deserialize, Serialize};
 
 /// The body of the request that each run submits. Its JSON is a stored format.

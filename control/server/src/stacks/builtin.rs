@@ -3,8 +3,8 @@
 
 use std::sync::LazyLock;
 
-use control::model::digest::Digest;
-use control::services::stack::{Role, Stack};
+use hearsay_control::model::digest::Digest;
+use hearsay_control::services::stack::{Role, Stack};
 use tar::{Builder, Header};
 
 use super::digest;

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read};
 use std::path::Component;
 
-use control::services::Script;
-use control::services::stack::{CLIENT_TEMPLATES, Manifest, Role, SHARED_SCRIPTS};
 use flate2::bufread::MultiGzDecoder;
+use hearsay_control::services::Script;
+use hearsay_control::services::stack::{CLIENT_TEMPLATES, Manifest, Role, SHARED_SCRIPTS};
 use tar::{Archive, EntryType};
 
 /// The maximum size of an uncompressed stack, in bytes. The software itself belongs in a package, not in the stack.
@@ -88,7 +88,7 @@ impl StackFolder {
             check_role(&files, role, &optional, manifest.format)?;
         }
         for (path, content) in files.iter().filter(|(path, _)| path.ends_with(".sh")) {
-            base::text::check_script(path, content.as_deref().unwrap_or_default())?;
+            hearsay_base::text::check_script(path, content.as_deref().unwrap_or_default())?;
         }
 
         Ok(Self { manifest, files })
@@ -220,7 +220,8 @@ fn unpack(archive: impl BufRead) -> io::Result<StackFiles> {
 /// Decodes a text file, accepting the encodings and line endings of Windows too. Fails for a link.
 fn decode_text(path: &str, content: Option<&[u8]>) -> Result<String, String> {
     let content = content.ok_or_else(|| format!("{path} is a link: replace it by a copy"))?;
-    let text = base::text::decode(content).map_err(|error| format!("{path}:{}: {}", error.line, error.reason))?;
+    let text =
+        hearsay_base::text::decode(content).map_err(|error| format!("{path}:{}: {}", error.line, error.reason))?;
     Ok(text.replace('\r', "\n"))
 }
 

@@ -12,7 +12,7 @@ pub(crate) mod render;
 #[cfg(test)]
 mod tests;
 
-use control::model::digest::Digest;
+use hearsay_control::model::digest::Digest;
 use sha2::{Digest as _, Sha256};
 
 /// Returns the SHA-256 of `content`.

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::error::Error as _;
 use std::io;
 
-use control::services::draft::Draft;
-use control::services::member::{Bundle, Rendered};
-use control::services::stack::Hazard;
-use control::services::{Service, member_key};
+use hearsay_control::services::draft::Draft;
+use hearsay_control::services::member::{Bundle, Rendered};
+use hearsay_control::services::stack::Hazard;
+use hearsay_control::services::{Service, member_key};
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::{Serde, ValueKind};
 use minijinja::{AutoEscape, Environment, ErrorKind, UndefinedBehavior, Value};

@@ -8,12 +8,12 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
-use control::model::host::Host;
-use control::model::time::Time;
-use control::services::draft::{Draft, Request};
-use control::services::member::Bundle;
-use control::services::stack::Stack;
-use control::services::{Script, Service};
+use hearsay_control::model::host::Host;
+use hearsay_control::model::time::Time;
+use hearsay_control::services::draft::{Draft, Request};
+use hearsay_control::services::member::Bundle;
+use hearsay_control::services::stack::Stack;
+use hearsay_control::services::{Script, Service};
 use serde_json::json;
 
 use super::builtin::{self, pack};

@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use control::engine::{Problem, Refusal};
-use control::model::account::{ALL, Role, Roles};
-use control::model::event;
-use control::model::job::JobId;
-use control::model::time::Time;
+use hearsay_control::engine::{Problem, Refusal};
+use hearsay_control::model::account::{ALL, Role, Roles};
+use hearsay_control::model::event;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::time::Time;
 use serde::Serialize;
 
 use super::database::{Database, SqlRow, params};

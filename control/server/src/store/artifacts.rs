@@ -3,14 +3,14 @@
 //!
 //! A `Store` wraps a `Database`, and a `Time` wraps Unix milliseconds.
 
-use control::engine::{Problem, Refusal};
-use control::model::action::Action;
-use control::model::digest::Digest;
-use control::model::job::{JobId, Stage, State, Task};
-use control::model::step::Step;
-use control::model::step::service::Verb;
-use control::model::time::Time;
-use control::services::repair::Findings;
+use hearsay_control::engine::{Problem, Refusal};
+use hearsay_control::model::action::Action;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::job::{JobId, Stage, State, Task};
+use hearsay_control::model::step::Step;
+use hearsay_control::model::step::service::Verb;
+use hearsay_control::model::time::Time;
+use hearsay_control::services::repair::Findings;
 use serde::Serialize;
 
 use super::database::{Database, SqlRow, params};

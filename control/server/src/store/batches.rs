@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use control::fleet::batches::{Change, SavedBatch, Wanted};
-use control::model::batch::{BatchId, Item};
-use control::model::job::{JobId, State, Task};
-use control::model::time::Time;
+use hearsay_control::fleet::batches::{Change, SavedBatch, Wanted};
+use hearsay_control::model::batch::{BatchId, Item};
+use hearsay_control::model::job::{JobId, State, Task};
+use hearsay_control::model::time::Time;
 
 use super::Store;
 use super::accounts::sees_all;

@@ -3,13 +3,13 @@
 
 use std::path::Path;
 
-use control::fleet::batches::Request;
-use control::fleet::{self, Input};
-use control::model::batch::BatchId;
-use control::model::digest::Digest;
-use control::model::event::Event;
-use control::model::job::JobId;
-use control::model::time::{Now, Time};
+use hearsay_control::fleet::batches::Request;
+use hearsay_control::fleet::{self, Input};
+use hearsay_control::model::batch::BatchId;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::event::Event;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::time::{Now, Time};
 
 use super::database::{Database, Result, SqlRow, StoreError, params};
 use super::inbox::{InboxChange, RESTORED_POSITION, SourcePosition};

@@ -133,7 +133,7 @@ impl DatabaseLocation {
         #[cfg(feature = "postgres")]
         {
             // Only a URL that has been parsed can be named without its password.
-            let target = server_base::postgres::PostgresTarget::parse(&url);
+            let target = hearsay_service::postgres::PostgresTarget::parse(&url);
             let target = target.map_err(|error| Error(format!("the URL of the database is wrong: {error}")))?;
             Ok(Self {
                 data: data.to_owned(),

@@ -9,12 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use control::model::action::Action;
-use control::model::batch::Batch;
-use control::model::options::HostOptions;
-use control::model::step::Step;
-use control::model::time::Time;
-use control::model::update::Update;
+use hearsay_control::model::action::Action;
+use hearsay_control::model::batch::Batch;
+use hearsay_control::model::options::HostOptions;
+use hearsay_control::model::step::Step;
+use hearsay_control::model::time::Time;
+use hearsay_control::model::update::Update;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -364,7 +364,7 @@ impl Store {
 
 #[cfg(test)]
 mod tests {
-    use control::model::release::{Kind, Release};
+    use hearsay_control::model::release::{Kind, Release};
     use serde_json::json;
 
     use super::*;

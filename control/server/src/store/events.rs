@@ -1,10 +1,10 @@
 //! Reads the control server's history, which is the table of events.
 
-use control::model::batch::BatchId;
-use control::model::duration;
-use control::model::event::Event;
-use control::model::job::{JobId, State};
-use control::model::time::Time;
+use hearsay_control::model::batch::BatchId;
+use hearsay_control::model::duration;
+use hearsay_control::model::event::Event;
+use hearsay_control::model::job::{JobId, State};
+use hearsay_control::model::time::Time;
 use serde::{Deserialize as _, Deserializer, de};
 
 use super::database::{Result, params};

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use control::model::event::Event;
-use control::model::job::{JobId, State};
+use hearsay_control::model::event::Event;
+use hearsay_control::model::job::{JobId, State};
 
 use super::Store;
 use super::accounts::{sees_event, sees_job};

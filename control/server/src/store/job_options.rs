@@ -1,8 +1,8 @@
 //! The table `job_options`, which has the settings of a job and its stages for which their own tables have no columns.
 //! A job has a row only if it uses one of them.
 
-use control::engine::SavedJob;
-use control::model::options::HostOptions;
+use hearsay_control::engine::SavedJob;
+use hearsay_control::model::options::HostOptions;
 use serde::{Deserialize, Serialize};
 
 use super::database::{Database, Result, params};

@@ -1,10 +1,10 @@
 //! Reads jobs from the control server's database. A job has stages, and a task is one stage on one host. A task that is
 //! sent to its host gets an *order number*, which is counted per host.
 
-use control::engine::{Former, Problem, Refusal, SavedJob};
-use control::model::action::Action;
-use control::model::batch::BatchId;
-use control::model::job::{Job, JobId, State, Task};
+use hearsay_control::engine::{Former, Problem, Refusal, SavedJob};
+use hearsay_control::model::action::Action;
+use hearsay_control::model::batch::BatchId;
+use hearsay_control::model::job::{Job, JobId, State, Task};
 use serde::{Deserialize as _, Deserializer, de};
 
 use super::database::{Result, params};

@@ -110,8 +110,8 @@ impl DatabaseKeys {
 
         let save = || {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
-            base::atomic::sync_folder(base::atomic::folder_of(&self.folder))?;
-            base::atomic::write(&self.path(&id), format!("{}\n", STANDARD.encode(secret)).as_bytes())
+            hearsay_base::atomic::sync_folder(hearsay_base::atomic::folder_of(&self.folder))?;
+            hearsay_base::atomic::write(&self.path(&id), format!("{}\n", STANDARD.encode(secret)).as_bytes())
         };
         save().map_err(|error| StoreError::Other(format!("cannot write {}: {error}", self.path(&id).display())))?;
 

@@ -36,12 +36,12 @@ pub(crate) mod statistics;
 pub(crate) mod updates;
 pub(crate) mod webhooks;
 
-use control::engine::{Change, Effect, Engine, Saved};
-use control::fleet::{self, Decisions, Fleet};
-use control::model::account::{ALL, Role};
-use control::model::host::Host;
-use control::model::job::JobId;
-use control::model::time::{Now, Time};
+use hearsay_control::engine::{Change, Effect, Engine, Saved};
+use hearsay_control::fleet::{self, Decisions, Fleet};
+use hearsay_control::model::account::{ALL, Role};
+use hearsay_control::model::host::Host;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::time::{Now, Time};
 
 use crate::error::Error;
 use database::{Database, SqlRow, SqlValue, params};
@@ -432,7 +432,7 @@ mod test_database;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use control::engine::{Input, Request, Submission};
+    use hearsay_control::engine::{Input, Request, Submission};
 
     /// Writes a job that has ended without tasks, as the engine creates it for a host that does not exist.
     fn add_job(store: &mut Store, at: u64) {

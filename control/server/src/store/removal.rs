@@ -4,8 +4,8 @@
 //! A job cannot be removed while larger work needs it: a batch (one job for each of many items), an operation on a
 //! service, or an update (the installation of a release on hosts).
 
-use control::engine::{Problem, Refusal};
-use control::model::job::JobId;
+use hearsay_control::engine::{Problem, Refusal};
+use hearsay_control::model::job::JobId;
 
 use super::database::{Database, Result, params};
 use super::rows::{read_u64, sql_int};

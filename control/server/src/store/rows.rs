@@ -8,11 +8,11 @@
 
 use std::time::Duration;
 
-use control::engine::{Change, SavedJob};
-use control::model::event::Event;
-use control::model::host::Host;
-use control::model::job::{Job, Stage, Task};
-use control::model::time::Time;
+use hearsay_control::engine::{Change, SavedJob};
+use hearsay_control::model::event::Event;
+use hearsay_control::model::host::Host;
+use hearsay_control::model::job::{Job, Stage, Task};
+use hearsay_control::model::time::Time;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

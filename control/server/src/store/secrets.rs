@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use control::model::job::NewJob;
-use control::model::secret::{Secret, SecretObstacle, SecretReferences, covers};
-use control::model::time::Time;
+use hearsay_control::model::job::NewJob;
+use hearsay_control::model::secret::{Secret, SecretObstacle, SecretReferences, covers};
+use hearsay_control::model::time::Time;
 use serde::Serialize;
 
 use super::Store;

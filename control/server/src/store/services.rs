@@ -3,12 +3,12 @@
 //! A stack describes how to run some software, and a service is a stack that runs in one cluster. An operation is one
 //! command that acts on a service, such as `restart`.
 
-use control::fleet::ServiceChange;
-use control::model::digest::Digest;
-use control::model::job::JobId;
-use control::model::time::Time;
-use control::services::stack::Stack;
-use control::services::{Operation, Service, Version};
+use hearsay_control::fleet::ServiceChange;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::time::Time;
+use hearsay_control::services::stack::Stack;
+use hearsay_control::services::{Operation, Service, Version};
 
 use super::Store;
 use super::database::{Database, Result, params};

@@ -107,7 +107,7 @@ impl database::Connection for Connection {
             if fs::exists(&copy)? && !have_equal_content(&temporary, &copy)? {
                 gossip_node::keep_replaced(Path::new(&copy))?;
             }
-            base::atomic::rename(Path::new(&temporary), Path::new(&copy))
+            hearsay_base::atomic::rename(Path::new(&temporary), Path::new(&copy))
         };
         save().map_err(|error| StoreError::Other(format!("cannot save its copy {copy}: {error}")))
     }

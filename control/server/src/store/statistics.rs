@@ -1,7 +1,7 @@
 //! Queries about the tasks, jobs and runs of schedules in the control server's database, for its statistics and
 //! metrics. A task is one stage of a job on one host.
 
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
 use serde::{Deserialize, Serialize};
 
 use super::accounts::sees_job;

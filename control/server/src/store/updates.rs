@@ -7,15 +7,15 @@
 //!
 //! A `Store` wraps its `Database` as `self.0`.
 
-use control::engine::SavedJob;
-use control::fleet::rolled_back::is_withdrawn;
-use control::fleet::{Change, HostComponent};
-use control::model::action::Action;
-use control::model::job::JobId;
-use control::model::patch;
-use control::model::step::Step;
-use control::model::time::Time;
-use control::model::update::{SavedUpdate, State, Update};
+use hearsay_control::engine::SavedJob;
+use hearsay_control::fleet::rolled_back::is_withdrawn;
+use hearsay_control::fleet::{Change, HostComponent};
+use hearsay_control::model::action::Action;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::patch;
+use hearsay_control::model::step::Step;
+use hearsay_control::model::time::Time;
+use hearsay_control::model::update::{SavedUpdate, State, Update};
 
 use super::accounts::{cluster_of_host, sees_all, sees_host};
 use super::database::{Database, Result, SqlRow, StoreError, params};

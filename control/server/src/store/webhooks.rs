@@ -4,8 +4,8 @@
 //! A webhook's *position* is the number of the last event that it has handled. A message is *set aside* if its receiver
 //! has refused it, and the webhook has gone on without it. A `Store` wraps a `Database`.
 
-use control::engine::{Problem, Refusal};
-use control::model::time::Time;
+use hearsay_control::engine::{Problem, Refusal};
+use hearsay_control::model::time::Time;
 use serde::{Deserialize, Serialize};
 
 use super::Store;

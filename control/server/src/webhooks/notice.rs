@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
 use serde_json::{Value, json};
 
 /// The content of a webhook's message.
@@ -40,7 +40,7 @@ impl WebhookNotice {
     /// Returns the JSON body of the request. With `text_only`, the body has only the field `text`.
     pub(crate) fn body(&self, text_only: bool) -> String {
         // Escape the text, because chat programs would interpret links and mentions in names that users have chosen.
-        let text = control::model::text::one_line(&self.text)
+        let text = hearsay_control::model::text::one_line(&self.text)
             .replace('&', "&amp;")
             .replace('<', "&lt;")
             .replace('>', "&gt;");

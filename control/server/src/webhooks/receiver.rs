@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
+use hearsay_service::address::ServiceAddress;
+use hearsay_service::tls;
 use hyper::header::{AUTHORIZATION, RETRY_AFTER};
 use hyper::http::uri::PathAndQuery;
 use hyper::{Request, StatusCode};
 use ring::hmac::{self, HMAC_SHA256};
-use server_base::address::ServiceAddress;
-use server_base::tls;
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use control::model::time::Time;
-use control::model::{duration, text};
+use hearsay_control::model::time::Time;
+use hearsay_control::model::{duration, text};
 use serde::{Deserialize, Serialize};
 
 use super::receiver::{SECRET_PREFIX, WebhookReceiver, origin};

@@ -11,12 +11,12 @@ mod tokens;
 
 use std::time::Duration;
 
-use control::session::ToHost;
+use hearsay_control::session::ToHost;
+use hearsay_server::Server;
+use hearsay_testing::TIMEOUT;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
-use server::Server;
 use tempfile::TempDir;
-use test_support::TIMEOUT;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
 

@@ -8,13 +8,13 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use control::model::digest::Digest;
-use control::session::grpc::transfer::transfer_client::TransferClient;
-use control::session::grpc::transfer::{FetchRequest, UploadRequest};
+use hearsay_control::model::digest::Digest;
+use hearsay_control::session::grpc::transfer::transfer_client::TransferClient;
+use hearsay_control::session::grpc::transfer::{FetchRequest, UploadRequest};
+use hearsay_server::Server;
+use hearsay_testing::until_async;
 use serde_json::{Value, json};
-use server::Server;
 use sha2::{Digest as _, Sha256};
-use test_support::until_async;
 use tokio::io::AsyncWriteExt as _;
 use tonic::{Code, Status};
 

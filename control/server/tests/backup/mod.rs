@@ -9,9 +9,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use hearsay_server::{Backup, Config, Error, Server};
+use hearsay_testing::until_seen_async;
 use serde_json::{Value, json};
-use server::{Backup, Config, Error, Server};
-use test_support::until_seen_async;
 use tokio::task::spawn_blocking;
 
 use crate::batches::{enrol_host, next_item, upload_artifact};
@@ -21,7 +21,7 @@ use crate::support::{AgentSession, ApiClient, database, sqlite_config, start_ser
 async fn back_up(data: &Path, url: Option<String>, file: &Path) -> Result<Backup, Error> {
     let data = data.to_owned();
     let file = file.to_owned();
-    spawn_blocking(move || server::back_up(&data, url, &file))
+    spawn_blocking(move || hearsay_server::back_up(&data, url, &file))
         .await
         .unwrap()
 }
@@ -29,7 +29,7 @@ async fn back_up(data: &Path, url: Option<String>, file: &Path) -> Result<Backup
 async fn restore(file: &Path, data: &Path, url: Option<String>) -> Result<Backup, Error> {
     let data = data.to_owned();
     let file = file.to_owned();
-    spawn_blocking(move || server::restore(&file, &data, url, server::RestoredAccess::Keep))
+    spawn_blocking(move || hearsay_server::restore(&file, &data, url, hearsay_server::RestoredAccess::Keep))
         .await
         .unwrap()
 }

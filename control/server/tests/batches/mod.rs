@@ -7,11 +7,11 @@
 
 use std::path::Path;
 
-use control::model::digest::Digest;
-use control::session::{Order, ToHost};
+use hearsay_control::model::digest::Digest;
+use hearsay_control::session::{Order, ToHost};
+use hearsay_testing::until_async;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use test_support::until_async;
 
 use crate::support::{AgentSession, ApiClient, MockAgent, start_server};
 

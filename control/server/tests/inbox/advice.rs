@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::routing::post;
 use axum::{Json, Router};
+use hearsay_server::{Config, Model};
 use serde_json::{Value, json};
-use server::{Config, Model};
 use tokio::net::TcpListener;
 
 use super::{InboxServer, job};

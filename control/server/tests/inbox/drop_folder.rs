@@ -11,9 +11,9 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::time::Duration;
 
+use hearsay_server::{Config, Source};
+use hearsay_testing::until_async;
 use serde_json::{Value, json};
-use server::{Config, Source};
-use test_support::until_async;
 
 use super::{InboxServer, job, until_found};
 use crate::support::config;
@@ -169,7 +169,7 @@ async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
 
     assert!(matches!(
         session.receive().await.unwrap(),
-        control::session::ToHost::Cancel(_)
+        hearsay_control::session::ToHost::Cancel(_)
     ));
     assert_eq!(
         (site.job_count().await, fs::read_to_string(target).unwrap()),
@@ -191,7 +191,7 @@ async fn the_output_folder_of_another_program_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     fs::create_dir_all(folder.path().join("out/site.json")).unwrap();
 
-    let started = server::Server::start(drop_config(data.path(), folder.path())).await;
+    let started = hearsay_server::Server::start(drop_config(data.path(), folder.path())).await;
     assert!(started.is_err_and(|error| error.to_string().contains("could replace the files")));
 }
 

@@ -13,9 +13,9 @@ mod redis;
 
 use std::fmt::Debug;
 
+use hearsay_server::{Config, Server, Source};
+use hearsay_testing::until_seen_async;
 use serde_json::{Value, json};
-use server::{Config, Server, Source};
-use test_support::until_seen_async;
 
 use crate::support::{ApiClient, MockAgent, config};
 

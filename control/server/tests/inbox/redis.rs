@@ -8,9 +8,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use hearsay_server::{Config, Source};
+use hearsay_testing::until_seen_async;
 use serde_json::{Value, json};
-use server::{Config, Source};
-use test_support::until_seen_async;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 

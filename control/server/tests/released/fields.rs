@@ -3,8 +3,8 @@
 //!
 //! An *update* installs a release on hosts, and its *restore* undoes that. a4a1164 is the commit of release 0.1.2.
 
+use hearsay_server::Server;
 use serde_json::{Value, json};
-use server::Server;
 
 use super::answers::RELEASE_0_1_2;
 use super::{log_in_as_sample, select_fields};

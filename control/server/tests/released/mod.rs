@@ -16,10 +16,10 @@ mod times;
 use std::fs;
 use std::path::Path;
 
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
+use hearsay_server::Server;
 use rusqlite::Connection;
 use serde_json::{Value, json};
-use server::Server;
 
 use self::answers::RELEASE_0_1_2;
 use self::times::Shift;
@@ -288,7 +288,8 @@ async fn the_service_and_the_batch_in_schema_4_open_whole() {
 async fn a_backup_of_format_1_opens_whole() {
     let data = tempfile::tempdir().unwrap();
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/backup-1.tar.gz");
-    let restored = server::restore(sample.as_ref(), data.path(), None, server::RestoredAccess::Keep).unwrap();
+    let restored =
+        hearsay_server::restore(sample.as_ref(), data.path(), None, hearsay_server::RestoredAccess::Keep).unwrap();
     assert_eq!((restored.hosts, restored.last_job, restored.files), (3, 7, 34));
 
     let end_now_sql = "UPDATE job SET ended_at = unixepoch() * 1000; UPDATE batch SET ended_at = unixepoch() * 1000";

@@ -11,11 +11,11 @@ use axum::Router;
 use axum::http::HeaderMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hearsay_server::Server;
+use hearsay_testing::TIMEOUT;
 use ring::hmac;
 use rusqlite::Connection;
 use serde_json::{Value, json};
-use server::Server;
-use test_support::TIMEOUT;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tokio::time::timeout;
@@ -50,11 +50,11 @@ async fn the_data_folder_and_the_backup_open_whole_and_deliver_their_pending_web
 
     let restored = folder.path().join("restored");
     // `None` stands for no database URL, so the backup is restored into SQLite.
-    let backup = server::restore(
+    let backup = hearsay_server::restore(
         &RELEASE_0_1_3.path("server/backup.tar.gz"),
         &restored,
         None,
-        server::RestoredAccess::Keep,
+        hearsay_server::RestoredAccess::Keep,
     )
     .unwrap();
     assert_eq!((backup.hosts, backup.last_job, backup.files), (2, 14, 38));
@@ -186,7 +186,7 @@ async fn receive_deliveries() -> UnboundedReceiver<Delivery> {
         let _ = sender.send((headers, body));
     });
 
-    tokio::spawn(server_base::listener::serve(listener, None, router));
+    tokio::spawn(hearsay_service::listener::serve(listener, None, router));
     deliveries
 }
 

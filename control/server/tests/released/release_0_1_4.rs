@@ -9,12 +9,12 @@ use axum::Router;
 use axum::http::HeaderMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hearsay_server::Server;
+use hearsay_testing::{TIMEOUT, until_seen_async};
 use ring::hmac;
 use rusqlite::Connection;
 use serde_json::{Value, json};
-use server::Server;
 use tempfile::TempDir;
-use test_support::{TIMEOUT, until_seen_async};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tokio::time::timeout;
@@ -64,11 +64,11 @@ async fn the_data_folder_and_the_backup_open_whole() {
 
     let restored = sample.folder.path().join("restored");
     // `None` stands for no database URL, so the backup is restored into SQLite.
-    let backup = server::restore(
+    let backup = hearsay_server::restore(
         &RELEASE_0_1_4.path("server/backup.tar.gz"),
         &restored,
         None,
-        server::RestoredAccess::Keep,
+        hearsay_server::RestoredAccess::Keep,
     )
     .unwrap();
     assert_eq!((backup.hosts, backup.last_job, backup.files), (2, 20, 52));
@@ -265,7 +265,7 @@ async fn start_receiver() -> (String, UnboundedReceiver<(HeaderMap, String)>) {
         let _ = sender.send((headers, body));
     });
 
-    tokio::spawn(server_base::listener::serve(listener, None, router));
+    tokio::spawn(hearsay_service::listener::serve(listener, None, router));
     (url, deliveries)
 }
 

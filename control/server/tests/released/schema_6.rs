@@ -5,11 +5,11 @@
 use std::fs;
 use std::path::Path;
 
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
+use hearsay_server::Server;
+use hearsay_testing::until_seen_async;
 use rusqlite::Connection;
 use serde_json::{Value, json};
-use server::Server;
-use test_support::until_seen_async;
 
 use super::select_fields;
 use crate::support::{ApiClient, sample_config};
@@ -20,7 +20,7 @@ const LAST_BACKUP: &str = r#"{"created_at":1799051366638,"format":1,"last_job":1
 /// Restores the sample, and moves those times to the present by which the server deletes old rows.
 fn restore_sample(data: &Path) {
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/schema-6.tar.gz");
-    server::restore(sample.as_ref(), data, None, server::RestoredAccess::Keep).unwrap();
+    hearsay_server::restore(sample.as_ref(), data, None, hearsay_server::RestoredAccess::Keep).unwrap();
 
     let move_times = "UPDATE job SET ended_at = unixepoch() * 1000;
                       UPDATE event SET at = unixepoch() * 1000;

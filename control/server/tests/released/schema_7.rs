@@ -5,9 +5,9 @@
 
 use std::path::Path;
 
+use hearsay_server::{RestoredAccess, Server};
 use rusqlite::Connection;
 use serde_json::{Value, json};
-use server::{RestoredAccess, Server};
 
 use super::select_fields;
 use crate::support::{ApiClient, sample_config};
@@ -15,7 +15,7 @@ use crate::support::{ApiClient, sample_config};
 /// Restores the sample, and runs `sql` on it. The times by which the server deletes old rows move to the present.
 async fn start_sample(data: &Path, sql: &str) -> Server {
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/schema-7.tar.gz");
-    server::restore(sample.as_ref(), data, None, RestoredAccess::Keep).unwrap();
+    hearsay_server::restore(sample.as_ref(), data, None, RestoredAccess::Keep).unwrap();
 
     let move_times = "UPDATE job SET ended_at = unixepoch() * 1000;
                       UPDATE event SET at = at - 1799377363429 + unixepoch() * 1000;

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use hearsay_testing::until_seen_async;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
-use test_support::until_seen_async;
 
 use super::{
     EVERY_SECOND, NO_BODY, assert_refused, cron_schedule, job, run_to_end, schedule_events, send, until_skipped,
@@ -153,7 +153,7 @@ async fn an_export_has_no_secret_and_an_edit_keeps_what_it_has_withheld() {
     send(admin, "POST /api/schedules", &json!({ "name": "a", "job": saved }), 201).await;
 
     let mut job = olga.get("/api/schedules/a/export").await["job"].clone();
-    let markers = control::template::withheld::markers(&job);
+    let markers = hearsay_control::template::withheld::markers(&job);
     let paths = Vec::from_iter(markers.iter().map(|path| path[1..].join(".")));
     let expected = [
         "0.exec.env.A",

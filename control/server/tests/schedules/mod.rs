@@ -10,8 +10,8 @@ mod parameters;
 mod retries;
 mod searching;
 
+use hearsay_testing::until_seen_async;
 use serde_json::{Value, json};
-use test_support::until_seen_async;
 
 use crate::access::TwoClusterServer;
 use crate::secrets::database_contents;

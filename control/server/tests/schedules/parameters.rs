@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use control::template::{JobTemplate, Values};
+use hearsay_control::template::{JobTemplate, Values};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 

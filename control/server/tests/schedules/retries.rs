@@ -1,7 +1,7 @@
 //! Tests that the retry of a run is saved together with its link to the schedule.
 
+use hearsay_testing::until_seen_async;
 use serde_json::json;
-use test_support::until_seen_async;
 
 use super::{NO_BODY, job, send};
 use crate::support::{ApiClient, MockAgent, sqlite_config};
@@ -9,7 +9,7 @@ use crate::support::{ApiClient, MockAgent, sqlite_config};
 #[tokio::test]
 async fn a_retry_does_not_start_if_it_cannot_be_recorded_as_a_run() {
     let data = tempfile::tempdir().unwrap();
-    let server = server::Server::start(sqlite_config(data.path())).await.unwrap();
+    let server = hearsay_server::Server::start(sqlite_config(data.path())).await.unwrap();
     let admin = ApiClient::log_in_as_admin(&server, data.path()).await;
     let agent = MockAgent::new(admin.join_token(json!({ "cluster": "web" })).await, "h1");
     agent.enrol().await.unwrap();

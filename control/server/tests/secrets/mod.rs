@@ -11,9 +11,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use control::session::{Order, ToHost};
+use hearsay_control::session::{Order, ToHost};
+use hearsay_server::{Config, Server};
 use serde_json::{Value, json};
-use server::{Config, Server};
 
 use crate::support::{AgentSession, ApiClient, MockAgent, config, database, start_server};
 
@@ -196,7 +196,8 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
     let folder = data.path().to_owned();
     let url = database::url(data.path());
     let backups = tempfile::tempdir().unwrap();
-    let backup = tokio::task::spawn_blocking(move || server::back_up(&folder, url, &backups.path().join("backup")));
+    let backup =
+        tokio::task::spawn_blocking(move || hearsay_server::back_up(&folder, url, &backups.path().join("backup")));
     let error = backup.await.unwrap().unwrap_err().to_string();
     assert!(error.contains("a backup would be incomplete"));
 

@@ -2,8 +2,8 @@
 
 use std::fs;
 
+use hearsay_server::{Config, Server};
 use serde_json::{Value, json};
-use server::{Config, Server};
 
 use super::{connect_host, database_contents, next_order, status_and_detail, submit_with_key};
 use crate::access::TwoClusterServer;

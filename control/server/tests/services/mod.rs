@@ -4,7 +4,7 @@
 //! A service runs from a *stack*, an archive of scripts that the server stores as an *artifact*. An *order* is a task
 //! as a host gets it, and `succeed` takes its number and the length of its log.
 
-use control::session::{FromHost, ToHost};
+use hearsay_control::session::{FromHost, ToHost};
 use serde_json::{Value, json};
 
 use crate::support::{AgentSession, ApiClient, MockAgent, start_server};

@@ -5,10 +5,10 @@
 //! offset, and `succeed` takes an order and the length of its log. `open_session` takes the highest order that the host
 //! ever accepted, and the orders that it still has. The `&[]` in a request of an `ApiClient` is its list of headers.
 
-use control::session::{FromHost, Log};
+use hearsay_control::session::{FromHost, Log};
+use hearsay_server::Server;
+use hearsay_testing::TIMEOUT;
 use serde_json::{Value, json};
-use server::Server;
-use test_support::TIMEOUT;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

@@ -5,8 +5,8 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
+use hearsay_server::{Config, Server};
 use rusqlite::Connection;
-use server::{Config, Server};
 use tempfile::TempDir;
 
 use crate::support::{ApiClient, sqlite_config};

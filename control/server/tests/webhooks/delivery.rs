@@ -4,10 +4,10 @@ use std::sync::atomic::Ordering;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hearsay_service::certificate::Certificate;
+use hearsay_testing::until_seen_async;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::{Value, json};
-use server_base::certificate::Certificate;
-use test_support::until_seen_async;
 
 use super::{MockReceiver, run_failing_job, verify_signature};
 use crate::batches::enrol_host;

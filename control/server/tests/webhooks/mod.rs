@@ -15,10 +15,10 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hearsay_service::certificate::Certificate;
+use hearsay_testing::{TIMEOUT, until_seen_async};
 use ring::hmac;
 use serde_json::{Value, json};
-use server_base::certificate::Certificate;
-use test_support::{TIMEOUT, until_seen_async};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -72,7 +72,7 @@ impl MockReceiver {
         });
 
         let tls = certificate.map(|certificate| tokio::sync::watch::channel(certificate).1);
-        tokio::spawn(server_base::listener::serve(listener, tls, router));
+        tokio::spawn(hearsay_service::listener::serve(listener, tls, router));
         Self { url, status, requests }
     }
 

@@ -2,10 +2,10 @@
 //!
 //! An *order* is a task as a host gets it. `succeed` takes an order's number and the length of its log.
 
-use control::session::{FromHost, ToHost};
+use hearsay_control::session::{FromHost, ToHost};
+use hearsay_server::Server;
+use hearsay_testing::until_seen_async;
 use serde_json::{Value, json};
-use server::Server;
-use test_support::until_seen_async;
 use tokio::task::spawn_blocking;
 
 use super::MockReceiver;
@@ -110,7 +110,7 @@ async fn good_news_comes_once_for_each_piece_of_work_and_only_on_request() {
     let backups = tempfile::tempdir().unwrap();
     let file = backups.path().join("server.tar.gz");
     let folder = data.path().to_owned();
-    let backup = spawn_blocking(move || server::back_up(&folder, database::url(&folder), &file));
+    let backup = spawn_blocking(move || hearsay_server::back_up(&folder, database::url(&folder), &file));
     let created_at = backup.await.unwrap().unwrap().created_at;
 
     let scheduled = "job.succeeded: Job 4 (backup) of admin in the schedule nightly succeeded on h1";

@@ -22,7 +22,7 @@ const MS: fn(u64) -> Duration = Duration::from_millis;
 #[test]
 fn after_faults_all_hold_the_last_states_and_follow_a_busy_owner() {
     // The second range is for a full run of the tests.
-    let default_range = test_support::size("0..6", "0..40");
+    let default_range = hearsay_testing::size("0..6", "0..40");
     let range = std::env::var("HEARSAY_STATE_SEEDS").unwrap_or_else(|_| default_range.to_owned());
     let (first, end) = range.split_once("..").expect("HEARSAY_STATE_SEEDS is FIRST..END");
     let seeds = first.parse::<u64>().unwrap()..end.parse().unwrap();

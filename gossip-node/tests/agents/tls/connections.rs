@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use gossip_node::{Config, EventKind, State};
-use test_support::{TIMEOUT, until_async};
+use hearsay_testing::{TIMEOUT, until_async};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

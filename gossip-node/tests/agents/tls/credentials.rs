@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use gossip_node::{Agent, Builder, Config, MemoryNetwork, State};
+use hearsay_testing::{until_async, until_seen_async};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
-use test_support::{until_async, until_seen_async};
 
 use super::{TlsMember, start_tls_cluster, use_lan_timing};
 use crate::certificates::{Authority, expire_at};
@@ -80,7 +80,7 @@ async fn a_key_that_every_user_can_read_is_refused() {
 /// OpenSSL makes the files, because ring cannot sign with these algorithms.
 #[tokio::test]
 async fn an_unsupported_algorithm_is_refused_with_the_supported_ones() {
-    if !test_support::require(&[test_support::need::OPENSSL]) {
+    if !hearsay_testing::require(&[hearsay_testing::need::OPENSSL]) {
         return;
     }
 

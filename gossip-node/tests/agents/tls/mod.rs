@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use gossip_node::gossip_core::{Key, Keyring};
 use gossip_node::{Agent, Builder, Config, Error, EventKind, Events, State};
-use test_support::{TIMEOUT, until_async, until_seen_async};
+use hearsay_testing::{TIMEOUT, until_async, until_seen_async};
 use tokio::time::timeout;
 
 use crate::certificates::{Authority, TlsFiles};

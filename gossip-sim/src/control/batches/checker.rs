@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
-use control::model::action::Action;
-use control::model::job::{JobId, State, Task};
+use hearsay_control::model::action::Action;
+use hearsay_control::model::job::{JobId, State, Task};
 
 use super::{item_of, list_item};
 use crate::control::store::Store;

@@ -9,8 +9,8 @@ mod tables;
 pub(super) use checker::{check_all_ended, check_counts, check_start, check_success};
 pub(super) use tables::BatchTables;
 
-use control::model::batch::BatchId;
-use control::model::job::Job;
+use hearsay_control::model::batch::BatchId;
+use hearsay_control::model::job::Job;
 
 /// Returns the batch and the item number for which a job runs, parsed from the job's name. Returns `None` for any other
 /// job, including a user's retry of an item's job, which only inherits the name.

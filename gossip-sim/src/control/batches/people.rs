@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use control::engine;
-use control::fleet::batches::{Request, Start};
-use control::model::batch::NewBatch;
+use hearsay_control::engine;
+use hearsay_control::fleet::batches::{Request, Start};
+use hearsay_control::model::batch::NewBatch;
 
 use crate::control::world::World;
 

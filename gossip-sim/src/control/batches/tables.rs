@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use control::fleet::batches::{Change, SavedBatch, Wanted};
-use control::model::batch::{BatchId, Item};
-use control::model::job::{JobId, State};
+use hearsay_control::fleet::batches::{Change, SavedBatch, Wanted};
+use hearsay_control::model::batch::{BatchId, Item};
+use hearsay_control::model::job::{JobId, State};
 
 use super::list_item;
 

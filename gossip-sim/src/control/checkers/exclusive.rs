@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use control::model::job::{JobId, State};
+use hearsay_control::model::job::{JobId, State};
 
 use super::Verdict;
 use crate::control::process::Command;

@@ -1,7 +1,7 @@
 //! Checks the property `final_states` of the control plane's simulation: a job, stage or task that has ended stays as
 //! it is. The only exception is a host's late report, which may add details to a task but not change how it ended.
 
-use control::model::job::{Job, Stage, Task};
+use hearsay_control::model::job::{Job, Stage, Task};
 
 use super::Verdict;
 

@@ -1,8 +1,8 @@
 //! Checks the property `keep_going` of the control plane's simulation. In a job with this option, the other hosts
 //! continue after one has failed, the failed host starts no later stage, and any failure fails the job.
 
-use control::engine::SavedJob;
-use control::model::job::{State, Task};
+use hearsay_control::engine::SavedJob;
+use hearsay_control::model::job::{State, Task};
 
 use super::Verdict;
 

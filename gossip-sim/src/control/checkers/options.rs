@@ -2,9 +2,9 @@
 //! task, must carry the options that its stage was submitted with, even after a restart of the server and in a retry.
 //! A *stage* is the part of a job that runs one action on a set of hosts.
 
-use control::model::action::Action;
-use control::model::options::{HostOptions, Work};
-use control::session::Order;
+use hearsay_control::model::action::Action;
+use hearsay_control::model::options::{HostOptions, Work};
+use hearsay_control::session::Order;
 
 use super::Verdict;
 

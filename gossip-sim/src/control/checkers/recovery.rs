@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use control::model::job::{JobId, State};
+use hearsay_control::model::job::{JobId, State};
 
 use super::Verdict;
 use crate::control::host::Host;

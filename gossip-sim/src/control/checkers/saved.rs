@@ -1,8 +1,8 @@
 //! Checks the property `saved` of the control plane's simulation: the server sends and answers nothing before the
 //! database has it.
 
-use control::engine::Answer;
-use control::session::ToHost;
+use hearsay_control::engine::Answer;
+use hearsay_control::session::ToHost;
 
 use super::Verdict;
 use crate::control::store::Store;

@@ -14,11 +14,11 @@
 
 use std::collections::BTreeMap;
 
-use control::fleet::Change;
-use control::model::job::JobId;
-use control::model::patch::RebootRule;
-use control::model::step::Ticket;
-use control::model::update::{HostState, State, Update, UpdateHost};
+use hearsay_control::fleet::Change;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::patch::RebootRule;
+use hearsay_control::model::step::Ticket;
+use hearsay_control::model::update::{HostState, State, Update, UpdateHost};
 
 use super::software::{FileVersions, MachineEvent};
 use super::{UpdateSite, UpdateTables};

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use control::installer::{HostMember, MemberCheck, Sparing};
-use control::services::{Report, Service, State};
+use hearsay_control::installer::{HostMember, MemberCheck, Sparing};
+use hearsay_control::services::{Report, Service, State};
 use serde_json::json;
 
 const SERVICE_NAME: &str = "zk";

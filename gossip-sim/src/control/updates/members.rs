@@ -10,7 +10,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use control::model::update::HostState;
+use hearsay_control::model::update::HostState;
 
 use super::checker::{NamedVerdict, is_task_open, require};
 use super::ensemble::{Ensemble, LocalMember, MEMBERS_MAX, MemberState, MemberStop};

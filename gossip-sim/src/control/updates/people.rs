@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
-use control::engine;
-use control::fleet::{Request, Start};
-use control::model::patch::{Choice, RebootRule};
-use control::model::release::{Kind, Release};
-use control::model::spec::Parallel;
-use control::model::update::{NewUpdate, State};
+use hearsay_control::engine;
+use hearsay_control::fleet::{Request, Start};
+use hearsay_control::model::patch::{Choice, RebootRule};
+use hearsay_control::model::release::{Kind, Release};
+use hearsay_control::model::spec::Parallel;
+use hearsay_control::model::update::{NewUpdate, State};
 
 use super::COMPONENT_NAME;
 use crate::control::world::World;

@@ -1,5 +1,5 @@
 //! Runs the steps of updates (prepare, install, verify, restore, and those around a reboot) on a simulated machine.
-//! Each step is a future of the real `control::installer`, which the simulation polls, stalls or drops.
+//! Each step is a future of the real `hearsay_control::installer`, which the simulation polls, stalls or drops.
 //!
 //! The installer keeps a *record* of each update on the machine, under the update's unique name, its *ticket*. A
 //! *restore* takes the machine back to its old version, and a *patch* is an update of the installed packages.
@@ -12,11 +12,11 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use control::installer::{self, Failure, RECOVERIES_MAX, Record, current, unfinished};
-use control::model::component::{Component, Facts, Health};
-use control::model::patch;
-use control::model::step::{MemberRules, Step, Ticket};
-use control::services;
+use hearsay_control::installer::{self, Failure, RECOVERIES_MAX, Record, current, unfinished};
+use hearsay_control::model::component::{Component, Facts, Health};
+use hearsay_control::model::patch;
+use hearsay_control::model::step::{MemberRules, Step, Ticket};
+use hearsay_control::services;
 
 use super::COMPONENT_NAME;
 use super::ensemble::{LocalMember, MemberState};

@@ -7,9 +7,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use control::installer::Record;
-use control::model::report::Report;
-use control::model::step::Ticket;
+use hearsay_control::installer::Record;
+use hearsay_control::model::report::Report;
+use hearsay_control::model::step::Ticket;
 
 use super::COMPONENT_NAME;
 use super::ensemble::{LocalMember, MemberState, StopCause};

@@ -10,11 +10,11 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use control::installer::{Findings, HostMember, MemberCheck, Record, Side, Sparing, Surroundings};
-use control::model::patch::{RebootRule, Upgrade};
-use control::model::release::Release;
-use control::model::report::{Notes, Plan};
-use control::model::step::{MemberRules, Ticket};
+use hearsay_control::installer::{Findings, HostMember, MemberCheck, Record, Side, Sparing, Surroundings};
+use hearsay_control::model::patch::{RebootRule, Upgrade};
+use hearsay_control::model::release::Release;
+use hearsay_control::model::report::{Notes, Plan};
+use hearsay_control::model::step::{MemberRules, Ticket};
 
 use super::COMPONENT_NAME;
 use super::ensemble::{LocalMember, StopCause};

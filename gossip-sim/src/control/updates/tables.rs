@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use control::fleet::{Change, HostComponent};
-use control::model::job::JobId;
-use control::model::step::Ticket;
-use control::model::update::{HostState, SavedUpdate, State, Update, UpdateHost};
-use control::services::Service;
+use hearsay_control::fleet::{Change, HostComponent};
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::step::Ticket;
+use hearsay_control::model::update::{HostState, SavedUpdate, State, Update, UpdateHost};
+use hearsay_control::services::Service;
 
 #[derive(Debug, Default, Clone)]
 pub(in super::super) struct UpdateTables {

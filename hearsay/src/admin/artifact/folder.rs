@@ -8,8 +8,8 @@ use std::io::{self, BufWriter, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use control::model::step::patterns::{Exclusions, is_link_inside};
-use control::model::step::transfer::{ENTRIES_MAX, FOLDER_BYTES_MAX};
+use hearsay_control::model::step::patterns::{Exclusions, is_link_inside};
+use hearsay_control::model::step::transfer::{ENTRIES_MAX, FOLDER_BYTES_MAX};
 use serde::Deserialize;
 use tar::{Builder, EntryType, Header};
 

@@ -11,8 +11,8 @@ pub(super) mod source;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use control::model::digest::Digest;
-use control::model::time::Time;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::time::Time;
 use indicatif::HumanBytes;
 use serde::Deserialize;
 use serde_json::json;

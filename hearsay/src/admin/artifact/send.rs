@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use control::model::digest::Digest;
+use hearsay_control::model::digest::Digest;
 use indicatif::ProgressBar;
 use serde::Deserialize;
 

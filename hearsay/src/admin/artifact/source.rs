@@ -9,8 +9,8 @@ use std::os::fd::AsFd as _;
 use std::os::unix::fs::{FileExt as _, FileTypeExt as _};
 use std::path::Path;
 
-use control::model::digest::Digest;
-use control::model::step::transfer::SIZE_MAX;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::step::transfer::SIZE_MAX;
 use indicatif::ProgressBar;
 use sha2::{Digest as _, Sha256};
 

@@ -3,9 +3,9 @@
 
 use std::io::{self, IsTerminal as _};
 
-use control::model::action::{Action, Exec};
-use control::model::batch::{self, NewBatch};
-use control::model::job::{NewJob, NewStage};
+use hearsay_control::model::action::{Action, Exec};
+use hearsay_control::model::batch::{self, NewBatch};
+use hearsay_control::model::job::{NewJob, NewStage};
 use serde::Deserialize;
 use serde_json::json;
 

@@ -9,8 +9,8 @@
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-use control::model::batch::BatchId;
-use control::model::job::State;
+use hearsay_control::model::batch::BatchId;
+use hearsay_control::model::job::State;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::time::sleep;

@@ -7,7 +7,7 @@ mod print;
 mod show;
 mod start;
 
-use control::model::batch::BatchId;
+use hearsay_control::model::batch::BatchId;
 
 use super::pages;
 use crate::client::Client;

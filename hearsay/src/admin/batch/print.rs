@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal as _};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use control::model::job::{JobId, State};
+use hearsay_control::model::job::{JobId, State};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use serde::Deserialize;
 use serde_json::value::RawValue;

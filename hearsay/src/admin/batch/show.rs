@@ -1,10 +1,10 @@
 //! `hearsay batch ls` and `hearsay batch show`, and the formatting of batches that the other batch commands share. A
 //! batch runs one command once for each of many items.
 
-use control::model::batch::{BatchId, Item, PLACEHOLDER, is_failed_items_reason};
-use control::model::job::State;
-use control::model::secret::SecretReferences;
-use control::model::time::Time;
+use hearsay_control::model::batch::{BatchId, Item, PLACEHOLDER, is_failed_items_reason};
+use hearsay_control::model::job::State;
+use hearsay_control::model::secret::SecretReferences;
+use hearsay_control::model::time::Time;
 use serde::Deserialize;
 
 use crate::admin::secret::describe_references;

@@ -6,10 +6,10 @@ use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use control::model::batch::{self, ITEMS_MAX, LIST_BYTES_MAX, NewBatch};
-use control::model::digest::Digest;
-use control::model::duration;
-use control::model::select::Select;
+use hearsay_control::model::batch::{self, ITEMS_MAX, LIST_BYTES_MAX, NewBatch};
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::duration;
+use hearsay_control::model::select::Select;
 
 use super::dry_run;
 use super::follow::BatchFollower;
@@ -172,7 +172,7 @@ fn read_item_list(path: &Path) -> Result<String, Error> {
     };
 
     // UTF-16 text contains NUL bytes too, but is recognised by its byte order mark.
-    if bytes.contains(&0) && !base::text::is_utf_16(&bytes) {
+    if bytes.contains(&0) && !hearsay_base::text::is_utf_16(&bytes) {
         let remedy = r"write an item on each line, as UTF-8. `tr '\0' '\n'` converts the output of `find -print0`";
         return Err(Error::Usage(format!("{} has NUL characters: {remedy}", name.display())));
     }

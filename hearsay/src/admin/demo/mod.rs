@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command as Process, Stdio};
 use std::time::Duration;
 
-use base::{log_lines, stored};
 use clap::Subcommand;
+use hearsay_base::{log_lines, stored};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde::Deserialize;
 use serde_json::json;
@@ -212,7 +212,7 @@ impl Demo {
         }
 
         if is_changed {
-            base::atomic::write(&flags_file, json!(flags).to_string().as_bytes())
+            hearsay_base::atomic::write(&flags_file, json!(flags).to_string().as_bytes())
                 .map_err(|error| self.folder_error(&error))?;
         }
         Ok(ports)

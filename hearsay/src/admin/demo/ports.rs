@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
-use base::stored;
+use hearsay_base::stored;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 
@@ -156,7 +156,7 @@ mod tests {
             .spawn()
             .unwrap();
 
-        let reserved = test_support::until_seen(
+        let reserved = hearsay_testing::until_seen(
             "the ports of the other demo",
             || ports_of_running_demos().unwrap(),
             |reserved| reserved.contains(&theirs.http) && reserved.contains(&theirs.listen),

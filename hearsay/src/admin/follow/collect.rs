@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use control::model::job::JobId;
+use hearsay_control::model::job::JobId;
 use serde_json::Value;
 
 use super::progress::JobProgress;

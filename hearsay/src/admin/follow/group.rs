@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use control::model::job::State;
+use hearsay_control::model::job::State;
 
 use super::collect::TaskOutcome;
 use super::lines::LineSplitter;

@@ -5,7 +5,7 @@
 
 use std::fmt::Display;
 
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
 
 use crate::error::Error;
 

@@ -18,8 +18,8 @@ pub(super) mod via;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-use control::model::action::Action;
-use control::model::job::{JobId, State};
+use hearsay_control::model::action::Action;
+use hearsay_control::model::job::{JobId, State};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{sleep, timeout};
 

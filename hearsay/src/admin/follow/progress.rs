@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use control::model::job::{JobId, State};
+use hearsay_control::model::job::{JobId, State};
 
 use super::group::format_host_list;
 use super::stream::JobFrame;

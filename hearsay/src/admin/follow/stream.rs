@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use control::model::job::JobId;
+use hearsay_control::model::job::JobId;
 use serde::Deserialize;
 use tokio::time::{sleep, timeout};
 

@@ -8,12 +8,12 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use base::log_lines;
-use control::model::action::Action;
-use control::model::job::State;
-use control::model::options::HostOptions;
-use control::model::step::Step;
-use control::model::step::transfer::Get;
+use hearsay_base::log_lines;
+use hearsay_control::model::action::Action;
+use hearsay_control::model::job::State;
+use hearsay_control::model::options::HostOptions;
+use hearsay_control::model::step::Step;
+use hearsay_control::model::step::transfer::Get;
 use indicatif::HumanBytes;
 use serde_json::json;
 

@@ -7,10 +7,10 @@ use std::io::{self, Write as _};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use control::model::digest::Digest;
-use control::model::job::JobId;
-use control::model::step::transfer::Get;
-use control::model::text;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::step::transfer::Get;
+use hearsay_control::model::text;
 use indicatif::ProgressBar;
 use rand::TryRng as _;
 use rand::rngs::SysRng;

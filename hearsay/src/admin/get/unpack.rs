@@ -10,8 +10,8 @@ use std::io::{self, BufReader, Read, Seek as _};
 use std::os::fd::OwnedFd;
 use std::path::{Component, Path, PathBuf};
 
-use control::model::step::patterns::{Selection, is_link_inside};
-use control::model::step::transfer::ENTRIES_MAX;
+use hearsay_control::model::step::patterns::{Selection, is_link_inside};
+use hearsay_control::model::step::transfer::ENTRIES_MAX;
 use rustix::fs::{Mode, OFlags, openat, symlinkat, syncfs};
 use tar::{Archive, Entry, EntryType};
 
@@ -155,7 +155,7 @@ fn write_entry(entry: &mut Entry<'_, impl Read>, path: &Path, top: &OwnedFd) -> 
 mod tests {
     use std::fs;
 
-    use control::model::step::transfer::Get;
+    use hearsay_control::model::step::transfer::Get;
     use tar::{Builder, Header};
 
     use super::*;

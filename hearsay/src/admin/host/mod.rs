@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Subcommand;
-use control::model::host::ClonedKey;
-use control::model::time::Time;
+use hearsay_control::model::host::ClonedKey;
+use hearsay_control::model::time::Time;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

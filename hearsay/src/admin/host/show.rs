@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use control::model::component::Component;
-use control::services::Report;
+use hearsay_control::model::component::Component;
+use hearsay_control::services::Report;
 use serde::de::DeserializeOwned;
 
 use super::Host;

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use control::model::host::LABELS_MAX;
-use control::model::{select, text};
+use hearsay_control::model::host::LABELS_MAX;
+use hearsay_control::model::{select, text};
 use serde::{Deserialize, Serialize};
 
 use super::inventory::{InventoryHost, ResolvedInventory};

@@ -10,9 +10,9 @@ pub(super) use parameters::parse_values;
 use std::ops::Range;
 use std::path::Path;
 
-use control::model::action::Action;
-use control::model::job::NewJob;
-use control::template::{self, Values};
+use hearsay_control::model::action::Action;
+use hearsay_control::model::job::NewJob;
+use hearsay_control::template::{self, Values};
 use serde::Deserialize as _;
 use serde_json::Value;
 use toml::Spanned;

@@ -1,9 +1,9 @@
-//! Inserts the values of parameters into the parsed TOML of a job file. `control::template` does that in JSON, so this
+//! Inserts the values of parameters into the parsed TOML of a job file. `hearsay_control::template` does that in JSON, so this
 //! module converts the file, copies the result back, and finds the lines of mistakes.
 
-use control::model::job::NewJob;
-use control::model::secret::MASK_ONLY_PREFIX;
-use control::template::{self, JobTemplate, TemplateError, Values, withheld};
+use hearsay_control::model::job::NewJob;
+use hearsay_control::model::secret::MASK_ONLY_PREFIX;
+use hearsay_control::template::{self, JobTemplate, TemplateError, Values, withheld};
 use serde_json::Value;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};

@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use control::model::job::NewJob;
-use control::template::{self, JobTemplate, TemplateError, Values, job_file, withheld};
+use hearsay_control::model::job::NewJob;
+use hearsay_control::template::{self, JobTemplate, TemplateError, Values, job_file, withheld};
 use serde_json::{Value, json};
 
 use super::parameters::{self, Purpose};

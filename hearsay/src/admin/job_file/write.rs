@@ -1,7 +1,7 @@
 //! Writes the JSON of a job as a job file, in the layout that people use: the job's own keys, then `[parameters]`, and
 //! then one `[[stage]]` after another, with dotted keys such as `exec.shell`.
 
-use control::template::{job_file, withheld};
+use hearsay_control::template::{job_file, withheld};
 use serde_json::{Map, Value};
 
 use crate::error::Error;

@@ -101,7 +101,7 @@ fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> 
         ))
     };
 
-    let authorities = base::pem::read_certificates(file).map_err(|error| refuse(error.to_string()))?;
+    let authorities = hearsay_base::pem::read_certificates(file).map_err(|error| refuse(error.to_string()))?;
     let is_damaged = |certificate| webpki::anchor_from_trusted_cert(certificate).is_err();
     match authorities.iter().position(is_damaged) {
         Some(index) => Err(refuse(format!("its certificate number {} is damaged", index + 1))),

@@ -15,9 +15,9 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
-use base::stored;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hearsay_base::stored;
 use serde::{Deserialize, Serialize};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
@@ -138,7 +138,7 @@ impl Login {
         let folder = path.parent().unwrap_or(Path::new("."));
         let write = || {
             DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-            base::atomic::write(path, text.as_bytes())
+            hearsay_base::atomic::write(path, text.as_bytes())
         };
         write().map_err(|error: io::Error| Error::Failed(format!("cannot write {}: {error}", path.display())))
     }

@@ -4,8 +4,8 @@
 use std::fs;
 use std::path::Path;
 
-use control::model::account::Roles;
-use control::model::time::Time;
+use hearsay_control::model::account::Roles;
+use hearsay_control::model::time::Time;
 use serde::Deserialize;
 
 use super::file::Login;

@@ -8,10 +8,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use control::model::duration;
-use control::model::job::JobId;
-use control::model::patch::NewPatch;
-use control::model::update::NewUpdate;
+use hearsay_control::model::duration;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::patch::NewPatch;
+use hearsay_control::model::update::NewUpdate;
 use serde_json::{Value, json};
 
 use super::Sources;

@@ -6,8 +6,8 @@
 pub(super) mod apply;
 mod pending;
 
-use control::model::job::JobId;
-use control::model::patch::{Manager, Upgrade};
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::patch::{Manager, Upgrade};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use control::model::report::Staleness;
-use control::model::time::Time;
+use hearsay_control::model::report::Staleness;
+use hearsay_control::model::time::Time;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Arg, ArgGroup};
-use control::model::duration;
+use hearsay_control::model::duration;
 use serde_json::{Value, json};
 
 use super::{SCHEDULES_PATH, show};

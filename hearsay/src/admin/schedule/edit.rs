@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::ArgGroup;
-use control::model::duration;
-use control::template::{Values, withheld};
+use hearsay_control::model::duration;
+use hearsay_control::template::{Values, withheld};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -2,9 +2,9 @@
 //! `update sync` that runs on request or at set times. A *patch* upgrades the hosts' packages, and a *sync* installs
 //! the latest release of a component on the hosts that lack it.
 
-use control::model::event::Event;
-use control::model::job::JobId;
-use control::model::time::Time;
+use hearsay_control::model::event::Event;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::time::Time;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use base::log_lines;
-use control::model::job::{self, JobId};
-use control::model::update::State;
+use hearsay_base::log_lines;
+use hearsay_control::model::job::{self, JobId};
+use hearsay_control::model::update::State;
 use tokio::time::sleep;
 
 use super::show::Operation;

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use control::model::duration;
+use hearsay_control::model::duration;
 use serde_json::{Map, Value, json};
 
 use super::follow;

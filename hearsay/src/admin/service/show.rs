@@ -10,12 +10,12 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use control::model::job::JobId;
-use control::model::secret::SecretReferences;
-use control::model::time::Time;
-use control::model::update;
-use control::services::stack::Settings;
-use control::services::{Changes, Debt, State, Wanted};
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::secret::SecretReferences;
+use hearsay_control::model::time::Time;
+use hearsay_control::model::update;
+use hearsay_control::services::stack::Settings;
+use hearsay_control::services::{Changes, Debt, State, Wanted};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 

@@ -11,9 +11,9 @@ use std::fmt::Display;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-use control::model::job::{self, JobId};
-use control::model::release::Release;
-use control::model::update::{HostState, SavedUpdate, State, Update, UpdateHost};
+use hearsay_control::model::job::{self, JobId};
+use hearsay_control::model::release::Release;
+use hearsay_control::model::update::{HostState, SavedUpdate, State, Update, UpdateHost};
 use tokio::time::{sleep, timeout};
 
 use super::show::{host_count_text, summary};

@@ -13,8 +13,8 @@ pub(super) mod show;
 mod start;
 mod sync;
 
-use control::model::job::JobId;
-use control::model::release::Release;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::release::Release;
 
 use super::follow::Interrupts;
 use crate::client::Client;

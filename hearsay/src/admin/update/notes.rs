@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use control::model::job::JobId;
-use control::model::release::Release;
-use control::model::report::{DifferentFile, LeftOut, Notes, Omission, Staleness};
-use control::model::update::{HostState, UpdateHost};
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::release::Release;
+use hearsay_control::model::report::{DifferentFile, LeftOut, Notes, Omission, Staleness};
+use hearsay_control::model::update::{HostState, UpdateHost};
 use serde::Deserialize;
 
 use super::show::abbreviate_hosts;

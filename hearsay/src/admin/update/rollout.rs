@@ -5,9 +5,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use control::model::duration;
-use control::model::select::Select;
-use control::model::spec::Parallel;
+use hearsay_control::model::duration;
+use hearsay_control::model::select::Select;
+use hearsay_control::model::spec::Parallel;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

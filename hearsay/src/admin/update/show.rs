@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use control::model::job::JobId;
-use control::model::patch::RebootRule;
-use control::model::release::Release;
-use control::model::update::{HostState, Preview, SavedUpdate, State, UpdateHost};
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::patch::RebootRule;
+use hearsay_control::model::release::Release;
+use hearsay_control::model::update::{HostState, Preview, SavedUpdate, State, UpdateHost};
 use serde_json::value::RawValue;
 
 use super::{UpdateFamily, notes};

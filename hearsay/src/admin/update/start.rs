@@ -6,10 +6,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use control::model::digest::Digest;
-use control::model::duration;
-use control::model::release::{Kind, Release};
-use control::model::update::NewUpdate;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::duration;
+use hearsay_control::model::release::{Kind, Release};
+use hearsay_control::model::update::NewUpdate;
 
 use super::UpdateFamily;
 use super::rollout::{RolloutFlags, RolloutLimits, chosen_of_pair};

@@ -2,7 +2,7 @@
 //! behind. A component is a named piece of software that `hearsay update` has installed, and a release is one of its
 //! versions.
 
-use control::fleet::sync::Plan;
+use hearsay_control::fleet::sync::Plan;
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use clap::builder::PossibleValuesParser;
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Implements the commands for the messages that a webhook has set aside, because its receiver refused them.
 
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
 use serde::Deserialize;
 use serde_json::json;
 

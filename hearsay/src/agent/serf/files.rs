@@ -126,7 +126,7 @@ impl SerfFiles {
 
 /// Reads Serf's `tags_file`. A file that does not exist yet counts as having no tags.
 pub(super) fn read_tags(path: &Path) -> Result<Tags, Error> {
-    if base::stored::is_missing(path) {
+    if hearsay_base::stored::is_missing(path) {
         return Ok(Tags::new());
     }
     to_tags(read_object(path)?).map_err(|reason| Error::Usage(format!("{}: {reason}", path.display())))

@@ -8,9 +8,9 @@ use std::fs;
 use std::io::Write as _;
 use std::process::Stdio;
 
+use hearsay_testing::until;
 use rustix::process::{Pid, kill_process};
 use serde_json::Value;
-use test_support::until;
 
 use crate::following::{spawn_hearsay, stop_process, wait_for_output};
 use crate::jobs::Demo;
@@ -247,6 +247,6 @@ fn the_demo_keeps_the_flags_of_its_server() {
     demo.run_ok(&["demo", "up", "1"]);
 
     let token: Value = serde_json::from_str(&demo.run_ok(&["host", "add", "--json"])).unwrap();
-    let token: control::session::token::JoinToken = token["token"].as_str().unwrap().parse().unwrap();
+    let token: hearsay_control::session::token::JoinToken = token["token"].as_str().unwrap().parse().unwrap();
     assert!(token.server.starts_with("localhost:"), "{}", token.server);
 }

@@ -12,10 +12,10 @@ use std::os::unix::net::UnixStream;
 use std::process::Stdio;
 use std::time::Duration;
 
-use control::session::token::JoinToken;
+use hearsay_control::session::token::JoinToken;
+use hearsay_testing::http::Request;
+use hearsay_testing::{until, within};
 use serde_json::Value;
-use test_support::http::Request;
-use test_support::{until, within};
 
 use super::ServerSite;
 use crate::support::{Process, Signal, hearsay, wait_for_text};

@@ -12,8 +12,8 @@ use std::process::Stdio;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hearsay_testing::until;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
-use test_support::until;
 
 use super::ServerSite;
 use crate::support::{Process, Signal, hearsay};

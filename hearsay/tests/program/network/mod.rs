@@ -10,7 +10,7 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::process::Stdio;
 
-use test_support::until;
+use hearsay_testing::until;
 
 use crate::support::{CommandOutput, Process, Sandbox, hearsay};
 

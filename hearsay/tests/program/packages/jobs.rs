@@ -1,7 +1,7 @@
 //! Tests that a rollback does not undo the jobs that ran beside a patch, with the real apt and dpkg.
 
-use test_support::need::{APT, require};
-use test_support::until;
+use hearsay_testing::need::{APT, require};
+use hearsay_testing::until;
 
 use super::AptHost;
 

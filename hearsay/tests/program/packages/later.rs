@@ -1,6 +1,6 @@
 //! Tests rollbacks of packages that somebody has removed since, or that another update has left unfinished.
 
-use test_support::need::{APT, require};
+use hearsay_testing::need::{APT, require};
 
 use super::AptHost;
 

@@ -16,9 +16,9 @@ mod tested;
 use std::fs;
 use std::process::Command;
 
+use hearsay_testing::need::{APT, require};
+use hearsay_testing::until;
 use serde_json::Value;
-use test_support::need::{APT, require};
-use test_support::until;
 
 use crate::jobs::Demo;
 use crate::support::{CommandOutput, Sandbox, hearsay};

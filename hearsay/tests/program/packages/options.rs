@@ -1,6 +1,6 @@
 //! Tests `--repack` with its forecast, `--no-needrestart` and `--skip-newer`, with the real apt and dpkg.
 
-use test_support::need::{APT, require};
+use hearsay_testing::need::{APT, require};
 
 use super::AptHost;
 

@@ -1,7 +1,7 @@
 //! Tests patches that install the versions of earlier patches, with the real apt and dpkg. The only host stands for
 //! both groups: after the first patch, it gets its old packages back by hand.
 
-use test_support::need::{APT, require};
+use hearsay_testing::need::{APT, require};
 
 use super::AptHost;
 

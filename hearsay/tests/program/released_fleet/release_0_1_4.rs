@@ -7,10 +7,10 @@ use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
+use hearsay_testing::need::{APT, ROOT, require};
+use hearsay_testing::until_seen;
 use rusqlite::Connection;
 use serde_json::{Value, json};
-use test_support::need::{APT, ROOT, require};
-use test_support::until_seen;
 
 use super::answers::{RELEASE_0_1_4, create_database};
 use super::{STORED_FOLDER, replace_in_file, restore_demo, rewrite_stored_paths};

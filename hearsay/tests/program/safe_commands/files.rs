@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use test_support::until;
+use hearsay_testing::until;
 
 use crate::jobs::Demo;
 

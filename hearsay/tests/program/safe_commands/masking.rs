@@ -5,9 +5,9 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::sync::mpsc;
 
+use hearsay_testing::TIMEOUT;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
-use test_support::TIMEOUT;
 
 use crate::jobs::Demo;
 
@@ -69,7 +69,7 @@ fn receive_webhooks() -> (u16, mpsc::Receiver<String>) {
 
 #[test]
 fn no_spelling_of_a_secret_leaves_its_host() {
-    if !test_support::require(&[test_support::need::PYTHON]) {
+    if !hearsay_testing::require(&[hearsay_testing::need::PYTHON]) {
         return;
     }
     let demo = Demo::up("1");
@@ -90,7 +90,7 @@ fn no_spelling_of_a_secret_leaves_its_host() {
     let character = "([ -~]|[\"'\\\\$`%+&/@ ]|[\t\u{1}\u{1b}\u{7f}äЯ€😀])";
     let secrets = proptest::string::string_regex(&format!("x{character}{{0,8}}{MARK}{character}{{3,12}}z")).unwrap();
     let config = Config {
-        cases: test_support::size(4, 100),
+        cases: hearsay_testing::size(4, 100),
         max_shrink_iters: 0,
         failure_persistence: None,
         ..Config::default()

@@ -103,7 +103,7 @@ fn after_a_restore_accounts_and_tokens_wait_and_schedules_run() {
          hearsay server restore backup.tar.gz --data demo/server; hearsay demo up 2
          ! cmp -s old-password demo/server/first-password",
     );
-    test_support::until("a run of the schedule", || demo.0.path("ran").exists());
+    hearsay_testing::until("a run of the schedule", || demo.0.path("ran").exists());
 
     let whoami = "HEARSAY_LOGIN=token.toml hearsay whoami";
     demo.assert_fails(&format!("{AS_DEV} whoami"), 1, "has ended");

@@ -7,8 +7,8 @@
 
 use std::fs;
 
+use hearsay_testing::until;
 use serde_json::json;
-use test_support::until;
 
 use super::{QUORUM_MANIFEST, ServiceCluster};
 use crate::support::hearsay;
@@ -153,7 +153,7 @@ fn stored_records_of_formats_3_and_4_open_whole() {
         include_str!("../../samples/member-3.json"),
         include_str!("../../samples/member-4.json"),
     ] {
-        let record: control::services::member::Record = serde_json::from_str(sample).unwrap();
+        let record: hearsay_control::services::member::Record = serde_json::from_str(sample).unwrap();
         assert_eq!(
             json!(record),
             serde_json::from_str::<serde_json::Value>(sample).unwrap()
@@ -163,7 +163,7 @@ fn stored_records_of_formats_3_and_4_open_whole() {
 
 #[test]
 fn a_stored_record_of_format_2_opens() {
-    let record: control::services::member::Record =
+    let record: hearsay_control::services::member::Record =
         serde_json::from_str(include_str!("../../samples/member-2.json")).unwrap();
     // A release is a set of files, software and secrets for the member. It names a role only if the member's folder is
     // named after another one, as after a promotion.

@@ -4,7 +4,7 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 
-use test_support::{need, require};
+use hearsay_testing::{need, require};
 
 use super::ServiceCluster;
 use crate::jobs::Demo;

@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
+use hearsay_testing::until;
 use serde_json::json;
-use test_support::until;
 
 use super::{Demo, ServiceCluster, until_checked};
 

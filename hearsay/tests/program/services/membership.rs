@@ -15,8 +15,8 @@
 
 use std::fs;
 
+use hearsay_testing::until;
 use serde_json::json;
-use test_support::until;
 
 use super::{Demo, ServiceCluster, stop_process, until_checked};
 

@@ -23,9 +23,9 @@ use std::net::TcpListener;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
+use hearsay_testing::{until, within};
 use rustix::process::{Pid, kill_process};
 use serde_json::{Value, json};
-use test_support::{until, within};
 
 use crate::following::{spawn_hearsay, stop_process, wait_for_output};
 use crate::jobs::Demo;

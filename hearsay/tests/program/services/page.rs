@@ -3,7 +3,7 @@
 //! The fixture runs the service `q` on three local hosts. On each host, the service writes its setting `word` to a
 //! file, which `read_host_files` reads.
 
-use test_support::{need, require};
+use hearsay_testing::{need, require};
 
 use super::ServiceCluster;
 use crate::browser::Browser;

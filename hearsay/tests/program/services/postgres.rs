@@ -8,8 +8,8 @@ use std::net::TcpListener;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::process::Command;
 
+use hearsay_testing::{need, require, until};
 use rustix::process::{Pid, kill_process};
-use test_support::{need, require, until};
 
 use super::{ServiceCluster, free_ports, until_checked};
 use crate::jobs::Demo;

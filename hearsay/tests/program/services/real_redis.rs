@@ -5,9 +5,9 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
+use hearsay_testing::{need, require, until};
 use rustix::process::{Pid, kill_process};
 use serde_json::json;
-use test_support::{need, require, until};
 
 use super::{Demo, ServiceCluster, Signal, free_ports, is_running};
 use crate::support::CommandOutput;

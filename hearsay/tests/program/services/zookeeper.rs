@@ -5,7 +5,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use test_support::{need, require, until};
+use hearsay_testing::{need, require, until};
 
 use super::{Demo, ServiceCluster, free_ports, until_checked};
 

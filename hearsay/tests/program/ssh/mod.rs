@@ -8,9 +8,9 @@ use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
 
+use hearsay_testing::until;
 use rustix::process::{Pid, kill_process};
 use serde_json::Value;
-use test_support::until;
 
 use crate::following::{spawn_hearsay, wait_for_output};
 use crate::jobs::Demo;

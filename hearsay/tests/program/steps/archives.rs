@@ -10,8 +10,8 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
+use hearsay_testing::until;
 use serde_json::json;
-use test_support::until;
 
 use super::{StepHost, is_alive};
 

@@ -10,8 +10,8 @@
 
 use std::fs;
 
+use hearsay_testing::{need, require, until};
 use rustix::process::{Pid, kill_process};
-use test_support::{need, require, until};
 
 use super::{StepHost, failure_reason, is_alive};
 use crate::following::{stop_process, wait_for_output};

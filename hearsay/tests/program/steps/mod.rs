@@ -14,10 +14,10 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::Duration;
 
-use control::model::release::{Kind, Release};
-use control::model::step::{Step, Target, Ticket};
+use hearsay_control::model::release::{Kind, Release};
+use hearsay_control::model::step::{Step, Target, Ticket};
+use hearsay_testing::until;
 use serde_json::Value;
-use test_support::until;
 
 use crate::following::{spawn_hearsay, wait_for_output};
 use crate::jobs::Demo;

@@ -7,8 +7,8 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 
-use control::model::release::{Kind, Release};
-use control::model::step::Step;
+use hearsay_control::model::release::{Kind, Release};
+use hearsay_control::model::step::Step;
 
 use super::{StepHost, failure_reason};
 use crate::jobs::Demo;

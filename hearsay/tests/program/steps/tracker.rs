@@ -8,8 +8,8 @@
 
 use std::fs;
 
-use control::installer::{Phase, Record};
-use test_support::until;
+use hearsay_control::installer::{Phase, Record};
+use hearsay_testing::until;
 
 use super::StepHost;
 use crate::following::stop_process;

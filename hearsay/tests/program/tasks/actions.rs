@@ -9,10 +9,10 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::Path;
 use std::process::Stdio;
 
-use control::session::{Order, Outcome, ToHost};
+use hearsay_control::session::{Order, Outcome, ToHost};
+use hearsay_testing::{need, require, require_that, until};
 use rustix::process::kill_process;
 use serde_json::{Value, json};
-use test_support::{need, require, require_that, until};
 
 use super::server::{OrderReport, Session, script_order};
 use super::{AgentFixture, find_processes};

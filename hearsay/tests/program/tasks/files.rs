@@ -8,11 +8,11 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
-use control::session::{Order, Outcome, ToHost};
+use hearsay_control::session::{Order, Outcome, ToHost};
+use hearsay_testing::{need, require, require_that, until};
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 use rustix::process::kill_process;
 use serde_json::{Value, json};
-use test_support::{need, require, require_that, until};
 
 use super::actions::{run_action, send_action, sorted_names};
 use super::server::{Session, script_order};

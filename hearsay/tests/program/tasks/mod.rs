@@ -22,9 +22,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use control::session::{FromHost, Outcome, TaskResult, ToHost};
+use hearsay_control::session::{FromHost, Outcome, TaskResult, ToHost};
+use hearsay_testing::{need, require, until};
 use rustix::process::{Pid, kill_process};
-use test_support::{need, require, until};
 
 use crate::support::{Agent, Sandbox, Signal, clean_command, run};
 use server::{FakeServer, script_order};
@@ -150,7 +150,7 @@ fn a_daemon_lives_on_and_does_not_hold_up_the_end() {
     session.send_script(2, "exec >/dev/null 2>&1; sleep 61.61 &");
     assert_eq!(session.wait_for_report(2).log_text(), "");
 
-    test_support::until("both daemons", || find_processes("sleep 61.61").len() == 2);
+    hearsay_testing::until("both daemons", || find_processes("sleep 61.61").len() == 2);
     for daemon in find_processes("sleep 61.61") {
         kill_process(daemon, Signal::KILL).unwrap();
     }

@@ -10,10 +10,10 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use control::session::Outcome;
+use hearsay_control::session::Outcome;
+use hearsay_testing::{need, require};
 use rustix::process::{geteuid, kill_process};
 use serde_json::{Value, json};
-use test_support::{need, require};
 
 use super::actions::{run_action, send_action};
 use super::{AgentFixture, find_processes};

@@ -4,8 +4,8 @@
 use std::fs;
 use std::process::Command;
 
-use control::session::Outcome;
-use control::session::token::JoinToken;
+use hearsay_control::session::Outcome;
+use hearsay_control::session::token::JoinToken;
 
 use super::AgentFixture;
 use crate::support::RELEASED_HOST_FOLDER;

@@ -7,12 +7,12 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use control::session::grpc::proto;
-use control::session::grpc::proto::control_server::{Control, ControlServer};
-use control::session::token::{JoinToken, SERVER_NAME};
-use control::session::{FromHost, Hello, LogSaved, Order, TaskResult, ToHost, Welcome};
 use futures_util::{Stream, StreamExt as _, stream};
-use test_support::TIMEOUT;
+use hearsay_control::session::grpc::proto;
+use hearsay_control::session::grpc::proto::control_server::{Control, ControlServer};
+use hearsay_control::session::token::{JoinToken, SERVER_NAME};
+use hearsay_control::session::{FromHost, Hello, LogSaved, Order, TaskResult, ToHost, Welcome};
+use hearsay_testing::TIMEOUT;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tonic::transport::{Identity, Server as Transport, ServerTlsConfig};

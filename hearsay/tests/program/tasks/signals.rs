@@ -8,12 +8,12 @@ use std::os::unix::fs::symlink;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Command, Stdio};
 
-use control::model::job::NewJob;
-use control::session::{Order, Outcome, ToHost};
+use hearsay_control::model::job::NewJob;
+use hearsay_control::session::{Order, Outcome, ToHost};
+use hearsay_testing::until;
 use rustix::io::Errno;
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use serde_json::json;
-use test_support::until;
 
 use super::actions::run_action;
 use super::server::script_order;

@@ -11,7 +11,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::process::Stdio;
 
-use control::session::{Order, Outcome, ToHost};
+use hearsay_control::session::{Order, Outcome, ToHost};
 
 use super::AgentFixture;
 use super::server::script_order;

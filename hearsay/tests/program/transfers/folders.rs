@@ -5,8 +5,8 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
+use hearsay_testing::until;
 use rustix::process::{Pid, Signal, kill_process};
-use test_support::until;
 
 use super::shared::SharedDemo;
 use super::{binary_content, demo_path, file_mode, sorted_names, write_file};

@@ -11,8 +11,8 @@ use std::process::Child;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use hearsay_testing::until;
 use rustix::process::{Pid, Signal, kill_process};
-use test_support::until;
 
 use super::{binary_content, demo_path, sorted_names, write_file};
 use crate::following::{spawn_hearsay, stop_process, wait_for_output};
@@ -21,7 +21,7 @@ use crate::support::{Process, hearsay};
 
 /// Returns a file size far above what the buffers of a connection hold: 40 MiB, or 100 MiB in a full-size test run.
 fn large_file_bytes() -> usize {
-    test_support::size(40 << 20, 100 << 20)
+    hearsay_testing::size(40 << 20, 100 << 20)
 }
 
 /// Returns the process id of the demo's server (`server`) or of a host's agent, from its lock file.
@@ -262,7 +262,7 @@ fn a_host_fetches_from_the_present_address_of_its_server() {
     let file = demo_path(&demo, "demo/h1/server");
     let mut enrolment: serde_json::Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
     let current_token = enrolment["token"].as_str().unwrap().to_owned();
-    let mut stale_token: control::session::token::JoinToken = current_token.parse().unwrap();
+    let mut stale_token: hearsay_control::session::token::JoinToken = current_token.parse().unwrap();
     stale_token.server = TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()

@@ -7,9 +7,9 @@
 
 use std::os::unix::net::UnixStream;
 
+use hearsay_testing::http::{self, Request};
+use hearsay_testing::until;
 use serde_json::{Value, json};
-use test_support::http::{self, Request};
-use test_support::until;
 
 use super::Fleet;
 use crate::following::stop_process;

@@ -15,9 +15,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
+use hearsay_testing::until;
 use rustix::process::{Pid, kill_process};
 use serde_json::Value;
-use test_support::until;
 
 use crate::following::{spawn_hearsay, stop_process, wait_for_output};
 use crate::jobs::Demo;

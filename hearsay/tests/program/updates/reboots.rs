@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
+use hearsay_testing::{need, require, require_that, until};
 use serde_json::Value;
-use test_support::{need, require, require_that, until};
 
 use crate::jobs::Demo;
 use crate::support::{Process, clean_command};

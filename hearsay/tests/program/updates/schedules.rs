@@ -1,7 +1,7 @@
 //! Tests a schedule that runs `update sync`, which installs the latest release of a component on the hosts that lack
 //! it. In the fixture `Fleet`, a first update has installed version 1 of the component `web` on all hosts.
 
-use test_support::until;
+use hearsay_testing::until;
 
 use super::Fleet;
 

@@ -23,7 +23,7 @@ const FILLER: &str = "filler";
 
 /// Removes a byte order mark and surrounding white space.
 fn trim_payload(payload: &[u8]) -> &[u8] {
-    base::text::strip_utf_8_mark(payload).trim_ascii()
+    hearsay_base::text::strip_utf_8_mark(payload).trim_ascii()
 }
 
 /// Parses the payload of a device's description, which must be a JSON object.

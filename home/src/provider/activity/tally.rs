@@ -4,7 +4,7 @@
 //! It does no IO and reads no clock. Unless stated otherwise, times are *ticks*: milliseconds on a clock that never
 //! steps.
 
-use home_core::model::Now;
+use hearsay_home_core::model::Now;
 
 /// The minimum time between two reports, in milliseconds.
 const REPORT_INTERVAL: i64 = 5000;

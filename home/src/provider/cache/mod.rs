@@ -16,7 +16,7 @@ mod valkey;
 use std::collections::HashMap;
 use std::sync::Mutex;
 
-use home_core::model::point::PointSample;
+use hearsay_home_core::model::point::PointSample;
 
 use super::catalog::{LiveMarker, MessagePosition};
 use crate::clock;

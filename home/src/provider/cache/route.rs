@@ -1,9 +1,9 @@
 //! Parses the URL of a provider's `--cache`, and finds Valkey's primary from it: either the URL names the primary, or
 //! it names Sentinels that know it.
 
+use hearsay_service::address::{self, ServiceAddress};
+use hearsay_service::tls;
 use percent_encoding::percent_decode_str;
-use server_base::address::{self, ServiceAddress};
-use server_base::tls;
 
 use super::link::ValkeyDialler;
 use super::sentinel::{Primary, PrimaryQuery, Sentinels};

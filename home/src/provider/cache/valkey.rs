@@ -9,7 +9,7 @@
 
 use std::sync::OnceLock;
 
-use home_core::model::point::PointSample;
+use hearsay_home_core::model::point::PointSample;
 use redis::{FromRedisValue, Pipeline};
 use tokio::sync::Mutex;
 

@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use home_core::model::settings::SETTINGS_LEVEL;
+use hearsay_home_core::model::settings::SETTINGS_LEVEL;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 

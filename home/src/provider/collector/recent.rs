@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use home_core::model::command::{CommandState, DEFAULT_LIFETIME};
+use hearsay_home_core::model::command::{CommandState, DEFAULT_LIFETIME};
 
 use crate::clock;
 use crate::mutex::lock;

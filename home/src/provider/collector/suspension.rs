@@ -3,7 +3,7 @@
 //!
 //! A *live message* is the module's regular report, which it repeats until the provider responds with `seen`.
 
-use home_core::model::settings::Settings;
+use hearsay_home_core::model::settings::Settings;
 
 use crate::problem::Problem;
 use crate::provider::database::{Database, Home};

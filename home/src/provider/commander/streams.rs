@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, stream};
-use home_core::model;
-use home_core::model::command::{Command, CommandState};
-use home_core::model::status::Inquiry;
-use home_core::model::view::{DeviceView, STREAMS_MAX, StreamUpdate};
+use hearsay_home_core::model;
+use hearsay_home_core::model::command::{Command, CommandState};
+use hearsay_home_core::model::status::Inquiry;
+use hearsay_home_core::model::view::{DeviceView, STREAMS_MAX, StreamUpdate};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast};
 use tokio::time::{Instant, sleep_until, timeout_at};
 

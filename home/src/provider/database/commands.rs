@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use home_core::model::command::{Command, CommandState, ID_LIFETIME, LIFETIME_MAX};
-use home_core::model::settings::{CONFIRM_WITHIN_MAX, FORMER_KEY_SUFFIX};
+use hearsay_home_core::model::command::{Command, CommandState, ID_LIFETIME, LIFETIME_MAX};
+use hearsay_home_core::model::settings::{CONFIRM_WITHIN_MAX, FORMER_KEY_SUFFIX};
 
 use super::Database;
 use crate::problem::Problem;

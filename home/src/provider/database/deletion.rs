@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use server_base::secret;
+use hearsay_service::secret;
 use tracing::warn;
 
 use super::notes::{KINDS, Move, MovePhase};

@@ -12,8 +12,8 @@ mod deletion;
 mod dump;
 pub(super) mod notes;
 
-use home_core::model::settings::Settings;
-use home_core::model::settings::{REPLACED_MAX, ReplacedSettings};
+use hearsay_home_core::model::settings::Settings;
+use hearsay_home_core::model::settings::{REPLACED_MAX, ReplacedSettings};
 use serde::de::DeserializeOwned;
 
 use super::catalog::{Catalog, LiveMarker};

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use home_core::model::summary::ahead::FutureHistory;
+use hearsay_home_core::model::summary::ahead::FutureHistory;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

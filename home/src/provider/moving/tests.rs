@@ -7,9 +7,9 @@
 use std::sync::Arc;
 
 use clap::{Args as _, FromArgMatches as _};
-use home_core::model::DAY;
-use home_core::model::point::Value;
-use home_core::model::summary::SummaryProgress;
+use hearsay_home_core::model::DAY;
+use hearsay_home_core::model::point::Value;
+use hearsay_home_core::model::summary::SummaryProgress;
 
 use super::{MoveRequest, start, take_step};
 use crate::problem::Problem;

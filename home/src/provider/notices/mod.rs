@@ -17,10 +17,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use home_core::house::DeliveryError;
-use home_core::model::channel::Channel;
-use home_core::model::settings::Settings;
-use home_core::model::{DAY, Now};
+use hearsay_home_core::house::DeliveryError;
+use hearsay_home_core::model::channel::Channel;
+use hearsay_home_core::model::settings::Settings;
+use hearsay_home_core::model::{DAY, Now};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;

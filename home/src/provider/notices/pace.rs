@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use home_core::model::channel::Channel;
+use hearsay_home_core::model::channel::Channel;
 
 /// The number of notices that go to one server at once.
 const BURST: i64 = 30;

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use home_core::house::DeliveryError;
-use home_core::model::DAY;
-use home_core::model::channel::{Channel, Notification, NotificationCause};
-use home_core::model::settings::Settings;
+use hearsay_home_core::house::DeliveryError;
+use hearsay_home_core::model::DAY;
+use hearsay_home_core::model::channel::{Channel, Notification, NotificationCause};
+use hearsay_home_core::model::settings::Settings;
 use serde::{Deserialize, Serialize};
 
 /// The time for which a process has a delivery to itself. If it has saved no result by then, it has died, and any

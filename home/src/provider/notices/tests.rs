@@ -154,7 +154,7 @@ async fn start_server(received: Arc<Mutex<Vec<Value>>>, status: Arc<AtomicU16>) 
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
     let routes = Router::new().route("/", post(respond));
-    tokio::spawn(server_base::listener::serve(socket, None, routes));
+    tokio::spawn(hearsay_service::listener::serve(socket, None, routes));
     address
 }
 

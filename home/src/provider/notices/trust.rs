@@ -3,7 +3,7 @@
 //!
 //! It does no IO and reads no clock. Times are in milliseconds.
 
-use home_core::model::Now;
+use hearsay_home_core::model::Now;
 
 /// The longest time between two rounds of a process that works. After a longer one, the process or its database has
 /// stood still, or the clock has stepped.

@@ -14,7 +14,7 @@ use axum::response::IntoResponse as _;
 use axum::routing::{delete, get, post};
 use axum::{Json, Router};
 use gossip_node::http::{Body, Parameters, Segment};
-use home_core::model::{check_text, invalid};
+use hearsay_home_core::model::{check_text, invalid};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};

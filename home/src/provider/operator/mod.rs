@@ -17,10 +17,10 @@ use axum::http::request::Parts;
 use axum::routing::{delete, get, post};
 use bytes::Bytes;
 use gossip_node::http::{Body, Parameters, Segment};
-use home_core::model::{check_id, invalid};
+use hearsay_home_core::model::{check_id, invalid};
+use hearsay_service::secret;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use server_base::secret;
 use tokio::sync::Notify;
 use tracing::info;
 

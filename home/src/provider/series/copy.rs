@@ -4,7 +4,7 @@
 //! A *point* is one value of a device. Its history consists of readings and of their summaries, and its *progress* says
 //! how far the summaries have got.
 
-use home_core::model::summary::BATCH_DAYS_MAX;
+use hearsay_home_core::model::summary::BATCH_DAYS_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::keeper::{POINTS_PER_COMMIT_MAX, SummaryUpdate};

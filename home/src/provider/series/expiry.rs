@@ -9,9 +9,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use home_core::model::DAY;
-use home_core::model::summary::ahead::{FutureHistory, future_horizon};
-use home_core::model::summary::{BATCH_DAYS_MAX, HOUR, SummaryProgress, day_of};
+use hearsay_home_core::model::DAY;
+use hearsay_home_core::model::summary::ahead::{FutureHistory, future_horizon};
+use hearsay_home_core::model::summary::{BATCH_DAYS_MAX, HOUR, SummaryProgress, day_of};
 use tracing::{info, warn};
 
 use super::keeper::{HistoryKeeper, POINTS_PER_COMMIT_MAX, SummaryUpdate};

@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use home_core::model::DAY;
-use home_core::model::point::Value;
-use home_core::model::summary::{BATCH_DAYS_MAX, Summaries, SummaryProgress, covering_ranges};
+use hearsay_home_core::model::DAY;
+use hearsay_home_core::model::point::Value;
+use hearsay_home_core::model::summary::{BATCH_DAYS_MAX, Summaries, SummaryProgress, covering_ranges};
 use tokio::sync::Mutex;
 use tracing::warn;
 

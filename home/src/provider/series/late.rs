@@ -10,9 +10,9 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use home_core::model::DAY;
-use home_core::model::point::Value;
-use home_core::model::summary::{HOUR, Sample, covering_ranges};
+use hearsay_home_core::model::DAY;
+use hearsay_home_core::model::point::Value;
+use hearsay_home_core::model::summary::{HOUR, Sample, covering_ranges};
 
 use super::keeper::{HistoryKeeper, POINTS_PER_COMMIT_MAX, SummaryUpdate};
 use super::reader::{ALL_DAYS, SeriesReader};

@@ -27,8 +27,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use home_core::model::point::Value;
-use home_core::model::summary::SummaryProgress;
+use hearsay_home_core::model::point::Value;
+use hearsay_home_core::model::summary::SummaryProgress;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::database::{Database, Home};

@@ -8,10 +8,10 @@ use std::ops::Range;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use home_core::model::DAY;
-use home_core::model::energy::plan::CorrectionPlan;
-use home_core::model::history::{DiscardedRun, History, HistoryPeriod, PAGE_ITEMS_MAX};
-use home_core::model::summary::{Chart, Sample, Summaries, SummaryProgress};
+use hearsay_home_core::model::DAY;
+use hearsay_home_core::model::energy::plan::CorrectionPlan;
+use hearsay_home_core::model::history::{DiscardedRun, History, HistoryPeriod, PAGE_ITEMS_MAX};
+use hearsay_home_core::model::summary::{Chart, Sample, Summaries, SummaryProgress};
 use tracing::warn;
 
 use super::{HistoryStore, SeriesName};

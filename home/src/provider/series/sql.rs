@@ -22,9 +22,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use home_core::model::DAY;
-use home_core::model::point::Value;
-use home_core::model::summary::{BATCH_DAYS_MAX, SummaryProgress};
+use hearsay_home_core::model::DAY;
+use hearsay_home_core::model::point::Value;
+use hearsay_home_core::model::summary::{BATCH_DAYS_MAX, SummaryProgress};
 use tracing::info;
 
 use super::{

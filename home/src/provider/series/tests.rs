@@ -7,9 +7,9 @@
 
 use std::sync::Arc;
 
-use home_core::model::history::{History, HistoryPeriod};
-use home_core::model::point::Value;
-use home_core::model::summary::{HOUR, Summaries, SummaryProgress};
+use hearsay_home_core::model::history::{History, HistoryPeriod};
+use hearsay_home_core::model::point::Value;
+use hearsay_home_core::model::summary::{HOUR, Summaries, SummaryProgress};
 
 use super::{RetentionPass, Shard, SqlStore, SummaryUpdate};
 use crate::limits::LimitCounters;

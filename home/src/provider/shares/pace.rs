@@ -55,7 +55,7 @@ impl RateLimiter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use home_core::model::point::Value;
+    use hearsay_home_core::model::point::Value;
 
     /// Returns how many readings a module with an endless backlog gets accepted in 1,000 s. `gap` is how many reading
     /// numbers are missing in each batch.

@@ -79,7 +79,7 @@ fn slices_follow_each_other_and_claim_no_later_reading() {
             String::new(),
             String::new(),
             n,
-            home_core::model::point::Value::Bool(true),
+            hearsay_home_core::model::point::Value::Bool(true),
         )
     });
     let mut rest = ReadingsBatch {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use deadpool::Runtime;
 use deadpool::managed::{self, Metrics, Object, PoolError, QueueMode, RecycleError, RecycleResult, Timeouts};
-use server_base::postgres::{self, PostgresSession, PostgresTarget, ServerAddress, ServerFit};
+use hearsay_service::postgres::{self, PostgresSession, PostgresTarget, ServerAddress, ServerFit};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};

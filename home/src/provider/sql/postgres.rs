@@ -3,7 +3,7 @@
 
 use std::pin::pin;
 
-use server_base::postgres;
+use hearsay_service::postgres;
 use tokio_postgres::Client;
 use tokio_postgres::binary_copy::BinaryCopyInWriter;
 use tokio_postgres::error::{Severity, SqlState};

@@ -10,10 +10,10 @@ use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::path::Path;
 
+use hearsay_testing::{TIMEOUT, until_seen};
 use rumqttc::QoS;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::{TIMEOUT, until_seen};
 
 use super::answers::{RELEASE_0_1_3, assert_kept, create_database, move_times};
 use super::times::Shift;

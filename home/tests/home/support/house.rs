@@ -2,9 +2,9 @@
 //! read or set, by Home Assistant's MQTT discovery. Its keys `stat_t`, `cmd_t` and `dev` are short for `state_topic`,
 //! `command_topic` and `device`.
 
+use hearsay_testing::until_seen;
 use rumqttc::QoS;
 use serde_json::{Value, json};
-use test_support::until_seen;
 
 use super::http::ApiClient;
 use super::module::Module;

@@ -5,10 +5,10 @@ use std::io::{BufRead as _, BufReader};
 use std::net::TcpStream;
 use std::time::Instant;
 
+use hearsay_testing::TIMEOUT;
+use hearsay_testing::http::{Request, connect};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
-use test_support::TIMEOUT;
-use test_support::http::{Request, connect};
 
 use super::{await_match, column, items, json_matches};
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
 use std::thread::{self, JoinHandle};
 
+use hearsay_testing::until_seen;
 use rumqttc::QoS;
-use test_support::until_seen;
 
 use super::module::Module;
 

@@ -17,8 +17,8 @@ pub(crate) mod provider;
 pub(crate) mod receiver;
 pub(crate) mod relay;
 
+use hearsay_testing::until_seen;
 use serde_json::Value;
-use test_support::until_seen;
 
 /// Polls `observe` until its result matches `expected` in the sense of `json_matches`, and returns that result. Panics
 /// on a timeout.

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use hearsay_testing::until_seen;
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
-use test_support::until_seen;
 
 use super::http::{ApiClient, percent_encode};
 use super::mqtt::MqttClient;

@@ -6,8 +6,8 @@ use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
 
+use hearsay_testing::until_seen;
 use tempfile::NamedTempFile;
-use test_support::until_seen;
 
 use super::process::Process;
 

@@ -8,8 +8,8 @@ use std::sync::mpsc::{self, Receiver};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
+use hearsay_testing::{TIMEOUT, until_seen};
 use rumqttc::{Connect, ConnectReturnCode, Packet, PubRel, Publish, QoS, Subscribe, SubscribeReasonCode};
-use test_support::{TIMEOUT, until_seen};
 
 /// A message from a subscription.
 #[derive(Debug, Clone)]

@@ -4,9 +4,9 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use hearsay_testing::until;
 use rumqttc::QoS;
 use serde_json::{Value, json};
-use test_support::until;
 
 use super::module::Module;
 use super::mqtt::MqttClient;

@@ -4,9 +4,9 @@
 use std::fs;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
+use hearsay_testing::until_seen;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::NamedTempFile;
-use test_support::until_seen;
 
 /// Returns a command for `hearsay-home`, without any `HEARSAY_` variables of the test's environment.
 pub(crate) fn program() -> Command {

@@ -6,10 +6,10 @@
 use std::fs;
 use std::path::Path;
 
+use hearsay_testing::until_seen;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::until_seen;
 
 use super::house::{FakeDevices, LEVEL_POINT};
 use super::http::ApiClient;

@@ -3,8 +3,8 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
 
+use hearsay_testing::until_seen;
 use serde_json::Value;
-use test_support::until_seen;
 
 /// An HTTP server for notifications, which responds only when the test calls `answer_next`.
 pub(crate) struct NotificationServer(TcpListener);

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::played::Agent;
-use test_support::http::Request;
-use test_support::until;
+use hearsay_testing::http::Request;
+use hearsay_testing::until;
 
 /// Starts an agent in `folder`, with `script` as its application. The agent's standard error goes to the file `log`
 /// there. `number` is the last byte of its address.

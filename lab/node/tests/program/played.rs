@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use gossip_core::raw::{Input, Setup};
 use gossip_core::{Config, Node};
+use hearsay_testing::{TIMEOUT, until_seen};
 use rustix::process::{Pid, Signal, kill_process};
-use test_support::{TIMEOUT, until_seen};
 
 /// A gossip node with a real UDP socket, which runs only during `run_until`.
 pub(crate) struct InProcessMember {

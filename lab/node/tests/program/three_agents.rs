@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use event_log::control::{Impairment, Order, Report};
 use event_log::record::{MemberState, Record, RecordBody};
+use hearsay_testing::{TIMEOUT, until, within};
 use netem::spec::{Direction, DropNext, Loss, Probability, Sleep, Span};
 use rustix::process::{Pid, Signal, kill_process};
-use test_support::{TIMEOUT, until, within};
 
 /// An agent that is killed when it goes out of scope.
 struct Agent {

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use event_log::control::{Order, Report};
 use event_log::token::{Side, Token, VARIABLE};
-use test_support::{TIMEOUT, until};
+use hearsay_testing::{TIMEOUT, until};
 
 /// Accepts a connection from the agent, and reads its `Hello`.
 fn accept_agent(listener: &TcpListener) -> BufReader<TcpStream> {

@@ -213,7 +213,7 @@ fn read_plan_text(path: &Path) -> Result<String, PlanError> {
         line,
         message: "this is not text (UTF-8)".to_owned(),
     };
-    base::text::decode_keeping_line_ends(&bytes).map_err(|error| invalid(error.line))
+    hearsay_base::text::decode_keeping_line_ends(&bytes).map_err(|error| invalid(error.line))
 }
 
 /// Parses a plan, reads the files that it names, checks it, and expands its sweep.

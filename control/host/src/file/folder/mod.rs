@@ -13,9 +13,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use base::stored;
-use control::model::step::patterns::Exclusions;
-use control::model::step::transfer::Put;
+use hearsay_base::stored;
+use hearsay_control::model::step::patterns::Exclusions;
+use hearsay_control::model::step::transfer::Put;
 
 use super::lock::TargetLock;
 use super::target::TargetPath;
@@ -186,7 +186,7 @@ fn log_changes(
     task: &mut Task<'_>,
 ) {
     for SurplusEntry { path, is_folder } in surplus.iter().take(LISTED_MAX) {
-        let path = base::terminal::escape(&path.to_string_lossy());
+        let path = hearsay_base::terminal::escape(&path.to_string_lossy());
         let slash = if *is_folder { "/" } else { "" };
         let verb = if is_dry_run { "delete " } else { "deleted" };
         task.log_line(&format!("{verb} {path}{slash}"));

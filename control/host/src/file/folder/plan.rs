@@ -17,7 +17,7 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as 
 use std::os::unix::fs::{fchown, lchown, symlink};
 use std::path::{Path, PathBuf};
 
-use base::stored;
+use hearsay_base::stored;
 use rustix::fs::OFlags;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
@@ -235,7 +235,7 @@ impl FolderPlan {
         let folders: std::collections::BTreeSet<&Path> = entries.filter_map(|path| Path::new(path).parent()).collect();
         folders
             .into_iter()
-            .try_for_each(|folder| match base::atomic::sync_folder(&root.join(folder)) {
+            .try_for_each(|folder| match hearsay_base::atomic::sync_folder(&root.join(folder)) {
                 Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
                 result => result,
             })

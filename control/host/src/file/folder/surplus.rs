@@ -7,8 +7,8 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use base::stored;
-use control::model::step::patterns::Exclusions;
+use hearsay_base::stored;
+use hearsay_control::model::step::patterns::Exclusions;
 use rustix::fs::{Access, access};
 
 use super::survey::FolderSurvey;

@@ -6,8 +6,8 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use control::model::action::PrivateSource;
-use control::model::step::patterns::Exclusions;
+use hearsay_control::model::action::PrivateSource;
+use hearsay_control::model::step::patterns::Exclusions;
 
 use super::surplus::{self, SurplusEntry};
 use crate::account::Owner;
@@ -172,6 +172,6 @@ impl fmt::Display for FolderDifference {
         } else {
             ""
         };
-        write!(f, "{verb} {}{slash}", base::terminal::escape(&path))
+        write!(f, "{verb} {}{slash}", hearsay_base::terminal::escape(&path))
     }
 }

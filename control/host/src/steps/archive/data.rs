@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use control::model::release::Release;
+use hearsay_control::model::release::Release;
 
 use super::shared::SharedPaths;
 use super::strays::{ReleaseContent, abbreviate};

@@ -46,7 +46,7 @@ pub(in crate::steps) fn validate_all(folder: &Path) -> Result<(), String> {
 
         let head = read_head(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
         if !head.starts_with(ELF_MAGIC) {
-            base::text::check_script(name, &head)?;
+            hearsay_base::text::check_script(name, &head)?;
         }
         // The interpreter of the health check need not exist yet, because the installation may bring it.
         if name != CHECK {

@@ -21,11 +21,11 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use base::atomic::sync_folder;
-use control::installer::{Findings, Phase, Record, Side};
-use control::model::digest::Digest;
-use control::model::release::Release;
-use control::model::step::Ticket;
+use hearsay_base::atomic::sync_folder;
+use hearsay_control::installer::{Findings, Phase, Record, Side};
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::release::Release;
+use hearsay_control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
 use super::cannot;

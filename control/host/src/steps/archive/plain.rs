@@ -12,10 +12,10 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use base::atomic::sync_folder;
-use control::installer::{Findings, Phase, Record, Side, current};
-use control::model::release::Release;
-use control::model::step::Ticket;
+use hearsay_base::atomic::sync_folder;
+use hearsay_control::installer::{Findings, Phase, Record, Side, current};
+use hearsay_control::model::release::Release;
+use hearsay_control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
 use super::data::{PresentRelease, refuse_dropped_shares};

@@ -5,8 +5,8 @@ use std::os::unix::fs::{MetadataExt as _, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use base::atomic::sync_folder;
-use control::model::release::Release;
+use hearsay_base::atomic::sync_folder;
+use hearsay_control::model::release::Release;
 
 use crate::steps::cannot;
 use crate::steps::component::{create_folder, delete};

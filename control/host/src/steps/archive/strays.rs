@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use base::atomic::sync_folder;
+use hearsay_base::atomic::sync_folder;
 
 use super::shared::is_linked;
 use crate::steps::cannot;
@@ -94,7 +94,7 @@ pub(super) fn save_list(context: &StepContext, release: &Path) -> Result<(), Str
 
     let path = list_file(context, release);
     let text = serde_json::to_vec(&list).unwrap_or_default();
-    base::atomic::write(&path, &text).map_err(cannot("write", &path))
+    hearsay_base::atomic::write(&path, &text).map_err(cannot("write", &path))
 }
 
 /// Notes that the hook which installs a release has ended. What it has built belongs to the installation.

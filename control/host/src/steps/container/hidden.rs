@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use control::model::release::Release;
+use hearsay_control::model::release::Release;
 use serde_json::Value;
 
 use super::docker::{Container, has_path};

@@ -2,7 +2,7 @@
 //! software) has used, so that `--prune` can remove them later. The module `reserved` stores that list as JSON, in a
 //! file whose disk space is set aside in advance.
 
-use control::model::release::Release;
+use hearsay_control::model::release::Release;
 use serde::{Deserialize, Serialize};
 
 use super::docker::{docker, run_docker};

@@ -18,9 +18,9 @@ mod sidecars;
 mod swap;
 mod trial;
 
-use control::installer::{Findings, Phase, Record, Side};
-use control::model::release::Release;
-use control::model::step::Ticket;
+use hearsay_control::installer::{Findings, Phase, Record, Side};
+use hearsay_control::model::release::Release;
+use hearsay_control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
 use super::kind::{StepContext, UpdateKind, build_findings, changed_error, read_details};

@@ -8,7 +8,7 @@
 //! A container's `whole` is the complete JSON that Docker prints for it, and a blueprint's `create` is the body of the
 //! request that creates a container.
 
-use control::model::step::Ticket;
+use hearsay_control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
 use super::docker::{Container, docker, run_docker};

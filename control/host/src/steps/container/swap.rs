@@ -1,8 +1,8 @@
 //! Creates the new containers of an update, and sets old ones aside (stops and renames them) in a way that can be
 //! undone. A *ticket* is the random identifier of an update.
 
-use control::model::release::Release;
-use control::model::step::Ticket;
+use hearsay_control::model::release::Release;
+use hearsay_control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -4,8 +4,8 @@
 //! A *ticket* is the random name that identifies the update on the hosts. A container's `whole` is the complete JSON
 //! that Docker has printed for it.
 
-use control::model::release::Release;
-use control::model::step::Ticket;
+use hearsay_control::model::release::Release;
+use hearsay_control::model::step::Ticket;
 use serde_json::Value;
 
 use super::docker::{Container, docker, run_docker};

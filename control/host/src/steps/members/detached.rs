@@ -11,9 +11,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use control::installer::Failure;
-use control::services::StopSignal;
-use control::services::member::Release;
+use hearsay_control::installer::Failure;
+use hearsay_control::services::StopSignal;
+use hearsay_control::services::member::Release;
 use rustix::process::{Pid, Signal, WaitOptions, getpid, set_child_subreaper, setsid, wait};
 
 use super::folder::MemberFolder;
@@ -79,7 +79,7 @@ pub(in crate::steps) fn supervise(path: &Path) -> Result<(), Failure> {
     let reason = run_script(&folder).map_or_else(|error| error, |end| end.to_string());
     let exit = folder.state_file("exit");
     // The last output is already in the log when this file appears, so a reader of both sees the cause of the exit.
-    let written = base::atomic::write(&exit, reason.as_bytes());
+    let written = hearsay_base::atomic::write(&exit, reason.as_bytes());
 
     terminate_all(&processes::descendants(getpid()).unwrap_or_default());
     while wait(WaitOptions::empty()).is_ok() {}

@@ -28,9 +28,9 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use control::model::digest::Digest;
-use control::model::text;
-use control::services::member::{FORMAT, Record, Release, Verdict};
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::text;
+use hearsay_control::services::member::{FORMAT, Record, Release, Verdict};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -3,9 +3,9 @@
 //! `hearsay service rm` leaves each storage under the member's last role. So after a promotion, repeating the original
 //! `hearsay service add` would look for the data in another folder.
 
-use control::model::step::service::ServiceStep;
-use control::services::member::Release;
-use control::services::{OldData, Script, member_key};
+use hearsay_control::model::step::service::ServiceStep;
+use hearsay_control::services::member::Release;
+use hearsay_control::services::{OldData, Script, member_key};
 
 use super::folder::MemberFolder;
 use super::redis;

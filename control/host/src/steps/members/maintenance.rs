@@ -1,16 +1,16 @@
 //! Lets the steps of updates, patches and reboots ask about the members of services on this host, and restart them. A
 //! *member* is one role of a service, and its *stack* has the scripts that run it.
 //!
-//! `control::installer` decides when to ask. The scripts run as they do between the operations of a service, with the
+//! `hearsay_control::installer` decides when to ask. The scripts run as they do between the operations of a service, with the
 //! files and secrets of the member's present *release*. A member's `Verdict` sums up its latest health checks.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use control::installer::{HostMember, MemberCheck, Sparing};
-use control::services::Script;
-use control::services::member::{self, Record, Release, Site as _, Verdict};
+use hearsay_control::installer::{HostMember, MemberCheck, Sparing};
+use hearsay_control::services::Script;
+use hearsay_control::services::member::{self, Record, Release, Site as _, Verdict};
 
 use super::folder::MemberFolder;
 use super::site::MemberSite;

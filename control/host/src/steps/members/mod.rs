@@ -1,6 +1,6 @@
 //! Manages the members of services on this host. A member is one role of a service, such as a ZooKeeper server, and
 //! runs the scripts of a stack (the folder that describes the software). The server changes members through steps, and
-//! `control::services::member` decides what each step does.
+//! `hearsay_control::services::member` decides what each step does.
 //!
 //! - `folder` is the layout of a member's files, and `prepare` downloads and writes them.
 //! - `site` does the IO of the steps. It runs the stack's `scripts` with the member's `secrets`.
@@ -30,10 +30,10 @@ use std::fs::File;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use control::installer::Failure;
-use control::model::step::service::{ServiceStep, Verb};
-use control::services::StopSignal;
-use control::services::member::{self, Site as _};
+use hearsay_control::installer::Failure;
+use hearsay_control::model::step::service::{ServiceStep, Verb};
+use hearsay_control::services::StopSignal;
+use hearsay_control::services::member::{self, Site as _};
 use rustix::process::Signal;
 
 use super::{cannot, lock};

@@ -10,11 +10,11 @@ use std::io;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Component, Path};
 
-use control::installer::CANCELLED;
-use control::model::digest::Digest;
-use control::model::step::service::ServiceStep;
-use control::services::member::{Bundle, FORMAT, Release, Rendered, Site as _};
-use control::services::stack::SHARED_SCRIPTS;
+use hearsay_control::installer::CANCELLED;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::step::service::ServiceStep;
+use hearsay_control::services::member::{Bundle, FORMAT, Release, Rendered, Site as _};
+use hearsay_control::services::stack::SHARED_SCRIPTS;
 
 use super::folder::MemberFolder;
 use super::site::{MemberSite, sync_file_system};
@@ -147,7 +147,7 @@ fn link_shared_scripts(folder: &MemberFolder, release: &Release) -> Result<(), S
 
     [role_folder, stack]
         .iter()
-        .try_for_each(|changed| base::atomic::sync_folder(changed).map_err(cannot("sync", changed)))
+        .try_for_each(|changed| hearsay_base::atomic::sync_folder(changed).map_err(cannot("sync", changed)))
 }
 
 /// Creates a folder and lets `work` fill it, unless it exists. The folder gets its final name only when its content is

@@ -6,8 +6,8 @@ use std::io::{self, BufWriter};
 use std::os::unix::fs::chown;
 use std::path::Path;
 
-use control::model::digest::Digest;
-use control::services::member::Release;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::services::member::Release;
 
 use super::folder::MemberFolder;
 use super::scripts;

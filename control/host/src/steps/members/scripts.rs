@@ -10,8 +10,8 @@ use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use control::model::step::service::{ServiceStep, Subject};
-use control::services::member::Release;
+use hearsay_control::model::step::service::{ServiceStep, Subject};
+use hearsay_control::services::member::Release;
 use rustix::process::geteuid;
 
 use super::folder::MemberFolder;

@@ -10,9 +10,9 @@ use std::fs;
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
-use base::atomic::AtomicFile;
-use control::services::SECRET_VARIABLE_PREFIX;
-use control::services::member::{Record, Release};
+use hearsay_base::atomic::AtomicFile;
+use hearsay_control::services::SECRET_VARIABLE_PREFIX;
+use hearsay_control::services::member::{Record, Release};
 use sha2::{Digest as _, Sha256};
 
 use super::folder::MemberFolder;

@@ -1,6 +1,6 @@
 //! Does the IO for the steps and health checks of a member (one role of a service on this host).
 //!
-//! `control::services::member` decides what happens, and calls the trait `member::Site`, which this file implements. It
+//! `hearsay_control::services::member` decides what happens, and calls the trait `member::Site`, which this file implements. It
 //! runs the scripts of the member's stack, starts and stops `run.sh`, and saves the member's record.
 //!
 //! A *stack* is the folder that describes the service's software, a *release* is the files and settings that the member
@@ -11,11 +11,11 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use control::model::digest::Digest;
-use control::model::step::service::ServiceStep;
-use control::services::Script;
-use control::services::member::{self, Record, Release, Verdict};
-use control::services::repair::{self, Findings};
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::step::service::ServiceStep;
+use hearsay_control::services::Script;
+use hearsay_control::services::member::{self, Record, Release, Verdict};
+use hearsay_control::services::repair::{self, Findings};
 
 use super::detached::ScriptEnd;
 use super::folder::{MemberFolder, is_data};

@@ -10,9 +10,9 @@ use std::pin::pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use control::host::FACTS as FACTS_INTERVAL;
-use control::services::member::Verdict;
-use control::services::{Facts, MEMBERS_PER_HOST_MAX, Report, State};
+use hearsay_control::host::FACTS as FACTS_INTERVAL;
+use hearsay_control::services::member::Verdict;
+use hearsay_control::services::{Facts, MEMBERS_PER_HOST_MAX, Report, State};
 use tokio::process::Child;
 use tracing::{info, warn};
 

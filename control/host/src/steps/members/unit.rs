@@ -10,8 +10,8 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use control::services::member::Release;
-use control::services::{Script, StopSignal};
+use hearsay_control::services::member::Release;
+use hearsay_control::services::{Script, StopSignal};
 use rustix::process::geteuid;
 
 use super::detached::ScriptEnd;
@@ -79,7 +79,7 @@ pub(super) fn write_environment(folder: &MemberFolder, release: &Release) -> Res
     let draft = path.with_extension("new");
     write_synced(&draft, 0o600, &lines.collect::<String>())?;
     fs::rename(&draft, &path)
-        .and_then(|()| base::atomic::sync_folder(&folder.state_file("")))
+        .and_then(|()| hearsay_base::atomic::sync_folder(&folder.state_file("")))
         .map_err(cannot("write", &path))
 }
 

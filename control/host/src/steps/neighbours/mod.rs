@@ -21,7 +21,7 @@ mod relations;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use control::installer::{Record, Side, current};
+use hearsay_control::installer::{Record, Side, current};
 use serde::{Deserialize, Serialize};
 
 use super::kind::{Footprint, StepContext};

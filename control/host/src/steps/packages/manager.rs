@@ -7,9 +7,9 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use control::installer::Side;
-use control::model::patch::Upgrade;
-use control::model::release::Kind;
+use hearsay_control::installer::Side;
+use hearsay_control::model::patch::Upgrade;
+use hearsay_control::model::release::Kind;
 use serde::{Deserialize, Serialize};
 
 use super::needs::KeptPackage;

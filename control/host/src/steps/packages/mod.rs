@@ -26,10 +26,10 @@ mod tested;
 mod tracked;
 mod unfinished;
 
-use control::installer::{Findings, Record, Side};
-use control::model::patch::Manager as ManagerName;
-use control::model::release::Release;
-use control::model::step::Ticket;
+use hearsay_control::installer::{Findings, Record, Side};
+use hearsay_control::model::patch::Manager as ManagerName;
+use hearsay_control::model::release::Release;
+use hearsay_control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
 use super::kind::{

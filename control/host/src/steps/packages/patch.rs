@@ -7,12 +7,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use control::installer::Findings;
-use control::model::patch::{self, Choice, PACKAGES_MAX, Pending, Scan, Upgrade};
-use control::model::release::Release;
-use control::model::report::{LeftOut, Omission, Plan};
-use control::model::time::Time;
-use control::model::version::is_newer;
+use hearsay_control::installer::Findings;
+use hearsay_control::model::patch::{self, Choice, PACKAGES_MAX, Pending, Scan, Upgrade};
+use hearsay_control::model::release::Release;
+use hearsay_control::model::report::{LeftOut, Omission, Plan};
+use hearsay_control::model::time::Time;
+use hearsay_control::model::version::is_newer;
 use serde::{Deserialize, Serialize};
 
 use super::manager::{Package, PackageChange, PackageManager, WantedPackages};

@@ -3,7 +3,7 @@
 //! A *restore* undoes an update on this host, and a `Record` is the saved state of that update. `Packages` wraps the
 //! host's package manager. A `Footprint` is a set of installed files.
 
-use control::installer::Record;
+use hearsay_control::installer::Record;
 
 use super::manager::Package;
 use super::{Packages, apt};

@@ -10,8 +10,8 @@
 
 use std::collections::BTreeSet;
 
-use control::installer::{Record, Side};
-use control::model::release::Kind;
+use hearsay_control::installer::{Record, Side};
+use hearsay_control::model::release::Kind;
 
 use super::etc::RestoreScope;
 use super::manager::{InstalledPackage, PackageChange, Transaction};

@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use control::installer::{Record, Side};
-use control::model::digest::Digest;
-use control::model::release::{Kind, Release};
-use control::model::step::Ticket;
+use hearsay_control::installer::{Record, Side};
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::release::{Kind, Release};
+use hearsay_control::model::step::Ticket;
 
 use super::etc::EtcCopy;
 use super::manager::{Package, PackageChange, PackageManager, WantedPackages};

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use control::model::patch::{Choice, Upgrade};
-use control::model::report::{LeftOut, Omission};
-use control::model::version::is_newer;
+use hearsay_control::model::patch::{Choice, Upgrade};
+use hearsay_control::model::report::{LeftOut, Omission};
+use hearsay_control::model::version::is_newer;
 
 use super::Packages;
 use super::manager::{Package, PackageChange, WantedPackages};

@@ -4,8 +4,8 @@
 //! A *component* is a piece of software that updates manage, and it has a record of each update. A record *stands* if
 //! its update is installed and has not been undone.
 
-use control::installer::Side;
-use control::model::release::Kind;
+use hearsay_control::installer::Side;
+use hearsay_control::model::release::Kind;
 
 use super::manager::{PackageChange, PackageManager};
 use crate::steps::component::ComponentFolder;

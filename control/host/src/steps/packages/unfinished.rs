@@ -6,8 +6,8 @@
 //!
 //! The host has to check this, because the server forgets what is unfinished on a host that is removed and added again.
 
-use control::installer::{Record, unfinished};
-use control::model::release::Kind;
+use hearsay_control::installer::{Record, unfinished};
+use hearsay_control::model::release::Kind;
 
 use super::PackageDetails;
 use super::manager::PackageChange;

@@ -10,16 +10,16 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, PoisonError};
 
-use control::engine::SavedJob;
-use control::fleet::HostComponent;
-use control::model::account::Role;
-use control::model::action::Action;
-use control::model::component::Health;
-use control::model::event::Event;
-use control::model::host::Host;
-use control::model::job::{JobId, State, Task};
-use control::services::{self, Member, Report, Service, Wanted};
 use gossip_node::http::Problem;
+use hearsay_control::engine::SavedJob;
+use hearsay_control::fleet::HostComponent;
+use hearsay_control::model::account::Role;
+use hearsay_control::model::action::Action;
+use hearsay_control::model::component::Health;
+use hearsay_control::model::event::Event;
+use hearsay_control::model::host::Host;
+use hearsay_control::model::job::{JobId, State, Task};
+use hearsay_control::services::{self, Member, Report, Service, Wanted};
 use tokio::task::spawn_blocking;
 
 use super::prompt::PromptSection;

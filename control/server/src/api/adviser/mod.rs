@@ -12,12 +12,12 @@ mod reply;
 
 use std::sync::Arc;
 
-use control::engine::Request;
-use control::model::account::Role;
-use control::model::job::JobId;
-use control::model::job::NewJob;
-use control::model::text;
 use gossip_node::http::Problem;
+use hearsay_control::engine::Request;
+use hearsay_control::model::account::Role;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::job::NewJob;
+use hearsay_control::model::text;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 

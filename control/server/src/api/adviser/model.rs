@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::model::text;
+use hearsay_control::model::text;
+use hearsay_service::address::ServiceAddress;
+use hearsay_service::tls;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Bytes;
 use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use hyper::{Request, StatusCode, Uri};
 use serde_json::Value;
-use server_base::address::ServiceAddress;
-use server_base::tls;
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 

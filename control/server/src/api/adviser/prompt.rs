@@ -1,7 +1,7 @@
 //! Builds the request that `hearsay ask` has the server send to a language model. It consists of instructions, facts
 //! about the hosts, and the question. The facts are shortened to fit the size limit. This module does no IO.
 
-use control::model::text;
+use hearsay_control::model::text;
 use serde_json::{Value, json};
 
 use super::reply::printable;
@@ -174,7 +174,7 @@ fn reply_schema() -> Value {
 
 #[cfg(test)]
 mod tests {
-    use control::model::job::NewJob;
+    use hearsay_control::model::job::NewJob;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 //! the JSON object with `answer` and `job` that the model is asked for. Its actual output is untrusted and may be
 //! anything. This module does no IO.
 
-use control::model::text;
+use hearsay_control::model::text;
 use serde_json::Value;
 
 use super::extract::{self, Extraction};

@@ -12,13 +12,13 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{get, post};
 use axum::{Extension, Json};
-use control::engine::Answer;
-use control::fleet::batches::{Request, SavedBatch, Start};
-use control::model::account::Role;
-use control::model::batch::{Batch, BatchId, Item, NewBatch, PLACEHOLDER, Progress};
-use control::model::job;
-use control::model::time::Time;
 use gossip_node::http::{Body, Parameters, Problem, Segment};
+use hearsay_control::engine::Answer;
+use hearsay_control::fleet::batches::{Request, SavedBatch, Start};
+use hearsay_control::model::account::Role;
+use hearsay_control::model::batch::{Batch, BatchId, Item, NewBatch, PLACEHOLDER, Progress};
+use hearsay_control::model::job;
+use hearsay_control::model::time::Time;
 use serde::{Deserialize, Serialize};
 
 use super::access::{Account, Visibility};
@@ -50,7 +50,7 @@ struct BatchView {
     command: Vec<String>,
     hosts: Vec<String>,
     retries: u32,
-    #[serde(with = "control::model::duration")]
+    #[serde(with = "hearsay_control::model::duration")]
     timeout: Duration,
     options: OptionsView,
     /// The path of a file with secrets on each host.

@@ -2,10 +2,10 @@
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use control::model::job::JobId;
-use control::model::text;
-use control::model::time::Time;
 use gossip_node::http::{Parameters, Problem, Segment};
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::text;
+use hearsay_control::model::time::Time;
 use serde::{Deserialize, Serialize};
 
 use super::rights::ScheduleRights;

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use control::model::account::Role;
-use control::model::text;
 use gossip_node::http::Problem;
+use hearsay_control::model::account::Role;
+use hearsay_control::model::text;
 
 use super::require_schedule_role;
 use super::save::{CheckedWork, invalid};

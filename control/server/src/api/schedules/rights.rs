@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use control::model::account::Role;
-use control::model::text;
 use gossip_node::http::Problem;
+use hearsay_control::model::account::Role;
+use hearsay_control::model::text;
 use serde::Serialize;
 
 use crate::api::App;

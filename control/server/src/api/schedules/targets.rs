@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use control::model::account::Role;
-use control::model::host::Host;
-use control::template::JobTemplate;
 use gossip_node::http::Problem;
+use hearsay_control::model::account::Role;
+use hearsay_control::model::host::Host;
+use hearsay_control::template::JobTemplate;
 
 use crate::api::access::Account;
 use crate::api::components::choose_visible_hosts;

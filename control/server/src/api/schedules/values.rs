@@ -1,11 +1,11 @@
 //! Checks the values that somebody gives to the parameters of a run, as far as that depends on the caller and on the
-//! hosts. `control::template` has the rules that keep a value from being more than text.
+//! hosts. `hearsay_control::template` has the rules that keep a value from being more than text.
 
 use std::collections::BTreeSet;
 
-use control::model::text;
-use control::template::{JobTemplate, Parameter, Values};
 use gossip_node::http::Problem;
+use hearsay_control::model::text;
+use hearsay_control::template::{JobTemplate, Parameter, Values};
 
 use super::targets::Inventory;
 use crate::api::access::Account;

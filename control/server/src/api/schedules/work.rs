@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use control::engine::Answer;
-use control::model::job::JobId;
 use gossip_node::http::Problem;
+use hearsay_control::engine::Answer;
+use hearsay_control::model::job::JobId;
 
 use crate::api::access::Account;
 use crate::api::{App, sync};

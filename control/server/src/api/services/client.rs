@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use control::model::account::Role;
-use control::services::draft::Draft;
 use gossip_node::http::Problem;
+use hearsay_control::model::account::Role;
+use hearsay_control::services::draft::Draft;
 use serde::Serialize;
 use tracing::info;
 

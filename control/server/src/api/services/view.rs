@@ -8,18 +8,18 @@ use std::sync::{Arc, PoisonError};
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use control::model::account::Role;
-use control::model::digest::Digest;
-use control::model::host::Host;
-use control::model::job::JobId;
-use control::model::secret::SecretReferences;
-use control::model::time::Time;
-use control::model::update;
-use control::services::stack::Settings;
-use control::services::{
+use gossip_node::http::{Parameters, Problem, Segment, gauge};
+use hearsay_control::model::account::Role;
+use hearsay_control::model::digest::Digest;
+use hearsay_control::model::host::Host;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::secret::SecretReferences;
+use hearsay_control::model::time::Time;
+use hearsay_control::model::update;
+use hearsay_control::services::stack::Settings;
+use hearsay_control::services::{
     self, Changes, Debt, Kind, Manner, Member, Operation, Report, Service, UnknownPromotion, Version, Wanted,
 };
-use gossip_node::http::{Parameters, Problem, Segment, gauge};
 use serde::{Deserialize, Serialize};
 
 use super::{ServicePath, VisibleRows};

@@ -1,8 +1,8 @@
 //! The Prometheus metrics of schedules, which are saved jobs, patches or syncs that run on request or at set times.
 
-use control::model::time::Time;
-use control::schedules::Run;
 use gossip_node::http::{Problem, gauge};
+use hearsay_control::model::time::Time;
+use hearsay_control::schedules::Run;
 
 use super::unix_seconds;
 use crate::api::App;

@@ -10,8 +10,8 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use base::atomic::sync_folder;
-use control::model::time::Time;
+use hearsay_base::atomic::sync_folder;
+use hearsay_control::model::time::Time;
 use rustix::fs::OFlags;
 
 use super::names::{self, ClaimedJob, MarkedUpload};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
 
 use crate::integrations::inbox::MessageFormat;
 

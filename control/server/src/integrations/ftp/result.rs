@@ -7,9 +7,9 @@
 use std::io;
 use std::sync::Arc;
 
-use control::model::account::Role;
-use control::model::job::JobId;
 use gossip_node::http::Problem;
+use hearsay_control::model::account::Role;
+use hearsay_control::model::job::JobId;
 use serde_json::{Value, json};
 
 use super::folder::{DropFolder, ResultDraft};

@@ -1,9 +1,9 @@
 //! Parses a message from a job source (Kafka, Redis or the drop folder). A message is either the body of `POST
 //! /api/jobs` or `{"cancel":7}`, with an optional idempotency `key`.
 
-use control::model::job::JobId;
-use control::model::job::NewJob;
 use gossip_node::http::Problem;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::job::NewJob;
 use serde_json::{Map, Value};
 
 /// The maximum size of a message, in bytes. It equals the limit for a request to the API.
@@ -69,7 +69,7 @@ fn decode_fields(bytes: &[u8], format: MessageFormat) -> Result<Map<String, Valu
         return Err(Problem::new(413, "too long", detail));
     }
 
-    let text = base::text::decode(bytes).map_err(|error| {
+    let text = hearsay_base::text::decode(bytes).map_err(|error| {
         not_valid(format_args!(
             "the message is not UTF-8 at line {}: save it as such",
             error.line

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use control::model::duration;
-use control::model::job::JobId;
-use control::model::job::NewJob;
-use control::model::time::Time;
 use gossip_node::http::Problem;
+use hearsay_control::model::duration;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::job::NewJob;
+use hearsay_control::model::time::Time;
 
 use super::content::{InboxRequest, MessageContent};
 use crate::secret;

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use server_base::address::ServiceAddress;
-use server_base::tls;
+use hearsay_service::address::ServiceAddress;
+use hearsay_service::tls;
 use tokio_rustls::rustls::ClientConfig;
 
 use super::sasl::{SaslLogin, SaslMechanism};

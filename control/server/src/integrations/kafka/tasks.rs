@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
 use tokio::time::{Instant, sleep};
 
 use super::batches::{EntryBody, PageEntry};

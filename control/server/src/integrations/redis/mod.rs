@@ -10,10 +10,10 @@ mod tasks;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hearsay_service::address::ServiceAddress;
+use hearsay_service::tls;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, RedisConnectionInfo, RedisError};
-use server_base::address::ServiceAddress;
-use server_base::tls;
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::fmt;
 
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
 use redis::Value;
 use redis::aio::MultiplexedConnection;
 use tracing::warn;

@@ -12,7 +12,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::join3;
-use server_base::postgres::{self, PostgresTarget};
+use hearsay_service::postgres::{self, PostgresTarget};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 use tokio_postgres::types::{ToSql, Type};
@@ -334,7 +334,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
 
         // Only the full size waits for the default timeout.
-        let (parameters, expected) = test_support::size(
+        let (parameters, expected) = hearsay_testing::size(
             ("?connect_timeout=1", "no answer within 1 s"),
             ("", "no answer within 10 s"),
         );

@@ -3,7 +3,7 @@
 //!
 //! The server's lock and settings belong to a session, and such a pooler would hand them to other clients.
 
-use server_base::postgres::{HANDSHAKE_TIMEOUT, PostgresTarget};
+use hearsay_service::postgres::{HANDSHAKE_TIMEOUT, PostgresTarget};
 use tokio::time::timeout;
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use control::model::job::JobId;
+use hearsay_control::model::job::JobId;
 
 use super::read_schedule;
 use crate::schedules::Schedule;

@@ -9,7 +9,7 @@ mod runs;
 
 pub(crate) use runs::RunOrigin;
 
-use control::model::event::Event;
+use hearsay_control::model::event::Event;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -1,9 +1,9 @@
 //! Finds the runs of a schedule and their retries. Each has an event that links its job to the schedule, and that names
 //! the account that asked for it.
 
-use control::model::event::Event;
-use control::model::job::JobId;
-use control::model::time::Time;
+use hearsay_control::model::event::Event;
+use hearsay_control::model::job::JobId;
+use hearsay_control::model::time::Time;
 use serde::Serialize;
 
 use crate::schedules::{SCHEDULE_RETRIED, SCHEDULE_STARTED, Schedule, ScheduleNote};

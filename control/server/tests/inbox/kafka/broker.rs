@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use hearsay_service::tls::Stream;
 use kafka_protocol::ResponseError::{
     InvalidRecord, InvalidReplicationFactor, NotLeaderOrFollower, SaslAuthenticationFailed, UnknownTopicOrPartition,
     UnsupportedSaslMechanism,
@@ -22,7 +23,6 @@ use kafka_protocol::messages::produce_response::{PartitionProduceResponse, Topic
 use kafka_protocol::messages::{self as kafka, ApiKey};
 use kafka_protocol::protocol::{Decodable, Encodable, decode_request_header_from_buffer};
 use kafka_protocol::records::RecordBatchDecoder;
-use server_base::tls::Stream;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;

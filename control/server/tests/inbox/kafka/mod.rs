@@ -16,11 +16,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use hearsay_server::kafka::{Client, Received, Start};
+use hearsay_server::{Config, Source};
+use hearsay_testing::{until_async, until_seen_async};
 use serde_json::{Value, json};
-use server::kafka::{Client, Received, Start};
-use server::{Config, Source};
 use tempfile::TempDir;
-use test_support::{until_async, until_seen_async};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
@@ -423,7 +423,7 @@ fn self_signed_acceptor(authority: &Path) -> TlsAcceptor {
     )
     .unwrap();
 
-    let config = ServerConfig::builder_with_provider(server_base::certificate::crypto_provider());
+    let config = ServerConfig::builder_with_provider(hearsay_service::certificate::crypto_provider());
     let config = config
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -8,11 +8,11 @@ mod track;
 
 use std::time::Duration;
 
-use control::model::job::NewJob;
-use control::model::job::{JobId, State};
-use control::model::spec::Parallel;
+use hearsay_control::model::job::NewJob;
+use hearsay_control::model::job::{JobId, State};
+use hearsay_control::model::spec::Parallel;
+use hearsay_server::kafka::{Client, Received, Sent, Start, Status};
 use serde_json::{Value, json};
-use server::kafka::{Client, Received, Sent, Start, Status};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -205,7 +205,7 @@ async fn send_until_answered(
     client: &mut Client,
     message: &Value,
     key: &str,
-    last_error: &mut Option<server::Error>,
+    last_error: &mut Option<hearsay_server::Error>,
 ) -> (Sent, Status, Vec<Received>) {
     // Sending again is safe, because the idempotency key prevents a second job.
     let sent = loop {
@@ -411,7 +411,7 @@ impl KafkaFollower {
         }
     }
 
-    fn connection_error(&self, error: &server::Error) -> Error {
+    fn connection_error(&self, error: &hearsay_server::Error) -> Error {
         Error::Unanswered(format!(
             "cannot use {}: {error}. Job {} may still be running",
             self.client, self.id

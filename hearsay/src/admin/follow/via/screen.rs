@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
 
-use control::model::job::State;
+use hearsay_control::model::job::State;
+use hearsay_server::kafka::Log;
 use serde_json::json;
-use server::kafka::Log;
 
 use super::track::JobNews;
 use crate::admin::follow::lines::LineSplitter;

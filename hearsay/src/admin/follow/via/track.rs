@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use control::model::job::{JobId, State};
-use server::kafka::{Log, Received, Status};
+use hearsay_control::model::job::{JobId, State};
+use hearsay_server::kafka::{Log, Received, Status};
 
 /// Something new about the job.
 #[derive(Debug, PartialEq, Eq)]

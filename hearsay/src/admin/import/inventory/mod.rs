@@ -10,7 +10,7 @@ mod yaml;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use control::model::text;
+use hearsay_control::model::text;
 
 /// The groups that every inventory has. They do not become labels.
 const IMPLICIT_GROUPS: [&str; 2] = ["all", "ungrouped"];

@@ -4,7 +4,7 @@
 //! `rmadmin` has the arguments of each call of that tool. `run_operation` runs `hearsay service`, and checks its exit
 //! code and the beginning of its last line.
 
-use test_support::until;
+use hearsay_testing::until;
 
 use super::HadoopCluster;
 use super::pages::NODE_PATH;

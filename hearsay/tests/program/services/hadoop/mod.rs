@@ -154,13 +154,13 @@ impl HadoopCluster {
                 .lines()
                 .find_map(|line| line.strip_prefix(name)?.strip_prefix('=').map(str::to_owned))
         };
-        test_support::until("the daemon", || find().is_some());
+        hearsay_testing::until("the daemon", || find().is_some());
         find().unwrap()
     }
 
     /// Waits until the namenode has recorded exactly these starts. Each entry has the layout and the arguments.
     fn wait_for_starts(&self, starts: &[&str]) {
-        test_support::until("the starts", || {
+        hearsay_testing::until("the starts", || {
             self.cluster.read("namenode.starts") == starts.join("\n")
         });
     }
@@ -217,7 +217,7 @@ fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_rol
     let pid = fs::read_to_string(hadoop.daemon_variable("namenode", "HADOOP_PID_DIR") + "/namenode.pid").unwrap();
     cluster.0.0.write("namenode.pid", &pid);
     cluster.kill_member("namenode");
-    test_support::until("the crash", || !super::is_running(pid.trim()));
+    hearsay_testing::until("the crash", || !super::is_running(pid.trim()));
     assert_refused(
         &["set", "fs", "--package", &new_package, "upgrade_layout=-67", "--force"],
         remedy,

@@ -8,8 +8,8 @@
 use std::fs::{self, File};
 use std::time::{Duration, SystemTime};
 
+use hearsay_testing::until;
 use serde_json::json;
-use test_support::until;
 
 use super::HadoopCluster;
 use crate::following::{spawn_hearsay, wait_for_output};

@@ -7,9 +7,9 @@
 use std::fs;
 use std::process::Command;
 
+use hearsay_testing::{need, require, until};
 use rustix::process::{Pid, kill_process};
 use serde_json::Value;
-use test_support::{need, require, until};
 
 use super::{ServiceCluster, free_ports, is_running};
 use crate::jobs::Demo;

@@ -149,7 +149,7 @@ fn mutated_messages_keep_the_invariants() {
     let mut home = TestHome::default();
     let mut commands = 0;
     // The second number applies in a full-size test run.
-    let rounds = test_support::size(3000, 6000);
+    let rounds = hearsay_testing::size(3000, 6000);
     for round in 0..rounds {
         let (topic, mut payload) = corpus[rng.random_range(0..corpus.len())].clone();
         for _ in 0..rng.random_range(0..5) {
@@ -193,7 +193,7 @@ fn mutated_messages_keep_the_invariants() {
     }
 
     // Guards against a run in which so few points are writable that the check of commands means little.
-    assert!(commands > test_support::size(500, 1000), "{commands}");
+    assert!(commands > hearsay_testing::size(500, 1000), "{commands}");
 
     while let Some(device) = home.points.values().next().map(|seen| seen.description.device.clone()) {
         let mut changes = Vec::new();

@@ -287,7 +287,7 @@ fn run_chaos(seed: u64) -> Vec<CommandState> {
 
 #[test]
 fn crashes_repeats_and_clock_steps_never_publish_late_or_twice() {
-    let seeds = std::env::var("HOME_TEST_SEEDS").map_or(test_support::size(60, 200), |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("HOME_TEST_SEEDS").map_or(hearsay_testing::size(60, 200), |seeds| seeds.parse().unwrap());
     let states: Vec<_> = (0..seeds).flat_map(run_chaos).collect();
     for state in [
         CommandState::Sent,

@@ -7,10 +7,10 @@
 
 use std::ops::Range;
 
+use hearsay_testing::size;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use serde_json::json;
-use test_support::size;
 
 use super::household::{HOUR, Household, MINUTE, PLUGS, condition, set_plug, unix_millis};
 use super::year_guards::Guarding;

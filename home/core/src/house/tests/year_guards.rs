@@ -7,10 +7,10 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use hearsay_testing::size;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use serde_json::json;
-use test_support::size;
 
 use super::household::{HOUR, Household, MINUTE, condition, set_plug};
 use crate::model::command::{CommandState, DEFAULT_LIFETIME};

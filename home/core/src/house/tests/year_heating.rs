@@ -4,10 +4,10 @@
 //! The checks keep their own record of what people have set and when the probe has reported, and share no code with the
 //! rules under test.
 
+use hearsay_testing::size;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use serde_json::json;
-use test_support::size;
 
 use super::household::{Household, MINUTE, set_plug};
 use super::restoring::{add_airing, window_is_open};

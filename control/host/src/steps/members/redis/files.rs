@@ -9,8 +9,8 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 
-use base::atomic::{AtomicFile, sync_folder};
-use control::services::lineage::{FORMAT, Files, Log, Note, Snapshot, WRITES_MAX};
+use hearsay_base::atomic::{AtomicFile, sync_folder};
+use hearsay_control::services::lineage::{FORMAT, Files, Log, Note, Snapshot, WRITES_MAX};
 use rustix::fs::{Mode, OFlags};
 use sha2::{Digest as _, Sha256};
 

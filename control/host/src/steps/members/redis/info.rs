@@ -6,7 +6,7 @@ use std::net::{TcpStream, ToSocketAddrs as _};
 use std::path::Path;
 use std::time::Duration;
 
-use control::services::lineage::{Live, Position};
+use hearsay_control::services::lineage::{Live, Position};
 
 /// The time limit for connecting, and for each read.
 const IO_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,5 +1,5 @@
 //! Keeps the primary of a Redis service from erasing newer data on its replicas. This module reads each member's files
-//! and state, and `control::services::lineage` compares them. In that model, the *log* is Redis's append-only file, and
+//! and state, and `hearsay_control::services::lineage` compares them. In that model, the *log* is Redis's append-only file, and
 //! the *snapshot* is `dump.rdb`.
 //!
 //! A *member* is the primary or a replica on this host, its *storage* is the folder with its data, and its *site* does
@@ -18,10 +18,10 @@ mod info;
 use std::fs;
 use std::path::Path;
 
-use control::model::step::service::ServiceStep;
-use control::services::OldData;
-use control::services::lineage::{Extent, Look, Mark, Note, Since, VARIABLE};
-use control::services::member::{Release, Site as _};
+use hearsay_control::model::step::service::ServiceStep;
+use hearsay_control::services::OldData;
+use hearsay_control::services::lineage::{Extent, Look, Mark, Note, Since, VARIABLE};
+use hearsay_control::services::member::{Release, Site as _};
 
 use super::folder::MemberFolder;
 use super::host_name;

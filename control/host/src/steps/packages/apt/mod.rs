@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use control::model::patch::Upgrade;
-use control::model::release::Kind;
+use hearsay_control::model::patch::Upgrade;
+use hearsay_control::model::release::Kind;
 
 use super::manager::{
     InstalledPackage, Package, PackageChange, PackageManager, Transaction, UndoPlanner, WantedPackages,

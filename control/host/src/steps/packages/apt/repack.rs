@@ -9,9 +9,9 @@ use std::io::{self, ErrorKind, Read as _, Seek as _, Write};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
-use base::atomic::AtomicFile;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use hearsay_base::atomic::AtomicFile;
 use tar::{Builder, EntryType, Header};
 
 use super::database::{self, Conffile};

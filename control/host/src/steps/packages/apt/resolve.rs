@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
-use control::model::patch::Upgrade;
+use hearsay_control::model::patch::Upgrade;
 use rustix::fs::statvfs;
 
 use super::output::{self, PackagePolicy, Simulation};

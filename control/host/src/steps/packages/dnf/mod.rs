@@ -12,8 +12,8 @@ mod transaction;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use control::model::patch::Upgrade;
-use control::model::release::Kind;
+use hearsay_control::model::patch::Upgrade;
+use hearsay_control::model::release::Kind;
 
 use super::manager::{
     InstalledPackage, Package, PackageChange, PackageManager, Transaction, UndoPlanner, WantedPackages,

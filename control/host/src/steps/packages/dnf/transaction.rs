@@ -6,9 +6,9 @@
 use std::fs;
 use std::process::Command;
 
-use control::installer::Side;
-use control::model::release::Kind;
-use control::model::version::is_newer;
+use hearsay_control::installer::Side;
+use hearsay_control::model::release::Kind;
+use hearsay_control::model::version::is_newer;
 
 use super::output::{failed_scriptlet, obsoleted_package};
 use super::{Dnf, Frontend, RPM_UPGRADE_OPTIONS, full_name};

@@ -11,8 +11,8 @@ use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, SystemTime};
 
-use base::atomic::AtomicFile;
-use control::model::report::DifferentFile;
+use hearsay_base::atomic::AtomicFile;
+use hearsay_control::model::report::DifferentFile;
 use serde::{Deserialize, Serialize};
 
 use super::daemons::{BootMoment, StartedDaemons};

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use control::model::report::DifferentFile;
+use hearsay_control::model::report::DifferentFile;
 
 use super::daemons::BootMoment;
 use super::journal::{self, Journal};

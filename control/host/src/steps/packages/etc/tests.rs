@@ -116,7 +116,10 @@ fn a_script_names_paths() {
 
 #[test]
 fn a_journal_of_format_1_opens() {
-    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../../hearsay/tests/samples/etc-journal-1.txt");
+    let sample = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../hearsay/tests/samples/etc-journal-1.txt"
+    );
     let journal = Journal::read(Path::new(sample)).unwrap().unwrap();
 
     let contents = [&journal.before, &journal.after].map(|side| text_of(side.get(Path::new("/etc/other"))));

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use bytes::{Buf as _, Bytes};
-use control::model::time::Time;
+use hearsay_control::model::time::Time;
 
 use super::codecs::decompress;
 
