@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use event_log::record::{Line, RecordBody};
+use gossip_records::record::{Line, RecordBody};
 
 use crate::load::Nanos;
 
@@ -79,7 +79,7 @@ impl Offsets {
 
 #[cfg(test)]
 mod tests {
-    use event_log::record::{MASTER, Record};
+    use gossip_records::record::{MASTER, Record};
 
     use super::*;
 

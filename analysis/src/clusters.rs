@@ -7,7 +7,7 @@
 
 use std::f64::consts::FRAC_PI_2;
 
-use event_log::plan::RunKey;
+use gossip_plan::RunKey;
 
 use crate::curves::Curve;
 use crate::estimate::Estimate;

@@ -7,7 +7,7 @@
 //! clusters of the same kind differ by their seeds and by the moments at which their nodes gossip, and the events of a
 //! single cluster do not show that difference.
 
-use event_log::plan::{RunKey, Setting};
+use gossip_plan::{RunKey, Setting};
 
 use crate::curves::Curve;
 use crate::label;

@@ -4,7 +4,7 @@
 //!
 //! A curve keeps two lists of times:
 //!
-//! - `reached_ms` covers the *expected* nodes: those that count by the rule of [`event_log::audience`].
+//! - `reached_ms` covers the *expected* nodes: those that count by the rule of [`gossip_records::audience`].
 //! - `all_ms` covers every node that was in the cluster when the event started, including nodes that slept or left. The
 //!   thin curves in the figures show this list.
 //!
@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use event_log::audience::{Fate, NEVER, Rule};
+use gossip_records::audience::{Fate, NEVER, Rule};
 
 use crate::load::{Event, Experiment, Gone, Nanos, Run, Stay, StayId};
 use crate::stats::quantile;

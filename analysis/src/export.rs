@@ -23,7 +23,7 @@ pub enum Names {
 impl Names {
     /// Returns the contents of the cell for `text`.
     pub(crate) fn cell_text(self, text: &str) -> String {
-        if self == Self::Escaped && event_log::sheet::is_formula(text) {
+        if self == Self::Escaped && gossip_plan::sheet::is_formula(text) {
             format!("'{text}")
         } else {
             text.to_owned()

@@ -1,7 +1,7 @@
 //! Chooses the names under which reports show the settings of an experiment's plan. A setting is a named variant of the
 //! plan, with its own faults.
 
-use event_log::plan::{Plan, RunKey};
+use gossip_plan::{Plan, RunKey};
 
 use crate::load::Experiment;
 

@@ -248,7 +248,7 @@ fn run_answer(tables: &Path, out: &Path, titles: Titles) -> Result<(), String> {
 /// strategy.
 fn run_laws(runs: &Path, out: &Path, seed: u64) -> Result<(), String> {
     let describe_error = |error: &dyn std::fmt::Display| format!("{}: {error}", runs.display());
-    let file = event_log::file::open(runs).map_err(|error| describe_error(&error))?;
+    let file = gossip_plan::file::open(runs).map_err(|error| describe_error(&error))?;
     let series = laws::runs::read(file).map_err(|error| describe_error(&error))?;
 
     let studies: Vec<laws::study::Study> = series

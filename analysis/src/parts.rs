@@ -4,8 +4,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use event_log::folder::RECORDS;
-use event_log::read::manifest_of;
+use gossip_records::folder::RECORDS;
+use gossip_records::read::manifest_of;
 
 use crate::load::folder_of;
 use crate::simulated;
@@ -23,7 +23,7 @@ pub fn merge(given: &[PathBuf], out: &Path) -> Result<PathBuf, String> {
         .map(|path| find_parts(path))
         .collect::<Result<Vec<_>, _>>()?
         .concat();
-    let merged = event_log::sweep::merge(&parts, out).map_err(|error| error.to_string())?;
+    let merged = gossip_records::sweep::merge(&parts, out).map_err(|error| error.to_string())?;
 
     if let Some(simulated_csv) = parts
         .iter()

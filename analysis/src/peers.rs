@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use event_log::plan::RunKey;
+use gossip_plan::RunKey;
 
 use crate::curves::Curve;
 use crate::load::{Experiment, Run};

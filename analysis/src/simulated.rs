@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use event_log::manifest::Manifest;
-use event_log::plan::{Backend, RunKey};
+use gossip_plan::{Backend, RunKey};
+use gossip_records::manifest::Manifest;
 
 use crate::clusters::{CLUSTERS_MIN, prediction_interval};
 use crate::input;

@@ -10,8 +10,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use event_log::plan::RunKey;
-use event_log::read::ReadError;
+use gossip_plan::RunKey;
+use gossip_records::read::ReadError;
 
 use crate::clusters::{CLUSTERS_MIN, geometric_mean_ratio};
 use crate::load::{Experiment, Outcome, load};

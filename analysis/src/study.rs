@@ -7,8 +7,8 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use event_log::plan::{RunKey, Setting};
-use event_log::read::ReadError;
+use gossip_plan::{RunKey, Setting};
+use gossip_records::read::ReadError;
 
 use crate::clusters::ClusterGroup;
 use crate::fanouts::{self, SimulatedFanout};

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use event_log::plan::RunKey;
+use gossip_plan::RunKey;
 
 use crate::clusters::difference_interval;
 use crate::curves::Curve;

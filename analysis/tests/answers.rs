@@ -14,8 +14,8 @@ use analysis::load::load;
 use analysis::metrics::RunMetrics;
 use analysis::report::{Block, Options, sections, write};
 use analysis::study::Study;
-use event_log::plan::{Plan, RunKey, node_name};
-use event_log::record::{EventKey, FaultCounts, MemberState, RecordBody, Via};
+use gossip_plan::{Plan, RunKey, node_name};
+use gossip_records::record::{EventKey, FaultCounts, MemberState, RecordBody, Via};
 use synthetic::{MS, START, Script, addr, manifest};
 
 /// A plan of ten nodes with 10 % loss at all of them. The node n009 sleeps, and n010 crashes.

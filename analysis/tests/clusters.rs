@@ -16,8 +16,8 @@ mod synthetic;
 use std::fs;
 use std::path::Path;
 
-use event_log::plan::{Backend, Part, node_name};
-use event_log::record::{APPLICATION_FAULTS, FaultCounts, MemberState, RecordBody};
+use gossip_plan::{Backend, Part, node_name};
+use gossip_records::record::{APPLICATION_FAULTS, FaultCounts, MemberState, RecordBody};
 use synthetic::sweep::{BEGIN, END, Sweep, assert_contains, event_start, run_analysis};
 use synthetic::{MS, addr};
 use tempfile::TempDir;
@@ -524,7 +524,7 @@ fn the_parts_in_a_folder_are_merged_into_the_whole_and_a_missing_one_is_named() 
         part.part = Part::new(index + 1, 3);
         part.backend = Backend::Local;
         part.add_cluster(index, |_, _| ms, |_| {});
-        let folder = event_log::folder::create(results.path(), &format!("part-{index}"), "").expect("a folder");
+        let folder = gossip_records::folder::create(results.path(), &format!("part-{index}"), "").expect("a folder");
         fs::copy(part.write().join("records.jsonl"), folder.join("records.jsonl")).expect("copied");
     }
 

@@ -12,7 +12,7 @@ use std::process::{Command, Output};
 
 use analysis::compare::Comparison;
 use analysis::load::load;
-use event_log::plan::Plan;
+use gossip_plan::Plan;
 
 /// Creates an empty folder that remains for inspection after the test.
 fn fresh_folder(name: &str) -> PathBuf {

@@ -11,8 +11,8 @@ mod synthetic;
 use std::path::Path;
 
 use analysis::study::Study;
-use event_log::plan::{Backend, node_name};
-use event_log::record::{FaultCounts, MemberState, RecordBody};
+use gossip_plan::{Backend, node_name};
+use gossip_records::record::{FaultCounts, MemberState, RecordBody};
 use synthetic::sweep::{BEGIN, END, Sweep, assert_contains, run_analysis};
 use synthetic::{MS, Script};
 

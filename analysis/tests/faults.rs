@@ -10,8 +10,8 @@
 
 mod synthetic;
 
-use event_log::plan::node_name;
-use event_log::record::{FaultCounts, MemberState, RecordBody};
+use gossip_plan::node_name;
+use gossip_records::record::{FaultCounts, MemberState, RecordBody};
 use synthetic::sweep::{BEGIN, END, Sweep, assert_contains, event_start};
 use synthetic::{MS, Script, addr};
 

@@ -9,8 +9,8 @@ mod synthetic;
 
 use std::fs;
 
-use event_log::plan::{Backend, node_name};
-use event_log::record::{MemberState, RecordBody};
+use gossip_plan::{Backend, node_name};
+use gossip_records::record::{MemberState, RecordBody};
 use synthetic::sweep::{BEGIN, END, Sweep, assert_contains};
 use synthetic::{MS, Script, addr};
 

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use event_log::plan::Plan;
+use gossip_plan::Plan;
 
 /// Writes a synthetic log with this seed into `folder`, and returns its path.
 fn write_log(folder: &Path, seed: u64) -> PathBuf {

@@ -11,7 +11,7 @@ mod released;
 use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
-use event_log::plan::Setting;
+use gossip_plan::Setting;
 use released::{LABS, assert_contains, entries, run, unpack};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-analysis");

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use event_log::plan::Plan;
+use gossip_plan::Plan;
 
 /// The plan of the synthetic experiment. With `idle_calls`, nodes gossip even when they have no news. `quiet` is the
 /// time after an event's start in which no records are collected from the nodes.

@@ -10,9 +10,9 @@ mod synthetic;
 
 use std::fs;
 
-use event_log::manifest::NodeProgram;
-use event_log::plan::Backend;
-use event_log::record::{FaultCounts, RecordBody};
+use gossip_plan::Backend;
+use gossip_records::manifest::NodeProgram;
+use gossip_records::record::{FaultCounts, RecordBody};
 use synthetic::sweep::{BEGIN, END, Sweep, assert_contains, run_analysis};
 
 /// Words that a report uses only when it describes Hearsay.

@@ -5,4 +5,4 @@
 # shellcheck source=checks/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
 
-"$1/gossip-sim" control seeds "$(commit_seeds 1000)" --threads "$CARGO_BUILD_JOBS"
+"$1/hearsay-control-sim" control seeds "$(commit_seeds 1000)" --threads "$CARGO_BUILD_JOBS"

@@ -11,6 +11,6 @@ first_seeds() {
 }
 
 "$1/gossip-sim" seeds "$(first_seeds 200)" --threads "$CARGO_BUILD_JOBS"
-"$1/gossip-sim" control seeds "$(first_seeds 400)" --threads "$CARGO_BUILD_JOBS"
-"$1/gossip-sim" updates seeds "$(first_seeds 200)" --threads "$CARGO_BUILD_JOBS"
-"$1/gossip-sim" batches seeds "$(first_seeds 60)" --threads "$CARGO_BUILD_JOBS"
+"$1/hearsay-control-sim" control seeds "$(first_seeds 400)" --threads "$CARGO_BUILD_JOBS"
+"$1/hearsay-control-sim" updates seeds "$(first_seeds 200)" --threads "$CARGO_BUILD_JOBS"
+"$1/hearsay-control-sim" batches seeds "$(first_seeds 60)" --threads "$CARGO_BUILD_JOBS"

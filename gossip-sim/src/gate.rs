@@ -11,11 +11,11 @@ mod table;
 
 use std::path::Path;
 
-use event_log::circumstances::Build;
-use event_log::folder::RECORDS;
-use event_log::plan::{Plan, RunKey};
-use event_log::read::{ReadError, Visit, visit};
-use event_log::record::Line;
+use gossip_plan::{Plan, RunKey};
+use gossip_records::circumstances::Build;
+use gossip_records::folder::RECORDS;
+use gossip_records::read::{ReadError, Visit, visit};
+use gossip_records::record::Line;
 use thiserror::Error;
 
 use self::metrics::{DETECTION_INDEX, METRICS, REQUIRED_METRICS, Sample};

@@ -6,16 +6,13 @@
 //!
 //! `run` simulates the plan of an experiment, and `gate` checks its results against a stored table. `inputs` replays
 //! the recorded inputs of real nodes. `kernel` is a model of rumor spreading in synchronous rounds, for sizes beyond
-//! the real protocol, and `control` simulates the control plane. `jobs` spreads work over threads, and `meter` shows
-//! progress.
+//! the real protocol. `jobs` spreads work over threads, and `meter` shows progress.
 
 #![forbid(unsafe_code)]
 
 pub mod chaos;
 pub mod checkers;
 pub mod cluster;
-#[cfg(feature = "control")]
-pub mod control;
 pub mod gate;
 pub mod inputs;
 pub mod jobs;

@@ -32,21 +32,12 @@ enum CliCommand {
     Latency(commands::latency::LatencyArguments),
     Rerun(commands::rerun::RerunArguments),
     Verify(commands::verify::VerifyArguments),
-    Seeds(commands::seeds::SeedsArguments),
+    Seeds(hearsay_seeds::SeedsArguments),
     Replay(commands::replay::ReplayArguments),
     Shrink(commands::shrink::ShrinkArguments),
-    /// Runs the server of the control plane among hosts that fail.
     #[cfg(feature = "control")]
-    #[command(subcommand)]
-    Control(commands::control::ControlCommand),
-    /// Runs updates among hosts that fail.
-    #[cfg(feature = "control")]
-    #[command(subcommand)]
-    Updates(commands::control::ControlCommand),
-    /// Runs batches among hosts that fail.
-    #[cfg(feature = "control")]
-    #[command(subcommand)]
-    Batches(commands::control::ControlCommand),
+    #[command(flatten)]
+    Control(hearsay_control_sim::Command),
     /// Computes rounds of single strategies on the complete graph (older studies; see `rounds`).
     #[command(subcommand)]
     Kernel(commands::kernel::KernelCommand),
@@ -66,16 +57,11 @@ fn main() -> ExitCode {
         CliCommand::Run(arguments) => commands::run::run(&arguments),
         CliCommand::Rerun(arguments) => commands::rerun::run(&arguments),
         CliCommand::Verify(arguments) => commands::verify::run(&arguments),
-        CliCommand::Seeds(arguments) => commands::seeds::run(&arguments),
+        CliCommand::Seeds(arguments) => Ok(commands::seeds::run(&arguments)),
         CliCommand::Replay(arguments) => commands::replay::run(&arguments),
         CliCommand::Shrink(arguments) => commands::shrink::run(&arguments),
-        // The string in each of these calls is the command that replays a seed. It is printed after a failure.
         #[cfg(feature = "control")]
-        CliCommand::Control(task) => commands::control::run(&task, "control replay", gossip_sim::control::run),
-        #[cfg(feature = "control")]
-        CliCommand::Updates(task) => commands::control::run(&task, "updates replay", gossip_sim::control::run_updates),
-        #[cfg(feature = "control")]
-        CliCommand::Batches(task) => commands::control::run(&task, "batches replay", gossip_sim::control::run_batches),
+        CliCommand::Control(command) => Ok(command.run()),
     };
 
     result.unwrap_or_else(|message| {

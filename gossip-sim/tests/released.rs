@@ -43,7 +43,7 @@ fn a_manifest_of_0_1_4_is_written_again_with_the_same_bytes() {
     let copy = unpack("76bf420/lab");
     for result in entries(&copy.path().join("results")) {
         let log = result.join("records.jsonl");
-        let manifest = event_log::read::manifest_of(&log).unwrap();
+        let manifest = gossip_records::read::manifest_of(&log).unwrap();
 
         let text = fs::read_to_string(&log).unwrap();
         assert_eq!(

@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use event_log::circumstances::Build;
-use event_log::folder::RECORDS;
-use event_log::plan::{Action, Plan, node_name, schedule};
-use event_log::read::{Log, read};
-use event_log::record::{MASTER, MemberState, RecordBody};
+use gossip_plan::{Action, Plan, node_name, schedule};
+use gossip_records::circumstances::Build;
+use gossip_records::folder::RECORDS;
+use gossip_records::read::{Log, read};
+use gossip_records::record::{MASTER, MemberState, RecordBody};
 use gossip_sim::run::rerun::rerun;
 use gossip_sim::run::{Finished, Show, SimError, Sweep};
 

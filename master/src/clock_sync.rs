@@ -7,7 +7,7 @@
 //!
 //! Nodes that run on the master's kernel need no estimate, because they read the same clock.
 
-use event_log::clock;
+use gossip_records::clock;
 
 /// The number of round trips that are measured for one estimate.
 pub(crate) const EXCHANGES: usize = 10;

@@ -24,21 +24,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use event_log::SCHEMA;
-use event_log::control::{Order, Report};
+use gossip_records::SCHEMA;
+use gossip_records::clock;
+use gossip_records::control::{Order, Report};
+use gossip_records::lines::LineReader;
+use gossip_records::token::{self, Side, Token};
 use tokio::io::AsyncWriteExt;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 
-use event_log::clock;
-use event_log::lines::LineReader;
-use event_log::token::{self, Side, Token};
-
 /// The maximum number of open connections. It is twice the size of the largest cluster, because a node that reconnects
 /// may have two connections for a moment.
-pub(crate) const CONNECTIONS_MAX: usize = 2 * event_log::plan::SIZE_MAX as usize;
+pub(crate) const CONNECTIONS_MAX: usize = 2 * gossip_plan::SIZE_MAX as usize;
 
 /// The maximum number of orders that are queued for one node. Further orders are refused.
 pub(crate) const ORDERS_MAX: usize = 256;
@@ -295,7 +294,7 @@ impl ConnectionHandler {
             }
         };
 
-        lines.set_length_max(event_log::control::LINE_MAX);
+        lines.set_length_max(gossip_records::control::LINE_MAX);
         let id = self.next_link_id.fetch_add(1, Ordering::Relaxed);
         let (orders, queue) = mpsc::channel(ORDERS_MAX);
         orders
@@ -420,7 +419,9 @@ impl ConnectionHandler {
                 Ok(Some(line)) => line,
                 Ok(None) => return None,
                 // A node that is killed leaves an incomplete line or a reset connection, which is not a violation.
-                Err(event_log::lines::LineError::Io(_) | event_log::lines::LineError::CutOff(_)) => return None,
+                Err(gossip_records::lines::LineError::Io(_) | gossip_records::lines::LineError::CutOff(_)) => {
+                    return None;
+                }
                 Err(error) => return Some(error.to_string()),
             };
 

@@ -5,7 +5,7 @@ use std::io::{IsTerminal, Write};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use event_log::plan::node_name;
+use gossip_plan::node_name;
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
 use crate::fleet::{Fleet, State};

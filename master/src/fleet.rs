@@ -223,7 +223,7 @@ mod tests {
         let mut fleet = Fleet::default();
         for (index, state) in states.iter().enumerate() {
             let addr = SocketAddr::from(([127, 77, 0, u8::try_from(index + 1).expect("small")], 7400));
-            let name = event_log::plan::node_name(u32::try_from(index).expect("small"));
+            let name = gossip_plan::node_name(u32::try_from(index).expect("small"));
             fleet.add(name.clone(), addr);
             fleet.get_mut(&name).expect("it was just added").state = *state;
         }
@@ -270,10 +270,7 @@ mod tests {
     fn nodes_stay_in_order_of_their_index_beyond_a_thousand() {
         let mut fleet = Fleet::default();
         for index in 0..1_002 {
-            fleet.add(
-                event_log::plan::node_name(index),
-                SocketAddr::from(([127, 77, 0, 1], 7400)),
-            );
+            fleet.add(gossip_plan::node_name(index), SocketAddr::from(([127, 77, 0, 1], 7400)));
         }
         assert_eq!(fleet.living()[999..], ["n1000", "n1001", "n1002"]);
     }

@@ -2,7 +2,7 @@
 //! that a plan file describes, collects the nodes' records and writes them to a result folder ([`store`]).
 //!
 //! The master takes no part in the gossip, and the nodes put the timestamps on their own records: see
-//! [`event_log::record`].
+//! [`gossip_records::record`].
 //!
 //! `launch` carries out `gossip-master run`, and `clean` removes what a killed master left behind. `collector` is the
 //! TCP server to which the nodes connect, and `fleet` lists the nodes with their states. `reflector` injects faults in

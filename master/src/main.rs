@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use event_log::plan::{Backend as BackendKind, Part, Place, Plan};
-use event_log::program::mistakes::find_mistakes;
+use gossip_plan::{Backend as BackendKind, Part, Place, Plan};
+use gossip_records::program::mistakes::find_mistakes;
 use master::backend::process::StateFolder;
 use master::backend::{Instance, Subnet};
 use master::clean;
@@ -229,7 +229,7 @@ fn check_plan(path: &std::path::Path) -> Result<(), LaunchError> {
     let plan = Plan::load(path)?;
     plan.warn_of_formula_names(path);
     // Summarise the files of latencies, and the files with the edges of a topology, that the plan uses.
-    let network_files = event_log::plan::network::describe_files(path);
+    let network_files = gossip_plan::network::describe_files(path);
     for line in network_files.into_iter().chain(plan.describe_edge_files()) {
         let _ = writeln!(std::io::stderr(), "{line}");
     }

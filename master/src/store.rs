@@ -20,13 +20,13 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
-use event_log::clock;
-pub use event_log::folder::StoreError;
-use event_log::folder::{self, RECORDS};
-use event_log::folder::{REPORT_STEM, remove_report};
-use event_log::manifest::Manifest;
-use event_log::record::{Line, MASTER, Record, RecordBody};
-use event_log::write::Writer;
+use gossip_records::clock;
+pub use gossip_records::folder::StoreError;
+use gossip_records::folder::{self, RECORDS};
+use gossip_records::folder::{REPORT_STEM, remove_report};
+use gossip_records::manifest::Manifest;
+use gossip_records::record::{Line, MASTER, Record, RecordBody};
+use gossip_records::write::Writer;
 
 /// The name of the file that receives the records of an incomplete run when that run is repeated.
 const DISCARDED_FILE: &str = "discarded.jsonl";
@@ -226,8 +226,8 @@ fn discard_from(path: &Path, offset: u64) -> io::Result<()> {
 mod tests {
     use std::fs;
 
-    use event_log::circumstances::{Build, describe};
-    use event_log::plan::{Backend, Plan};
+    use gossip_plan::{Backend, Plan};
+    use gossip_records::circumstances::{Build, describe};
 
     use super::*;
 
@@ -294,7 +294,7 @@ mod tests {
             .expect("written");
         store.flush().expect("flushed");
 
-        let log = event_log::read::read(&folder.join("records.jsonl")).expect("the log is valid");
+        let log = gossip_records::read::read(&folder.join("records.jsonl")).expect("the log is valid");
         assert_eq!(log.manifest, manifest_with(&log.manifest));
         let written: Vec<(u32, &str, u64)> = log
             .lines

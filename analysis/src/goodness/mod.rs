@@ -13,8 +13,8 @@
 pub mod figures;
 pub mod report;
 
-use event_log::plan::Backend;
-use event_log::protocol::{Fanout, Strategy};
+use gossip_core::protocol::{Fanout, Strategy};
+use gossip_plan::Backend;
 
 use crate::curves::Curve;
 use crate::load::{Experiment, Nanos, Run};

@@ -1,7 +1,7 @@
 //! Follows the latest event of a growing log, for the live page.
 
-use event_log::manifest::Manifest;
-use event_log::record::{Line, RecordBody};
+use gossip_records::manifest::Manifest;
+use gossip_records::record::{Line, RecordBody};
 
 use super::reader::Loader;
 use crate::clock::Offsets;

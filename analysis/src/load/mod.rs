@@ -18,10 +18,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use event_log::manifest::Manifest;
-use event_log::plan::{self, Action, Crash, OutageKind, RunKey, Setting};
-use event_log::read::ReadError;
-use event_log::record::{APPLICATION_FAULTS, EventKey, FaultCounts, MemberState, Via};
+use gossip_plan::{Action, Crash, OutageKind, RunKey, Setting};
+use gossip_records::manifest::Manifest;
+use gossip_records::read::ReadError;
+use gossip_records::record::{APPLICATION_FAULTS, EventKey, FaultCounts, MemberState, Via};
 use netem::spec::Sleep;
 
 pub use self::live::LatestEvent;
@@ -50,7 +50,7 @@ pub struct Experiment {
     /// Notes for the reader about the log itself.
     pub notes: Vec<String>,
     /// All runs of the plan, by index.
-    pub planned_runs: Vec<plan::Run>,
+    pub planned_runs: Vec<gossip_plan::Run>,
     /// True if the nodes were Serf agents. It is taken from the nodes' records, because older manifests do not name the
     /// program.
     pub(crate) is_serf: bool,
@@ -125,7 +125,7 @@ pub struct Snapshot<T> {
     pub counts: T,
 }
 
-/// Contents of a [`Traffic`](event_log::record::RecordBody::Traffic) record.
+/// Contents of a [`Traffic`](gossip_records::record::RecordBody::Traffic) record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Traffic {
     /// Datagrams given to the kernel.

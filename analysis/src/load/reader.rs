@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::Path;
 
-use event_log::manifest::Manifest;
-use event_log::plan::{Action, RunKey, Start};
-use event_log::read::{Log, ReadError, Summary, Visit, manifest_of, visit};
-use event_log::record::{EventKey, Line, MASTER, NETWORK, RecordBody, network_victim};
+use gossip_plan::{Action, RunKey, Start};
+use gossip_records::manifest::Manifest;
+use gossip_records::read::{Log, ReadError, Summary, Visit, manifest_of, visit};
+use gossip_records::record::{EventKey, Line, MASTER, NETWORK, RecordBody, network_victim};
 
 use super::{
     Applied, Change, Convergence, Event, Experiment, Gone, Learning, Nanos, Order, Outcome, Run, Settled, Snapshot,
@@ -48,11 +48,11 @@ pub(super) fn load(path: &Path) -> Result<Experiment, ReadError> {
 
     // A plan of another schema may have other keys, and thus another hash.
     let file = path.display().to_string();
-    if manifest.schema == event_log::SCHEMA && manifest.plan.sha256() != manifest.plan_sha256 {
+    if manifest.schema == gossip_records::SCHEMA && manifest.plan.sha256() != manifest.plan_sha256 {
         return Err(ReadError::Damaged { file });
     }
     if let Some(stated) = &manifest.trace_hash {
-        match event_log::trace::hash_of(path) {
+        match gossip_records::trace::hash_of(path) {
             Ok((hash, _)) if hash == *stated => {}
             Ok(_) => return Err(ReadError::Damaged { file }),
             Err(source) => return Err(ReadError::Io { file, source }),

@@ -1,7 +1,7 @@
 //! Answers what a report needs to know about the settings of an experiment's plan: what their nodes ran, and whether
 //! the theoretical model covers them.
 
-use event_log::plan::{Action, Plan, Setting};
+use gossip_plan::{Action, Plan, Setting};
 
 use super::Experiment;
 

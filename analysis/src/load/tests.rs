@@ -9,11 +9,11 @@
 
 use std::io::Cursor;
 
-use event_log::SCHEMA;
-use event_log::manifest::{Machine, Manifest};
-use event_log::plan::{Backend, Plan, RunKey};
-use event_log::read::Log;
-use event_log::record::{Line, MASTER, Record, RecordBody};
+use gossip_plan::{Backend, Plan, RunKey};
+use gossip_records::SCHEMA;
+use gossip_records::manifest::{Machine, Manifest};
+use gossip_records::read::Log;
+use gossip_records::record::{Line, MASTER, Record, RecordBody};
 
 use super::*;
 
@@ -309,7 +309,7 @@ fn a_log_whose_last_line_is_cut_is_understood_up_to_there() {
     text.push_str(&serde_json::to_string(&line).expect("plain data"));
     text.push_str("\n{\"run\":0,\"node\":\"a\",\"num");
 
-    let log = event_log::read::read_from("t", Cursor::new(text)).expect("a readable log");
+    let log = gossip_records::read::read_from("t", Cursor::new(text)).expect("a readable log");
     let experiment = understand(log);
 
     assert!(experiment.truncated);

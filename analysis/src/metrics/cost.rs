@@ -3,8 +3,8 @@
 //! A rate over the whole run would mix the two, and would depend on how long the run waited. So the idle rate from
 //! before the run is subtracted for the time that each node was awake, and the rest is charged to the events.
 
-use event_log::plan::Action;
-use event_log::record::FaultCounts;
+use gossip_plan::Action;
+use gossip_records::record::FaultCounts;
 use netem::spec::Direction;
 
 use crate::load::{Experiment, Nap, Run};

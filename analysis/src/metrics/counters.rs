@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use event_log::plan::Backend;
+use gossip_plan::Backend;
 
 use crate::load::{Experiment, Nanos, Run};
 

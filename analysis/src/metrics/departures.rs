@@ -5,7 +5,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use event_log::record::MemberState;
+use gossip_records::record::MemberState;
 
 use crate::curves::Curve;
 use crate::load::{Change, Experiment, Gone, Nanos, Run, StayId};

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use event_log::record::MemberState;
+use gossip_records::record::MemberState;
 
 use crate::load::{Experiment, Gone, Nanos, Run, StayId};
 use crate::metrics::departures::DepartedNode;
@@ -194,7 +194,7 @@ fn summarise_departure(experiment: &Experiment, departed: &DepartedNode) -> Depa
 
 #[cfg(test)]
 mod tests {
-    use event_log::plan::{Backend, Plan};
+    use gossip_plan::{Backend, Plan};
 
     use super::*;
     use crate::load::tests::empty_experiment;

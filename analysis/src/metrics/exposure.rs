@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use event_log::plan::Action;
+use gossip_plan::Action;
 
 use crate::curves::delivery_deadline;
 use crate::load::{Applied, Experiment, Nanos, Run};

@@ -11,8 +11,8 @@
 
 use std::collections::BTreeSet;
 
-use event_log::plan::Action;
-use event_log::record::{FaultCounts, MemberState};
+use gossip_plan::Action;
+use gossip_records::record::{FaultCounts, MemberState};
 use netem::spec::{Delay, Distribution};
 
 use crate::load::{Change, Experiment, Gone, Run, Stay};

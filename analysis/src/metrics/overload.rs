@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use event_log::plan::Topology;
+use gossip_plan::Topology;
 
 use crate::load::{Experiment, Run};
 use crate::metrics::RunMetrics;

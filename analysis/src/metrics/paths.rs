@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use event_log::record::Via;
+use gossip_records::record::Via;
 
 use crate::load::{Experiment, Run};
 

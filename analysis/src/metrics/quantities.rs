@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use event_log::plan::{Measure, PublishedResult, RunKey};
+use gossip_plan::{Measure, PublishedResult, RunKey};
 
 use crate::curves::Curve;
 use crate::estimate::Estimate;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use event_log::plan::Backend;
+use gossip_plan::Backend;
 
 use crate::load::{Change, Experiment, Nanos, Run, StayId};
 

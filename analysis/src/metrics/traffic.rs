@@ -256,7 +256,7 @@ fn usage_in_run(stay: &Stay, run: u32) -> Option<NodeUsage> {
 
 #[cfg(test)]
 mod tests {
-    use event_log::plan::Plan;
+    use gossip_plan::Plan;
 
     use super::*;
     use crate::load::tests::empty_experiment;

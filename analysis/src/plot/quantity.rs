@@ -1,7 +1,7 @@
 //! Draws reliability, the time of detection, idle traffic or redundancy against N or the swept value, with the plan's
 //! published results as dashed lines.
 
-use event_log::plan::{Plan, PublishedResult, RunKey};
+use gossip_plan::{Plan, PublishedResult, RunKey};
 
 use crate::metrics::quantities::{DetectionStage, Observations, Quantity};
 use crate::plot::style::{GREY, qualitative};

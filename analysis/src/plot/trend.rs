@@ -4,7 +4,7 @@
 //! A *row* is one size and setting. A *series* is a setting as the plan's file states it, before a sweep turns it into
 //! one setting for each value. A second swept key makes further series.
 
-use event_log::plan::{Plan, RunKey};
+use gossip_plan::{Plan, RunKey};
 
 use crate::estimate::Estimate;
 use crate::label;

@@ -60,7 +60,7 @@ pub(super) fn add_section(study: &Study, page: &mut ReportPage) -> Result<(), Pl
 
 #[cfg(test)]
 mod tests {
-    use event_log::protocol::Fanout;
+    use gossip_core::protocol::Fanout;
 
     use super::*;
 

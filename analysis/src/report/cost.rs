@@ -4,7 +4,7 @@
 //! `SheetBuilder::add` adds a column to a table. It takes the heading on the page, and then the name in the CSV file.
 //! With `add_if_any`, the page has the column only if one of its cells has a value.
 
-use event_log::plan::Backend;
+use gossip_plan::Backend;
 
 use crate::label;
 use crate::metrics::counters::MessageCounts;

@@ -7,7 +7,7 @@
 
 pub(super) mod reliability;
 
-use event_log::plan::Action;
+use gossip_plan::Action;
 
 use crate::load::Run;
 use crate::metrics::delivery::MISSES_SHOWN;

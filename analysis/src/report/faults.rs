@@ -8,7 +8,7 @@
 //! (separated by spaces), and a function that makes a row's cell. `add_explained_table` takes a heading, a text and the
 //! table's name. It leaves out an empty heading or text, and adds nothing for a table without rows.
 
-use event_log::record::APPLICATION_FAULTS;
+use gossip_records::record::APPLICATION_FAULTS;
 
 use crate::load::Order;
 use crate::metrics::counters::{NetworkCounts, QueueCounts};

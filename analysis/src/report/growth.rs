@@ -8,7 +8,7 @@
 //! A *sheet* is a table that goes both on the page and into a CSV file. `SheetBuilder::add` takes a column's heading on
 //! the page (empty for a column that is only in the file), and its names in the file.
 
-use event_log::protocol::FanoutLaw;
+use gossip_core::protocol::FanoutLaw;
 
 use crate::fit::{CAVEAT, Conclusion};
 use crate::metrics::times::{SHARE_NAMES, Summary, summarise};

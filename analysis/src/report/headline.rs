@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use event_log::plan::Topology;
+use gossip_plan::Topology;
 
 use crate::clusters::ClusterGroup;
 use crate::load::Gone;

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use event_log::plan::{Plan, Setting, Start};
-use event_log::protocol::Protocol;
+use gossip_core::protocol::Protocol;
+use gossip_plan::{Plan, Setting, Start};
 
 use crate::label;
 use crate::load::Experiment;

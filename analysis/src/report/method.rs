@@ -3,7 +3,7 @@
 //!
 //! The *master* is the program that conducts the experiment, and a *setting* is a named variant of the experiment.
 
-use event_log::plan::Backend;
+use gossip_plan::Backend;
 
 use crate::report::document::Block;
 use crate::report::format::{NEVER, significant};

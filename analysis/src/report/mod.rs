@@ -54,7 +54,12 @@ use crate::study::Study;
 /// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
 pub fn write(study: &Study, folder: &Path, options: Options) -> Result<PathBuf, ReportError> {
     let page = sections::build_page(study)?;
-    let html_path = page.write(sections::title(study), folder, event_log::folder::REPORT_STEM, options)?;
+    let html_path = page.write(
+        sections::title(study),
+        folder,
+        gossip_records::folder::REPORT_STEM,
+        options,
+    )?;
 
     let write_csv = |name: &str, export: &dyn Fn(&Path) -> Result<(), csv::Error>| {
         let path = folder.join(name);

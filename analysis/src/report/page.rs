@@ -141,7 +141,7 @@ impl ReportPage {
         let io_error = |path: &Path, source| ReportError::Io { path: path.display().to_string(), source };
 
         fs::create_dir_all(&plots).map_err(|source| io_error(&plots, source))?;
-        event_log::folder::remove_report(folder, stem).map_err(|source| io_error(folder, source))?;
+        gossip_records::folder::remove_report(folder, stem).map_err(|source| io_error(folder, source))?;
 
         for block in &report.blocks {
             if let Block::Figure(figure) = block {
@@ -161,7 +161,7 @@ impl ReportPage {
                 .iter()
                 .map(|row| row.iter().map(|value| value.to_csv(options.names)).collect())
                 .collect();
-            write_file(name, event_log::sheet::write(&written))?;
+            write_file(name, gossip_plan::sheet::write(&written))?;
         }
 
         write_file(&format!("{stem}.md"), markdown::render(&report, &self.layout))?;

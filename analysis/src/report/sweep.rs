@@ -4,7 +4,7 @@
 //! A *series* is a setting as the plan's file states it, with the value of the second key if there is one. The data
 //! come from the `Study`, which has the plan, and a `ClusterGroup` for each cluster size and setting.
 
-use event_log::plan::RunKey;
+use gossip_plan::RunKey;
 
 use crate::clusters::ClusterGroup;
 use crate::estimate::Estimate;

@@ -3,7 +3,7 @@
 //!
 //! A run measures one setting (a variant of the experiment) on one cluster.
 
-use event_log::plan::{Action, Crash, Plan};
+use gossip_plan::{Action, Crash, Plan};
 
 use crate::clusters::ClusterGroup;
 use crate::load::{Experiment, Outcome, Run};

@@ -11,9 +11,9 @@ pub mod phases;
 
 use std::time::Duration;
 
-use event_log::plan::network::{Latency, Lognormal, Uniform};
-use event_log::plan::{Action, Network, Nodes, Plan, Setting};
-use event_log::protocol::{Config, Fanout, Strategy};
+use gossip_core::protocol::{Config, Fanout, Strategy};
+use gossip_plan::network::{Latency, Lognormal, Uniform};
+use gossip_plan::{Action, Network, Nodes, Plan, Setting};
 use netem::spec::{Delay, Direction, Distribution, Span};
 
 use phases::{How, Model, Probes};
@@ -215,7 +215,7 @@ mod tests {
     #[test]
     fn a_protocol_without_rounds_has_no_model() {
         let mut plan = Plan::parse("t", "name = \"t\"\ncluster.sizes = [2]").expect("a plan");
-        plan.protocol.fanout = Some(event_log::protocol::FanoutLaw(Fanout::Fixed(0)));
+        plan.protocol.fanout = Some(gossip_core::protocol::FanoutLaw(Fanout::Fixed(0)));
 
         let reason = model(&plan, &plan.settings[0]).expect_err("no rounds");
         assert!(reason.contains("with fanout = 0 there are none"), "{reason}");

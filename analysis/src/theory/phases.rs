@@ -24,7 +24,7 @@
 
 mod cluster;
 
-use event_log::protocol::Fanout;
+use gossip_core::protocol::Fanout;
 use netem::spec::{Delay, Distribution};
 use rand_core::Rng;
 use rand_distr::Distribution as _;

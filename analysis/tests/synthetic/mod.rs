@@ -13,11 +13,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use analysis::stats::{below, rng, unit};
-use event_log::SCHEMA;
-use event_log::manifest::{Machine, Manifest};
-use event_log::plan::{Action, Backend, Nodes, Plan, RunKey, node_name};
-use event_log::record::{EventKey, FaultCounts, Line, MASTER, MemberState, Record, RecordBody, Via};
-use event_log::write::Writer;
+use gossip_plan::{Action, Backend, Nodes, Plan, RunKey, node_name};
+use gossip_records::SCHEMA;
+use gossip_records::manifest::{Machine, Manifest};
+use gossip_records::record::{EventKey, FaultCounts, Line, MASTER, MemberState, Record, RecordBody, Via};
+use gossip_records::write::Writer;
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 /// Nanoseconds in a millisecond.

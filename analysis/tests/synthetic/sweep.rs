@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use event_log::manifest::{Manifest, NodeProgram};
-use event_log::plan::{Backend, Part, Plan, node_name};
-use event_log::record::{EventKey, RecordBody, Via};
+use gossip_plan::{Backend, Part, Plan, node_name};
+use gossip_records::manifest::{Manifest, NodeProgram};
+use gossip_records::record::{EventKey, RecordBody, Via};
 use tempfile::TempDir;
 
 use super::{MS, START, Script, addr, manifest};
@@ -148,7 +148,7 @@ impl Sweep {
     }
 
     /// Takes out the records that are to have never happened, and numbers the others without a gap.
-    pub fn retain(&mut self, is_kept: impl Fn(&event_log::record::Line) -> bool) {
+    pub fn retain(&mut self, is_kept: impl Fn(&gossip_records::record::Line) -> bool) {
         let mut removed = std::collections::BTreeMap::<(u32, String), u64>::new();
         self.script.lines.retain_mut(|line| {
             let removed = removed.entry((line.run, line.node.clone())).or_default();

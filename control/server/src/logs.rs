@@ -228,8 +228,9 @@ impl TaskLog {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use hearsay_control::model::job::State;
+
+    use super::*;
 
     fn task(host: &str) -> Task {
         Task {

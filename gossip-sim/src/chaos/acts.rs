@@ -12,15 +12,14 @@ use gossip_core::names::with_name;
 use gossip_core::raw::Command;
 use gossip_core::wire::{Encoder, Item, Message, Rumor, RumorAttributes, Sender, Update};
 use gossip_core::{Bytes, Claim, Config, EventOptions, INCARNATION_MAX, Keyring, MemberState, Priority, QueryOptions};
+use hearsay_seeds::RandomStream;
 use netem::Impairment;
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
 
-use super::draw::RandomStream;
 use super::plan::{Act, ActKind, AfterCrash, Disturbed, Plan, span};
 use super::run::ChaosRun;
 use crate::addresses::{Addresses as _, NodeId};
 use crate::checkers::Start;
-
 use crate::{Latency, Network, Restart};
 
 /// The number of host numbers that are reserved for twins, directly above those of the plan's nodes. A twin is a second

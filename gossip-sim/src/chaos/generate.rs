@@ -15,11 +15,11 @@
 
 use core::time::Duration;
 
-use event_log::protocol::{Fanout, FanoutLaw, Preset, Protocol, Strategy};
 use gossip_core::Config;
+use gossip_core::protocol::{Fanout, FanoutLaw, Preset, Protocol, Strategy};
+use hearsay_seeds::RandomStream;
 use netem::spec::Span;
 
-use super::draw::RandomStream;
 use super::plan::{Act, ActKind, AfterCrash, OVERLOAD_EVENTS_MIN, Plan, span};
 use crate::addresses::NodeId;
 

@@ -4,11 +4,10 @@
 //! The [`checkers`](crate::checkers) decide whether a run fails. `docs/chaos.md` lists the properties that they check,
 //! and explains how to replay a failing seed.
 //!
-//! `acts` carries out a plan's faults and commands, and `draw` supplies the seeded random choices. `tally` keeps the
+//! `acts` carries out a plan's faults and commands. `tally` keeps the
 //! statistics of runs, and `trace` writes a line for each event, fault and datagram.
 
 mod acts;
-pub(crate) mod draw;
 mod generate;
 pub mod plan;
 mod run;

@@ -9,8 +9,8 @@ mod kinds;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use event_log::plan::retired;
-use event_log::protocol::Protocol;
+use gossip_core::protocol::Protocol;
+use gossip_plan::retired;
 use netem::spec::Span;
 use serde::{Deserialize, Serialize};
 

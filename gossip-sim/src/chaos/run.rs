@@ -17,10 +17,10 @@ use std::sync::Arc;
 
 use gossip_core::raw::Command;
 use gossip_core::{Bytes, Config, Key, Keyring, QueryOptions};
+use hearsay_seeds::RandomStream;
 use netem::seed::child as child_seed;
 
 use super::acts::{self, ActStep};
-use super::draw::RandomStream;
 use super::plan::Plan;
 use super::tally::Tally;
 use super::trace::Trace;

@@ -212,7 +212,7 @@ mod tests {
         );
         assert_eq!(
             small.protocol,
-            event_log::protocol::Protocol::default(),
+            gossip_core::protocol::Protocol::default(),
             "{}",
             small.to_text()
         );

@@ -34,6 +34,28 @@ pub struct Tally {
     pub detected_after: Duration,
 }
 
+impl hearsay_seeds::RunStatistics for Tally {
+    fn add(&mut self, other: &Self) {
+        self.add(other);
+    }
+
+    fn runs(&self) -> u64 {
+        self.runs
+    }
+
+    fn summary(&self) -> String {
+        format!(
+            "{} virtual seconds, {} datagrams",
+            self.virtual_time.as_secs(),
+            self.datagrams
+        )
+    }
+
+    fn report(&self) -> String {
+        self.report()
+    }
+}
+
 impl Tally {
     /// Records the counts of the cluster at the end of a run.
     pub(super) fn record_cluster(&mut self, cluster: &Cluster<SocketAddr, ChaosObserver>) {

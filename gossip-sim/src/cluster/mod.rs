@@ -69,8 +69,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use event_log::plan::Routes;
 use gossip_core::{Bytes, Config, Instant, Node};
+use gossip_plan::Routes;
 
 pub use expect::Host;
 pub use traffic::Traffic;

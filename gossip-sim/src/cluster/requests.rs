@@ -1,8 +1,8 @@
 //! Simulates the application traffic of an experiment's plan: each host sends requests to other hosts at random times.
 //! The responses are sent where a node's events are handled, in `wire.rs`.
 
-use event_log::plan::{Requests, Traffic};
 use gossip_core::raw::Command;
+use gossip_plan::{Requests, Traffic};
 
 use super::Cluster;
 use super::run::SimEvent;

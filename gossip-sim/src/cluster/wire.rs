@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use event_log::plan::Route;
 use gossip_core::raw::{Command, Input};
 use gossip_core::{Event, Transmit};
+use gossip_plan::Route;
 use netem::spec::Direction;
 use netem::{Endpoint, Passage};
 

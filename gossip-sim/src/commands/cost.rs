@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use event_log::plan::{Plan, RunKey};
+use gossip_plan::{Plan, RunKey};
 use gossip_sim::run::Show;
 use gossip_sim::run::measure::{Measured, Rates, measure};
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use event_log::plan::Plan;
-use event_log::protocol::{Fanout, FanoutLaw};
+use gossip_core::protocol::{Fanout, FanoutLaw};
+use gossip_plan::Plan;
 use gossip_sim::run::Show;
 use gossip_sim::run::measure::measure;
 

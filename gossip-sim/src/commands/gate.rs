@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use event_log::plan::Plan;
+use gossip_plan::Plan;
 use gossip_sim::gate::{Measurement, SEEDS, Table, check_rows, keys_of, table_of};
 use gossip_sim::run::Show;
 
@@ -63,7 +63,7 @@ fn find_regressions(arguments: &GateArguments) -> Result<Vec<String>, String> {
         output::check_writable(&path)?;
         None
     } else {
-        let bytes = event_log::file::read(&path).map_err(|error| match error.kind() {
+        let bytes = gossip_plan::file::read(&path).map_err(|error| match error.kind() {
             std::io::ErrorKind::NotFound => format!("{} (make the first table with --store)", with_path(&error)),
             _ => with_path(&error),
         })?;
@@ -98,7 +98,7 @@ fn find_regressions(arguments: &GateArguments) -> Result<Vec<String>, String> {
         return Ok(verdict.worse);
     }
 
-    if path.exists() && !event_log::file::read(&path).is_ok_and(|bytes| Table::read(&bytes).is_ok()) {
+    if path.exists() && !gossip_plan::file::read(&path).is_ok_and(|bytes| Table::read(&bytes).is_ok()) {
         let backup = gossip_node::set_aside(&path).map_err(|error| with_path(&error))?;
         output::warn(&format!(
             "the old table is unreadable: set aside as {}",

@@ -84,7 +84,7 @@ fn replay_recording(
     keys: &[Key],
     out: &mut impl Write,
 ) -> Result<Option<End>, String> {
-    let bytes = event_log::file::read(path).map_err(|error| error.to_string())?;
+    let bytes = gossip_plan::file::read(path).map_err(|error| error.to_string())?;
     let between = (arguments.from.get(), arguments.to.map_or(Duration::MAX, Span::get));
     let members_at = arguments.members.map(Span::get);
 

@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use event_log::folder::RECORDS;
-use event_log::read::manifest_of;
+use gossip_records::folder::RECORDS;
+use gossip_records::read::manifest_of;
 use gossip_sim::inputs::latency::{Collected, Measured, quantiles};
 use gossip_sim::inputs::recordings;
 use netem::spec::Span;

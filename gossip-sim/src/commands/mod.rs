@@ -4,14 +4,11 @@
 //! - Experiments: `run`, `rerun` and `verify` produce and check results. `cost` compares speed with traffic, `times`
 //!   measures how long an event takes to reach each number of nodes, and `gate` checks for regressions.
 //!   `fanouts` compares constant fan-outs with the growing one.
-//! - Chaos tests: `seeds` searches for a failure, `replay` traces it, and `shrink` reduces its plan. `control` tests
-//!   the control plane under random faults.
+//! - Chaos tests: `seeds` searches for a failure, `replay` traces it, and `shrink` reduces its plan.
 //! - Models: `kernel` and `rounds` compute the rounds in which a rumor spreads, and `ladder` compares the models with
 //!   simulated and real nodes.
 //! - Recordings of real nodes: `inputs` replays them, and `latency` measures the network from them.
 
-#[cfg(feature = "control")]
-pub(crate) mod control;
 pub(crate) mod cost;
 mod estimate;
 pub(crate) mod fanouts;

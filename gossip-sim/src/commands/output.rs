@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 /// Formats rows as CSV. The first row is the header.
 pub(crate) fn format_csv(rows: &[Vec<String>]) -> String {
-    event_log::sheet::write(rows)
+    gossip_plan::sheet::write(rows)
 }
 
 /// Formats rows as aligned columns for the terminal. The first row is the header. The first and last columns hold text

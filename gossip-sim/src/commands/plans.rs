@@ -4,10 +4,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use event_log::folder::RECORDS;
-use event_log::plan::network::Latency;
-use event_log::plan::{Backend, Plan, Run, Setting};
-use event_log::read::manifest_of;
+use gossip_plan::network::Latency;
+use gossip_plan::{Backend, Plan, Run, Setting};
+use gossip_records::folder::RECORDS;
+use gossip_records::read::manifest_of;
 use netem::spec::Span;
 
 use super::output;
@@ -23,7 +23,7 @@ pub(crate) fn load(path: &Path) -> Result<Plan, String> {
     plan.check_backend(path, Backend::Sim)
         .map_err(|error| error.to_string())?;
 
-    event_log::plan::network::describe_files(path)
+    gossip_plan::network::describe_files(path)
         .into_iter()
         .chain(plan.describe_edge_files())
         .for_each(|line| output::note(&line));
@@ -78,9 +78,9 @@ pub(crate) fn load_from_result(folder: &Path) -> Result<Plan, String> {
 fn is_serf_log(log: &Path) -> bool {
     use std::io::BufRead as _;
 
-    use event_log::record::{Line, RecordBody};
+    use gossip_records::record::{Line, RecordBody};
 
-    let Ok(file) = event_log::file::open(log) else {
+    let Ok(file) = gossip_plan::file::open(log) else {
         return false;
     };
     let started_version = |line: String| match serde_json::from_str::<Line>(&line).ok()?.record.what {

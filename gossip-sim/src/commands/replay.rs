@@ -5,12 +5,12 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use event_log::plan::retired;
+use gossip_plan::retired;
 use gossip_sim::chaos::{Outcome, Plan, Trace, plan_of, run as run_plan};
+use hearsay_seeds::print_line;
 use serde::Deserialize as _;
 
 use super::output;
-use super::seeds::print_line;
 
 /// Runs one plan again and prints what happens.
 #[derive(Debug, clap::Args)]
@@ -74,14 +74,14 @@ pub(super) fn load_plan(source: &str) -> Result<Plan, String> {
         return Ok(plan_of(seed));
     }
 
-    let text = event_log::file::read_text(Path::new(source)).map_err(|error| format!("{source}: {error}"))?;
+    let text = gossip_plan::file::read_text(Path::new(source)).map_err(|error| format!("{source}: {error}"))?;
     Plan::parse(&text).map_err(|error| format!("{source}: {error}"))
 }
 
 /// Checks the plan that `source` names, and returns its text. A file with retired keys cannot run, and is returned as
 /// written, with a warning for each of them.
 fn plan_text(source: &str) -> Result<String, String> {
-    let text = event_log::file::read_text(Path::new(source)).unwrap_or_default();
+    let text = gossip_plan::file::read_text(Path::new(source)).unwrap_or_default();
     let retired_keys = retired::find(&text);
     if source.parse::<u64>().is_ok() || retired_keys.is_empty() {
         return Ok(load_plan(source)?.to_text());

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use event_log::folder::RECORDS;
-use event_log::read::manifest_of;
+use gossip_records::folder::RECORDS;
+use gossip_records::read::manifest_of;
 use gossip_sim::run::Show;
 use gossip_sim::run::rerun::rerun;
 

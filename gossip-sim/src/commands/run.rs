@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use event_log::circumstances::Build;
-use event_log::folder::RECORDS;
-use event_log::plan::Part;
-use event_log::read::manifest_of;
+use gossip_plan::Part;
+use gossip_records::circumstances::Build;
+use gossip_records::folder::RECORDS;
+use gossip_records::read::manifest_of;
 use gossip_sim::run::{Finished, Show, Sweep};
 
 use super::plans;
@@ -38,7 +38,7 @@ pub(crate) struct RunArguments {
     part: Option<Part>,
     /// Place of the faults that name none. The simulator applies the same models in both.
     #[arg(long, value_name = "node|network")]
-    place: Option<event_log::plan::Place>,
+    place: Option<gossip_plan::Place>,
 }
 
 pub(crate) fn run(arguments: &RunArguments) -> Result<ExitCode, String> {
@@ -77,7 +77,7 @@ pub(crate) fn run(arguments: &RunArguments) -> Result<ExitCode, String> {
         };
         sweep.resume(&folder).map_err(|error| error.to_string())?
     } else {
-        let text = event_log::file::read_text(source).map_err(|error| error.to_string())?;
+        let text = gossip_plan::file::read_text(source).map_err(|error| error.to_string())?;
         sweep.start(&arguments.out, &text).map_err(|error| error.to_string())?
     };
 

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use gossip_sim::chaos::Plan;
 use gossip_sim::chaos::shrink::shrink;
+use hearsay_seeds::print_line;
 
 use super::replay::load_plan;
-use super::seeds::print_line;
 
 /// Finds a smaller plan that still breaks the same promise.
 #[derive(Debug, clap::Args)]

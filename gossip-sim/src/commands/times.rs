@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use event_log::folder::{PLAN, RECORDS};
-use event_log::plan::Plan;
+use gossip_plan::Plan;
+use gossip_records::folder::{PLAN, RECORDS};
 use gossip_sim::run::Show;
 use gossip_sim::run::measure::{Measured, measure};
 use netem::spec::Span;

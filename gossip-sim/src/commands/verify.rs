@@ -4,8 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use gossip_sim::run::verify::verify;
-
-use super::seeds::print_line;
+use hearsay_seeds::print_line;
 
 /// Checks that a result is complete and unmodified, without running it. Exits with 1 if it is not.
 #[derive(Debug, clap::Args)]

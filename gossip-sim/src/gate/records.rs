@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use event_log::audience::{self, Fate, Rule};
-use event_log::plan::{Action, Fault, Plan};
-use event_log::record::{EventKey, Line, MemberState, RecordBody};
+use gossip_plan::{Action, Fault, Plan};
+use gossip_records::audience::{self, Fate, Rule};
+use gossip_records::record::{EventKey, Line, MemberState, RecordBody};
 
 /// The time of something that has not happened.
 const NEVER: u64 = u64::MAX;

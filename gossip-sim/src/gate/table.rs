@@ -4,8 +4,8 @@
 //! A `Cell` is one row of the table: the values for one cluster size and setting (a variant of the experiment). A
 //! `Notation` is the way in which a sheet writes numbers, such as with a decimal comma.
 
-use event_log::plan::RunKey;
-use event_log::sheet::{self, Notation, Row, Sheet};
+use gossip_plan::RunKey;
+use gossip_plan::sheet::{self, Notation, Row, Sheet};
 use thiserror::Error;
 
 use super::Cell;

@@ -65,7 +65,7 @@ impl Collected {
     /// with another clock.
     pub fn add(&mut self, path: &Path, keys: &[Key]) -> Result<(), String> {
         let with_path = |reason: String| format!("{}: {reason}", path.display());
-        let bytes = event_log::file::read(path).map_err(|error| with_path(error.to_string()))?;
+        let bytes = gossip_plan::file::read(path).map_err(|error| with_path(error.to_string()))?;
         if is_version_1(&bytes) {
             return self.add_version_1(&bytes).map_err(with_path);
         }

@@ -17,7 +17,7 @@ pub mod latency;
 use std::time::Duration;
 
 pub(crate) use blocks::BlockedLinks;
-use event_log::plan::Route;
+use gossip_plan::Route;
 pub use latency::Latency;
 
 use crate::addresses::NodeId;

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use event_log::plan::{Plan, Run};
+use gossip_plan::{Plan, Run};
 use thiserror::Error;
 
 use super::conductor::Conductor;

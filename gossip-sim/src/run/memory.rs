@@ -5,7 +5,7 @@
 
 mod room;
 
-use event_log::plan::{Action, Plan, Run, Setting, Start};
+use gossip_plan::{Action, Plan, Run, Setting, Start};
 use thiserror::Error;
 
 use self::room::Headroom;

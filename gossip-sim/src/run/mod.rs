@@ -30,9 +30,9 @@ pub mod verify;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use event_log::folder::StoreError;
-use event_log::manifest::Manifest;
-use event_log::plan::RunKey;
+use gossip_plan::RunKey;
+use gossip_records::folder::StoreError;
+use gossip_records::manifest::Manifest;
 use thiserror::Error;
 
 pub use conductor::{RunDone, RunError};

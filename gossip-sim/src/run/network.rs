@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use event_log::plan::{Plan, Run, network as plan};
+use gossip_plan::{Plan, Run, network as plan};
 
 use crate::network::latency::Regions;
 use crate::{Latency, Network};

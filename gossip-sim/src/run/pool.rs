@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use event_log::plan::Run;
+use gossip_plan::Run;
 
 use super::progress::{Gauge, Show};
 use crate::meter::{ProgressMeter, REFRESH_INTERVAL};

@@ -13,11 +13,11 @@ use std::net::SocketAddr;
 use std::num::NonZero;
 use std::time::Duration;
 
-use event_log::audience::{self, NEVER, Rule};
-use event_log::plan::{Run, node_name};
-use event_log::record::{EventKey, FaultCounts, Line, MASTER, MemberState, Record, RecordBody, of_event};
-use event_log::trace::write_line;
 use gossip_core::{Event, EventId};
+use gossip_plan::{Run, node_name};
+use gossip_records::audience::{self, NEVER, Rule};
+use gossip_records::record::{EventKey, FaultCounts, Line, MASTER, MemberState, Record, RecordBody, of_event};
+use gossip_records::trace::write_line;
 
 use super::RunError;
 use super::measure::{TrafficReading, WireTraffic};

@@ -5,12 +5,12 @@
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
-use event_log::circumstances::Build;
-use event_log::folder::{PLAN, RECORDS};
-use event_log::manifest::Manifest;
-use event_log::plan::Backend;
-use event_log::program::NODE_VERSION;
-use event_log::read::ReadError;
+use gossip_plan::Backend;
+use gossip_records::circumstances::Build;
+use gossip_records::folder::{PLAN, RECORDS};
+use gossip_records::manifest::Manifest;
+use gossip_records::program::NODE_VERSION;
+use gossip_records::read::ReadError;
 use thiserror::Error;
 
 use super::{Finished, Show, SimError, Sweep};
@@ -86,7 +86,7 @@ pub fn rerun(
     show: Show,
 ) -> Result<Rerun, RerunError> {
     let path = log_path(result);
-    let manifest = event_log::read::manifest_of(&path)?;
+    let manifest = gossip_records::read::manifest_of(&path)?;
     let mut plan = manifest.plan.clone();
 
     if manifest.backend != Backend::Sim {
@@ -115,8 +115,8 @@ pub fn rerun(
     }
 
     let io_error = |source| RerunError::Io { path: path.clone(), source };
-    let plan_text = event_log::file::read_text(&path.with_file_name(PLAN)).unwrap_or_default();
-    let (expected, _) = event_log::trace::hash_of(&path).map_err(io_error)?;
+    let plan_text = gossip_plan::file::read_text(&path.with_file_name(PLAN)).unwrap_or_default();
+    let (expected, _) = gossip_records::trace::hash_of(&path).map_err(io_error)?;
     if expected != stated_hash {
         warnings.push(format!(
             "its records were altered: their hash is {expected}, and the manifest states {stated_hash}"
@@ -155,7 +155,7 @@ pub fn rerun(
 /// Returns the version number that the first node of a log states. It differs from the manifest's if the log is
 /// itself a repetition of an older result.
 fn first_node_version(log: &Path) -> std::io::Result<Option<String>> {
-    for line in BufReader::new(event_log::file::open(log)?).split(b'\n').skip(1) {
+    for line in BufReader::new(gossip_plan::file::open(log)?).split(b'\n').skip(1) {
         let record: serde_json::Value = serde_json::from_slice(&line?).unwrap_or_default();
         // The nodes of a program state no version of Hearsay.
         if let Some(version) = record["version"].as_str().filter(|version| *version != NODE_VERSION) {
@@ -189,7 +189,7 @@ fn build_warnings(manifest: &Manifest, build: &Build) -> Vec<String> {
 
 /// Returns the first line after the manifest in which two logs differ, as (line number, old text, new text).
 fn first_difference(old: &Path, new: &Path) -> std::io::Result<Option<(usize, String, String)>> {
-    let lines = |path: &Path| Ok::<_, std::io::Error>(BufReader::new(event_log::file::open(path)?).lines().skip(1));
+    let lines = |path: &Path| Ok::<_, std::io::Error>(BufReader::new(gossip_plan::file::open(path)?).lines().skip(1));
     let mut old = lines(old)?;
     let mut new = lines(new)?;
 

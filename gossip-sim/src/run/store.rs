@@ -11,9 +11,9 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, BufRead as _, BufReader, Read, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
-use event_log::folder::RECORDS;
-use event_log::manifest::{Manifest, Simulation};
-use event_log::trace::Assembly;
+use gossip_records::folder::RECORDS;
+use gossip_records::manifest::{Manifest, Simulation};
+use gossip_records::trace::Assembly;
 use serde::{Deserialize, Serialize};
 
 use super::RunDone;

@@ -7,13 +7,13 @@ use std::io::{self, Seek as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-use event_log::circumstances::{Build, describe};
-use event_log::folder::{RECORDS, StoreError};
-use event_log::folder::{REPORT_STEM, remove_report};
-use event_log::manifest::Manifest;
-use event_log::plan::{Action, Backend, Fault, Part, Plan, Run, Setting};
-use event_log::read::{ReadError, manifest_of};
-use event_log::sweep::{create_folder, differences};
+use gossip_plan::{Action, Backend, Fault, Part, Plan, Run, Setting};
+use gossip_records::circumstances::{Build, describe};
+use gossip_records::folder::{RECORDS, StoreError};
+use gossip_records::folder::{REPORT_STEM, remove_report};
+use gossip_records::manifest::Manifest;
+use gossip_records::read::{ReadError, manifest_of};
+use gossip_records::sweep::{create_folder, differences};
 use thiserror::Error;
 
 use super::conductor::Conductor;
@@ -126,7 +126,8 @@ impl<'a> Sweep<'a> {
 
         // Only a finished result has a hash.
         if let Some(hash) = &manifest.trace_hash {
-            let (actual_hash, _) = event_log::trace::hash_of(&folder.join(RECORDS)).map_err(write_error_in(&folder))?;
+            let (actual_hash, _) =
+                gossip_records::trace::hash_of(&folder.join(RECORDS)).map_err(write_error_in(&folder))?;
             if actual_hash != *hash {
                 return Err(ResumeError::Damaged(folder));
             }

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
 
-use event_log::folder::PLAN;
-use event_log::manifest::Manifest;
-use event_log::plan::retired::{self, RetiredKey};
-use event_log::plan::{Backend, Judge, Network, Plan, Topology};
-use event_log::read::{Summary, Visit, stored_plan_sha256, visit};
-use event_log::record::{Line, MASTER, RecordBody};
-use event_log::trace::hash_of;
+use gossip_plan::retired::{self, RetiredKey};
+use gossip_plan::{Backend, Judge, Network, Plan, Topology};
+use gossip_records::folder::PLAN;
+use gossip_records::manifest::Manifest;
+use gossip_records::read::{Summary, Visit, stored_plan_sha256, visit};
+use gossip_records::record::{Line, MASTER, RecordBody};
+use gossip_records::trace::hash_of;
 
 use super::rerun::{RerunError, log_path};
 
@@ -121,7 +121,7 @@ fn compare_plan_file(path: &Path, manifest: &Manifest) -> Finding {
 /// Returns true if the plan file at `path` describes the same experiment as the plan of the manifest.
 fn is_same_plan(path: &Path, manifest: &Manifest) -> Result<bool, String> {
     let stated = &manifest.plan;
-    let text = event_log::file::read_to_string(path).map_err(|error| error.to_string())?;
+    let text = gossip_plan::file::read_to_string(path).map_err(|error| error.to_string())?;
     let mut plan = Plan::unchecked(&text)?;
 
     // Command-line flags can override these values.

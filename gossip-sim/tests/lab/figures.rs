@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use analysis::study::Study;
-use event_log::plan::schedule::below;
+use gossip_plan::schedule::below;
 use rand_core::SeedableRng as _;
 use rand_xoshiro::Xoshiro256PlusPlus;
 

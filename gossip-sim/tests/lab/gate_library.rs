@@ -1,7 +1,7 @@
 //! Tests the library functions of the regression gate, which compares a plan's simulated results with a stored table.
 //! The test uses the shipped plan `experiments/gate.toml`.
 
-use event_log::plan::Plan;
+use gossip_plan::Plan;
 use gossip_sim::gate::{Measurement, Table, compare};
 use gossip_sim::run::Show;
 

@@ -22,7 +22,7 @@ mod times;
 use std::path::PathBuf;
 use std::process::Command;
 
-use event_log::read::{Log, read};
+use gossip_records::read::{Log, read};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-sim");
 

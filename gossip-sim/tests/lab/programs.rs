@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use event_log::record::RecordBody;
+use gossip_records::record::RecordBody;
 use hearsay_testing::{need, require};
 
 use super::*;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use event_log::read::Log;
-use event_log::record::{Line, RecordBody};
+use gossip_records::read::Log;
+use gossip_records::record::{Line, RecordBody};
 
 use crate::Workdir;
 

@@ -7,8 +7,8 @@ use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use event_log::record::RecordBody;
-use event_log::sweep::merge;
+use gossip_records::record::RecordBody;
+use gossip_records::sweep::merge;
 
 use crate::{Workdir, assert_contains, run_command};
 

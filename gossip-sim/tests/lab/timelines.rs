@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use event_log::record::{MemberState, RecordBody, Via};
+use gossip_records::record::{MemberState, RecordBody, Via};
 
 use super::*;
 
@@ -219,10 +219,13 @@ fn exclusive_traffic_is_all_that_is_sent() {
         "five requests and five responses, not {rate}"
     );
 
-    let reports_leave = |line: &&event_log::record::Line| {
+    let reports_leave = |line: &&gossip_records::record::Line| {
         matches!(
             line.record.what,
-            RecordBody::MemberChanged { state: event_log::record::MemberState::Left, .. }
+            RecordBody::MemberChanged {
+                state: gossip_records::record::MemberState::Left,
+                ..
+            }
         )
     };
     assert_eq!(log.lines.iter().filter(reports_leave).count(), 31);

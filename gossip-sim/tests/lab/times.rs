@@ -7,7 +7,7 @@
 //! In a plan, `idle_calls` makes a node gossip even in rounds in which it has nothing to send, and with
 //! `start = 'preloaded'` all nodes know each other from the start.
 
-use event_log::record::RecordBody;
+use gossip_records::record::RecordBody;
 
 use crate::{Workdir, assert_contains, rows};
 

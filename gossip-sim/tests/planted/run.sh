@@ -33,7 +33,8 @@ done < <(cat "${bugs[@]}")
 
 seeds=${1:-0..1000}
 wanted=" ${*:2} "
-cargo build --release --quiet --locked -p gossip-sim --features control --manifest-path "$scratch/Cargo.toml" --target-dir "$target"
+cargo build --release --quiet --locked -p gossip-sim --features control --manifest-path "$scratch/Cargo.toml" \
+    --target-dir "$target"
 echo "| bug | found by | seed | seeds it took |"
 echo "|---|---|---|---|"
 missed=0

@@ -60,7 +60,7 @@ pub(crate) enum AdminCommand {
     Whoami,
     /// List, add, label and remove hosts.
     #[command(subcommand)]
-    Host(hearsay_host::HostCommand),
+    Host(host::HostCommand),
     /// Run a command on hosts, and print its output. Ctrl-C cancels it.
     Exec(Box<exec::ExecArguments>),
     /// Run a command for each of many items, on whichever host is free.

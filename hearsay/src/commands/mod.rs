@@ -52,7 +52,7 @@ pub(crate) enum Command {
     Agent(agent::SettingsSources),
     /// Run the server that gives jobs to hosts.
     #[cfg(feature = "server")]
-    Server(Box<hearsay_server::ServerArguments>),
+    Server(Box<server::ServerArguments>),
     /// List the members.
     Members(members::MembersArguments),
     /// Start an event, which all members receive.

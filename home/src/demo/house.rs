@@ -487,9 +487,10 @@ pub(super) fn rounded(number: f64, digits: i32) -> f64 {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-    use super::{DemoHouse, DemoMessage, message};
     use hearsay_home_core::devices::{DeviceChange, DeviceTranslator};
     use hearsay_home_core::model::point::{PointKind, Value};
+
+    use super::{DemoHouse, DemoMessage, message};
 
     /// Delivers messages, and all messages that they cause, both to the simulated devices and to the decoder `devices`.
     /// Returns the changes that the decoder reports.

@@ -10,9 +10,9 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
-use event_log::control::{Impairment, Outage, Report};
 use gossip_node::http::{self, Body, Listen, Problem};
 use gossip_node::{Agent, Error};
+use gossip_records::control::{Impairment, Outage, Report};
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
 use serde::Deserialize;
 

@@ -10,10 +10,10 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::process::Stdio;
 
-use event_log::control::Report;
-use event_log::program::start::{explain_failure, guard_command};
-use event_log::token;
 use gossip_node::Agent;
+use gossip_records::control::Report;
+use gossip_records::program::start::{explain_failure, guard_command};
+use gossip_records::token;
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tracing::info;

@@ -7,8 +7,8 @@ use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use bytes::Bytes;
-use event_log::control::Report;
 use gossip_core::Instant;
+use gossip_records::control::Report;
 use tokio::time::sleep;
 
 use crate::laboratory::Laboratory;

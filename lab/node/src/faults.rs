@@ -9,11 +9,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use event_log::control::Impairment;
-use event_log::plan::NodeNetwork;
-use event_log::record::FaultCounts;
 use gossip_core::Instant;
 use gossip_node::Way;
+use gossip_plan::NodeNetwork;
+use gossip_records::control::Impairment;
+use gossip_records::record::FaultCounts;
 use netem::spec::Direction;
 use netem::{Effect, Endpoint, Fate, Fault, Netem, PAUSED_DATAGRAMS_MAX, Passage, Shaper};
 

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args as _, Command, FromArgMatches as _};
-use event_log::token::{self, Token};
 use gossip_node::Config;
+use gossip_records::token::{self, Token};
 use netem::spec::Span;
 
 /// Flags that only the laboratory has.
@@ -214,7 +214,7 @@ mod tests {
             (flags.name.as_str(), &flags.config.name, flags.config.seed),
             ("n1", &None, Some(3))
         );
-        let plan: event_log::protocol::Protocol = serde_json::from_str(r#"{"preset":"local","fanout":2}"#).unwrap();
+        let plan: gossip_core::protocol::Protocol = serde_json::from_str(r#"{"preset":"local","fanout":2}"#).unwrap();
         assert_eq!(flags.config.protocol.config(), plan.config());
         assert_eq!(flags.laboratory.orphan_timeout, Span::from_millis(30_000));
     }

@@ -10,13 +10,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use event_log::clock::process_cpu_ns;
-use event_log::control::{Impairment, Outage};
-use event_log::plan::NodeNetwork;
-use event_log::record::{EventKey, RecordBody, of_event};
 use gossip_core::raw::Outcome;
 use gossip_core::{Event, Instant};
 use gossip_node::{Counters, Hook, Step, Way};
+use gossip_plan::NodeNetwork;
+use gossip_records::clock::process_cpu_ns;
+use gossip_records::control::{Impairment, Outage};
+use gossip_records::record::{EventKey, RecordBody, of_event};
 use netem::spec::{Loss, Sleep};
 use netem::{Burst, Effect, Fault};
 use tokio::sync::Notify;

@@ -8,10 +8,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::clock::now_ns;
-use event_log::control::{Order, Report};
-use event_log::lines::LineReader;
-use event_log::token::{self, Side, Token};
+use gossip_records::clock::now_ns;
+use gossip_records::control::{Order, Report};
+use gossip_records::lines::LineReader;
+use gossip_records::token::{self, Side, Token};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;

@@ -7,12 +7,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use event_log::clock::{boot_id, now_ns};
-use event_log::control::{Order, Report};
-use event_log::token::Token;
 use gossip_core::raw::Command;
 use gossip_core::{CommandError, Instant};
 use gossip_node::{Agent, Builder, Driver, Error, Hook as _, Way};
+use gossip_records::clock::{boot_id, now_ns};
+use gossip_records::control::{Order, Report};
+use gossip_records::token::Token;
 use thiserror::Error;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
@@ -127,7 +127,7 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
     // `life` is the number that identifies this start of the node's process.
     let life = laboratory.lock().life;
     let hello = Report::Hello {
-        schema: event_log::SCHEMA,
+        schema: gossip_records::SCHEMA,
         name: name.clone(),
         addr: bind,
         pid: std::process::id(),

@@ -1,8 +1,8 @@
 //! Validates the orders to sleep, leave or crash that reach a node of an experiment as datagrams on its gossip port.
 //! Only a node that was started with `--obey network` accepts them.
 
-use event_log::control::datagram::DatagramOrder;
-use event_log::token::Token;
+use gossip_records::control::datagram::DatagramOrder;
+use gossip_records::token::Token;
 
 /// Authenticates the orders of a node with `--obey network`, and rejects replayed ones.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl OrderVerifier {
 
 #[cfg(test)]
 mod tests {
-    use event_log::control::Outage;
+    use gossip_records::control::Outage;
 
     use super::*;
 

@@ -11,11 +11,11 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use event_log::clock::boot_id;
 use gossip_core::Instant;
 use gossip_core::recording::{Birth, MAGIC, Reader, Recording};
 use gossip_core::typed::TypedError;
 use gossip_node::Step;
+use gossip_records::clock::boot_id;
 use tracing::{info, warn};
 
 /// The maximum time for which recorded data stay buffered.

@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 
-use event_log::control::Report;
-use event_log::record::{Record, RecordBody};
+use gossip_records::control::Report;
+use gossip_records::record::{Record, RecordBody};
 use tokio::sync::mpsc;
 use tracing::warn;
 

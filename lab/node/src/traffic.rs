@@ -9,9 +9,9 @@
 
 use std::net::SocketAddr;
 
-use event_log::plan::Traffic;
 use gossip_core::raw::Command;
 use gossip_node::{Agent, Error};
+use gossip_plan::Traffic;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use event_log::record::MemberState;
+use gossip_records::record::MemberState;
 use serde::Serialize;
 
 /// The largest cluster that is shown as a full matrix. Larger clusters are shown as counts per member.

@@ -7,8 +7,8 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
-use event_log::folder::RECORDS;
-use event_log::read::{LINE_LENGTH_MAX, manifest_from};
+use gossip_records::folder::RECORDS;
+use gossip_records::read::{LINE_LENGTH_MAX, manifest_from};
 use serde::Serialize;
 
 use crate::state::{ExperimentState, ExperimentView};
@@ -115,7 +115,7 @@ impl LogReader {
     fn read_new_lines(&mut self, path: &Path, response: &mut StateResponse) -> Result<(), String> {
         let name = path.display().to_string();
         let fail = |error: io::Error| format!("{name}: {error}");
-        let mut file = event_log::file::open(path).map_err(fail)?;
+        let mut file = gossip_plan::file::open(path).map_err(fail)?;
         let metadata = file.metadata().map_err(fail)?;
 
         response.unchanged_s = metadata

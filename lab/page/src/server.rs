@@ -103,7 +103,7 @@ async fn get_table(State(shared): State<SharedFollower>, Path(name): Path<String
 /// Responds with a file that `gossip-analysis` has written into the result.
 fn result_file(shared: &SharedFollower, name: &str, kind: &'static str) -> Response {
     let path = lock(shared).file_path(name);
-    match path.and_then(|path| event_log::file::read(&path).ok()) {
+    match path.and_then(|path| gossip_plan::file::read(&path).ok()) {
         Some(bytes) => ([(CONTENT_TYPE, kind), (CONTENT_SECURITY_POLICY, REPORT_POLICY)], bytes).into_response(),
         None => {
             let text = format!("This result has no {name}. gossip-analysis writes the report and its tables.\n");

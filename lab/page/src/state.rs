@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use analysis::load::LatestEvent;
-use event_log::manifest::Manifest;
-use event_log::plan::{OutageKind, Run};
-use event_log::record::{Line, MASTER, Record, RecordBody, network_victim};
+use gossip_plan::{OutageKind, Run};
+use gossip_records::manifest::Manifest;
+use gossip_records::record::{Line, MASTER, Record, RecordBody, network_victim};
 use serde::Serialize;
 
 use crate::beliefs::{BeliefTable, Cluster, TrueState};

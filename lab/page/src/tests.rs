@@ -4,9 +4,9 @@
 
 use std::net::SocketAddr;
 
-use event_log::plan::{RunKey, node_name};
-use event_log::read::manifest_from;
-use event_log::record::{EventKey, Line, MASTER, MemberState, Record, RecordBody, Via};
+use gossip_plan::{RunKey, node_name};
+use gossip_records::read::manifest_from;
+use gossip_records::record::{EventKey, Line, MASTER, MemberState, Record, RecordBody, Via};
 
 use crate::beliefs::{BeliefTable, TrueState};
 use crate::state::{ExperimentState, Phase};

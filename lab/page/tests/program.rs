@@ -76,7 +76,7 @@ fn node_added_line(name: &str) -> String {
 fn it_follows_the_latest_result_as_its_log_grows_and_is_replaced() {
     let results = TempDir::new().unwrap();
     let create_result = |name| {
-        event_log::folder::create(results.path(), name, "")
+        gossip_records::folder::create(results.path(), name, "")
             .unwrap()
             .join("records.jsonl")
     };

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use crate::plan::Plan;
+use gossip_plan::Plan;
 
 /// The time of something that does not happen.
 pub const NEVER: i64 = i64::MAX;

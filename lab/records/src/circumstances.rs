@@ -5,9 +5,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::SystemTime;
 
+use gossip_plan::{Backend, Plan};
+
 use crate::clock;
 use crate::manifest::{Machine, Manifest};
-use crate::plan::{Backend, Plan};
 
 /// The environment variable with the commit that the programs were built from. It is set during the build, or when the
 /// master is started in a place without a checkout, such as a container.

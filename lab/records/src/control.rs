@@ -13,12 +13,12 @@ pub mod datagram;
 
 use std::net::SocketAddr;
 
+use gossip_plan::{NodeNetwork, Topology, Traffic};
 use netem::spec::{Delay, DropNext, Loss, Sleep, Span};
 use netem::{Burst, Effect, Fault};
 use serde::{Deserialize, Serialize};
 
 use crate::Version;
-use crate::plan::{NodeNetwork, Topology, Traffic};
 use crate::record::Record;
 use crate::token::{Challenge, Proof};
 

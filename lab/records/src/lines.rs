@@ -1,9 +1,10 @@
 //! Reads lines of bounded length from a byte stream. The master of an experiment and its nodes use this for the control
 //! connection between them. The module needs the feature `tokio`.
 
-use crate::control::LINE_MAX;
 use thiserror::Error;
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
+
+use crate::control::LINE_MAX;
 
 /// The reason why the next line cannot be read.
 #[derive(Debug, Error)]

@@ -6,12 +6,11 @@ mod stored;
 
 use std::path::Path;
 
+use gossip_plan::{Backend, Part, Plan, Run};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
 use crate::Version;
 use crate::circumstances::Build;
-use crate::plan::{Backend, Part, Plan, Run};
 
 /// Everything that is needed to understand a log and to repeat the run.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
@@ -105,10 +104,7 @@ impl NodeProgram {
     /// Fails if the file cannot be read.
     pub fn of(path: &Path) -> std::io::Result<Self> {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        Ok(Self {
-            name,
-            sha256: crate::trace::hexadecimal(&Sha256::digest(std::fs::read(path)?)),
-        })
+        Ok(Self { name, sha256: gossip_plan::file::sha256(path)? })
     }
 }
 

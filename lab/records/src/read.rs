@@ -4,6 +4,7 @@
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
+use gossip_plan::file;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};
@@ -11,7 +12,7 @@ use thiserror::Error;
 
 use crate::manifest::Manifest;
 use crate::record::Line;
-use crate::{SCHEMA, Version, file};
+use crate::{SCHEMA, Version};
 
 /// The maximum length of a line, in bytes. It is far more than any record or manifest needs. A file with a longer line
 /// is not a log, and the limit keeps such a file from being read into memory.
@@ -152,7 +153,7 @@ pub fn manifest_from(file: &str, input: impl BufRead) -> Result<Manifest, ReadEr
     LogLines { file, input, buffer: Vec::new() }.read_manifest()
 }
 
-/// Returns the SHA-256 of the plan exactly as the log stores it. [`Plan::sha256`](crate::plan::Plan::sha256) gives
+/// Returns the SHA-256 of the plan exactly as the log stores it. [`Plan::sha256`](gossip_plan::Plan::sha256) gives
 /// another hash if a key has been renamed since the log was written.
 ///
 /// # Errors
@@ -168,7 +169,7 @@ pub fn stored_plan_sha256(log: &Path) -> io::Result<String> {
         .take(LINE_LENGTH_MAX as u64)
         .read_line(&mut line)?;
     let PlanOnly { plan } = serde_json::from_str(&line)?;
-    Ok(crate::trace::hexadecimal(&Sha256::digest(plan.get())))
+    Ok(hex::encode(Sha256::digest(plan.get())))
 }
 
 /// Passes the lines of the log at `path` to `visitor`.

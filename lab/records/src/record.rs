@@ -24,9 +24,8 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use gossip_plan::RunKey;
 use serde::{Deserialize, Serialize};
-
-use crate::plan::RunKey;
 
 /// One line of a log after the first: a record, its run and its node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -10,9 +10,9 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
+use gossip_plan::file;
 use sha2::{Digest, Sha256};
 
-use crate::file;
 use crate::manifest::Manifest;
 use crate::read::LINE_LENGTH_MAX;
 use crate::record::Line;
@@ -91,7 +91,7 @@ impl Assembly {
     /// Returns the hash of the records so far.
     #[must_use]
     pub fn hash(&self) -> String {
-        hexadecimal(&self.hash.clone().finalize())
+        hex::encode(self.hash.clone().finalize())
     }
 
     /// Replaces the manifest with its final version, which is padded with spaces so that the records do not move.
@@ -136,7 +136,7 @@ pub fn hash_of(path: &Path) -> io::Result<(String, u64)> {
     loop {
         let chunk = input.fill_buf()?;
         if chunk.is_empty() {
-            return Ok((hexadecimal(&hash.finalize()), records));
+            return Ok((hex::encode(hash.finalize()), records));
         }
 
         hash.update(chunk);
@@ -146,16 +146,13 @@ pub fn hash_of(path: &Path) -> io::Result<(String, u64)> {
     }
 }
 
-pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 #[cfg(test)]
 mod tests {
+    use gossip_plan::{Backend, Plan};
+
     use super::*;
     use crate::circumstances::{Build, describe};
     use crate::manifest::Simulation;
-    use crate::plan::{Backend, Plan};
     use crate::record::{MASTER, Record, RecordBody};
 
     fn manifest() -> Manifest {

@@ -5,12 +5,12 @@
 
 use std::io;
 
-use event_log::manifest::{Machine, Manifest};
-use event_log::plan::{Backend, Judge, Plan};
-use event_log::read::{Log, ReadError, read, read_from};
-use event_log::record::{Line, Record, RecordBody};
-use event_log::write::Writer;
-use event_log::{SCHEMA, Version};
+use gossip_plan::{Backend, Judge, Plan};
+use gossip_records::manifest::{Machine, Manifest};
+use gossip_records::read::{Log, ReadError, read, read_from};
+use gossip_records::record::{Line, Record, RecordBody};
+use gossip_records::write::Writer;
+use gossip_records::{SCHEMA, Version};
 
 fn manifest() -> Manifest {
     let plan = Plan::parse("p", "name = \"x\"\n[cluster]\nsizes = [8]").expect("a plan");

@@ -7,14 +7,14 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use event_log::circumstances::{Build, describe};
-use event_log::folder::RECORDS;
-use event_log::manifest::Manifest;
-use event_log::plan::{Backend, Plan};
-use event_log::read::{manifest_of, read};
-use event_log::record::{Line, MASTER, Record, RecordBody};
-use event_log::sweep::{create_folder, merge};
-use event_log::write::Writer;
+use gossip_plan::{Backend, Plan};
+use gossip_records::circumstances::{Build, describe};
+use gossip_records::folder::RECORDS;
+use gossip_records::manifest::Manifest;
+use gossip_records::read::{manifest_of, read};
+use gossip_records::record::{Line, MASTER, Record, RecordBody};
+use gossip_records::sweep::{create_folder, merge};
+use gossip_records::write::Writer;
 
 const PLAN: &str = "name = \"p\"\nrepeat = 5\n[cluster]\nsizes = [2]\n";
 const SECOND_NS: u64 = 1_000_000_000;

@@ -4,10 +4,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use event_log::control::{Impairment, Order, Report};
-use event_log::plan::RunKey;
-use event_log::record::{EventKey, FaultCounts, Line, MemberState, Record, RecordBody, Via};
-use event_log::{SCHEMA, Version};
+use gossip_plan::RunKey;
+use gossip_records::control::{Impairment, Order, Report};
+use gossip_records::record::{EventKey, FaultCounts, Line, MemberState, Record, RecordBody, Via};
+use gossip_records::{SCHEMA, Version};
 use netem::spec::{Delay, Direction, Distribution, DropNext, Loss, Probability, Sleep, Span};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;

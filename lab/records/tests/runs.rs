@@ -8,10 +8,10 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use event_log::circumstances::{Build, describe};
-use event_log::manifest::Manifest;
-use event_log::plan::{Backend, Part, Place, Plan, node_name};
-use event_log::write::Writer;
+use gossip_plan::{Backend, Part, Place, Plan, node_name};
+use gossip_records::circumstances::{Build, describe};
+use gossip_records::manifest::Manifest;
+use gossip_records::write::Writer;
 
 const PLAN: &str = r#"name = "p"
 repeat = 2
@@ -201,7 +201,7 @@ fn the_manifest_stores_the_plan_and_its_part() {
     let log = folder.path().join("log");
     Writer::create(&log, &header).unwrap();
 
-    let stored_header = event_log::read::manifest_of(&log).unwrap();
+    let stored_header = gossip_records::read::manifest_of(&log).unwrap();
     assert_eq!(stored_header, header);
     // Part 2 of 4 takes every fourth of the six runs, beginning with the second.
     assert_eq!(

@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use event_log::clock::{boot_id, now_ns};
-use event_log::control::{Impairment, Order, Report};
-use event_log::record::{EventKey, MemberState, RecordBody};
+use gossip_records::clock::{boot_id, now_ns};
+use gossip_records::control::{Impairment, Order, Report};
+use gossip_records::record::{EventKey, MemberState, RecordBody};
 use hearsay_node::flags::Flags;
 use hearsay_node::link::{self, Message};
 use hearsay_node::records::{Recorder, Reports};
@@ -82,7 +82,7 @@ pub(crate) async fn run(flags: &Flags) -> Result<(), AgentError> {
     let (mut agent, mut rpc_messages) = SerfAgent::start(flags, unix_time).await.map_err(AgentError::Serf)?;
 
     let hello = Report::Hello {
-        schema: event_log::SCHEMA,
+        schema: gossip_records::SCHEMA,
         name: flags.name.clone(),
         addr: flags.bind,
         pid: std::process::id(),
@@ -163,7 +163,7 @@ impl SerfAgent {
             .arg(format!("-node={}", flags.name))
             .arg(format!("-bind={}", flags.bind))
             .arg(format!("-rpc-addr={rpc_addr}"))
-            .env_remove(event_log::token::VARIABLE)
+            .env_remove(gossip_records::token::VARIABLE)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .kill_on_drop(true)

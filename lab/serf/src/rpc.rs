@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use event_log::clock::now_ns;
+use gossip_records::clock::now_ns;
 use rmpv::Value;
 use tokio::sync::mpsc;
 

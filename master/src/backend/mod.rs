@@ -18,7 +18,7 @@ use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-use event_log::token::Token;
+use gossip_records::token::Token;
 use thiserror::Error;
 
 /// The UDP port for gossip, which is the same at every node.

@@ -12,16 +12,16 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::control::{LINE_MAX, Order};
-use event_log::plan::{Action, Fault, Place, RunKey, Start, node_index, node_name, schedule};
-use event_log::record::RecordBody;
+use gossip_plan::{Action, Fault, Place, RunKey, Start, node_index, node_name, schedule};
+use gossip_records::clock;
+use gossip_records::control::{LINE_MAX, Order};
+use gossip_records::record::RecordBody;
 use tokio::time::Instant;
 
 use super::conductor::{Conductor, ExperimentError, owned_names};
 use super::convergence;
 use crate::backend::{Backend, BackendError, NodeSpec};
 use crate::fleet::State;
-use event_log::clock;
 
 /// The interval at which the nodes are asked how many members they see, until the cluster has converged.
 const VIEW_POLL_INTERVAL: Duration = Duration::from_millis(100);

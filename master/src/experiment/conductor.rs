@@ -16,10 +16,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use event_log::control::{Order, Outage, Report};
-use event_log::plan::schedule::{ScheduleError, Strike};
-use event_log::plan::{Plan, Run};
-use event_log::record::RecordBody;
+use gossip_plan::schedule::{ScheduleError, Strike};
+use gossip_plan::{Plan, Run};
+use gossip_records::clock;
+use gossip_records::control::{Order, Outage, Report};
+use gossip_records::record::RecordBody;
 use thiserror::Error;
 use tokio::time::Instant;
 
@@ -34,7 +35,6 @@ use crate::collector::{Collector, Link, Notice, Roster};
 use crate::display::Display;
 use crate::fleet::{Fleet, State};
 use crate::store::{Store, StoreError};
-use event_log::clock;
 
 /// The reason why an experiment was aborted.
 #[derive(Debug, Error)]

@@ -86,7 +86,7 @@ pub fn list(names: &[&str]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use event_log::plan::node_name;
+    use gossip_plan::node_name;
 
     use super::*;
 

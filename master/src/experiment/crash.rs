@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
-use event_log::clock;
-use event_log::control::{Order, Outage};
-use event_log::plan::Place;
-use event_log::plan::schedule::Strike;
-use event_log::record::RecordBody;
+use gossip_plan::Place;
+use gossip_plan::schedule::Strike;
+use gossip_records::clock;
+use gossip_records::control::{Order, Outage};
+use gossip_records::record::RecordBody;
 use netem::spec::Span;
 use tokio::time::Instant;
 

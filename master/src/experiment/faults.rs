@@ -9,10 +9,10 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use event_log::control::{Order, Outage};
-use event_log::plan::schedule::Strike;
-use event_log::plan::{Action, Crash, OutageKind, Place};
-use event_log::record::{APPLICATION_FAULTS, RecordBody};
+use gossip_plan::schedule::Strike;
+use gossip_plan::{Action, Crash, OutageKind, Place};
+use gossip_records::control::{Order, Outage};
+use gossip_records::record::{APPLICATION_FAULTS, RecordBody};
 use netem::spec::{Sleep, Span};
 use netem::{Effect, Fault};
 use tokio::time::Instant;

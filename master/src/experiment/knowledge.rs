@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use event_log::record::{EventKey, MemberState, Record, RecordBody};
+use gossip_records::record::{EventKey, MemberState, Record, RecordBody};
 
 /// The facts that the nodes have reported about events and members.
 #[derive(Debug, Clone, Default)]
@@ -141,7 +141,7 @@ impl Knowledge {
 
 #[cfg(test)]
 mod tests {
-    use event_log::record::Via;
+    use gossip_records::record::Via;
 
     use super::*;
 

@@ -6,7 +6,7 @@
 //! Decisions are kept separate from actions. [`convergence`] finds the members that a node does not see, and
 //! [`knowledge`] tracks the events and deaths that each node has reported. Both are pure functions of the plan, the
 //! seed and the reports. So is the choice of the nodes that start events and of those that suffer faults, which all
-//! backends share ([`event_log::plan::schedule`], [`event_log::plan::origins`]). [`conductor`] talks to the nodes.
+//! backends share ([`gossip_plan::schedule`], [`gossip_plan::origins`]). [`conductor`] talks to the nodes.
 //!
 //! `sweep` conducts the runs of a plan one after the other. Before each run, `settle` waits until the gossip about
 //! joins has ended. `network` injects the faults that the plan places in the network between the nodes, and

@@ -9,12 +9,12 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use event_log::clock;
-use event_log::control::Outage;
-use event_log::control::datagram::DatagramOrder;
-use event_log::plan::Run;
-use event_log::plan::schedule::Strike;
-use event_log::record::{FaultCounts, NETWORK, Record, RecordBody};
+use gossip_plan::Run;
+use gossip_plan::schedule::Strike;
+use gossip_records::clock;
+use gossip_records::control::Outage;
+use gossip_records::control::datagram::DatagramOrder;
+use gossip_records::record::{FaultCounts, NETWORK, Record, RecordBody};
 
 use super::conductor::{Conductor, ExperimentError};
 use crate::backend::{Backend, BackendError};
@@ -52,7 +52,7 @@ impl<B: Backend> Conductor<B> {
             return Ok(());
         };
 
-        let seed = event_log::plan::schedule::seed_for(run.seed, &run.key, "reflector");
+        let seed = gossip_plan::schedule::seed_for(run.seed, &run.key, "reflector");
         reflector
             .client
             .call(&Instruction::Reset { seed, judge, nodes })

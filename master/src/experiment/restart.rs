@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::control::Order;
+use gossip_records::control::Order;
 use netem::Fault;
 use netem::spec::Span;
 use tokio::time::Instant;

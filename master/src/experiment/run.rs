@@ -14,10 +14,10 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::control::Order;
-use event_log::plan::{Action, Run, RunKey, origins};
-use event_log::program::WITHOUT_MESSAGE;
-use event_log::record::{EventKey, RecordBody};
+use gossip_plan::{Action, Run, RunKey, origins};
+use gossip_records::control::Order;
+use gossip_records::program::WITHOUT_MESSAGE;
+use gossip_records::record::{EventKey, RecordBody};
 use tokio::time::Instant;
 
 use super::conductor::{Conductor, ExperimentError, owned_names};

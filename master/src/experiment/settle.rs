@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
-use event_log::control::Order;
-use event_log::plan::{RunKey, schedule};
+use gossip_plan::{RunKey, schedule};
+use gossip_records::control::Order;
 use tokio::time::Instant;
 
 use super::conductor::{Conductor, ExperimentError, owned_names};

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use event_log::plan::{Action, Place, Plan, Run};
-use event_log::record::RecordBody;
-use event_log::token::Token;
+use gossip_plan::{Action, Place, Plan, Run};
+use gossip_records::record::RecordBody;
+use gossip_records::token::Token;
 
 use super::conductor::{Conductor, ExperimentError, owned_names};
 use super::knowledge::Knowledge;

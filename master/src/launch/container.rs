@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use event_log::circumstances::{COMMIT_VARIABLE, DIRTY_VARIABLE};
-use event_log::plan::{Backend as BackendKind, Plan};
+use gossip_plan::{Backend as BackendKind, Plan};
+use gossip_records::circumstances::{COMMIT_VARIABLE, DIRTY_VARIABLE};
 
 use super::folder::ResultFolder;
 use super::{

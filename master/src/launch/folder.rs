@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::SystemTime;
 
-use event_log::circumstances;
-use event_log::folder::{INPUTS, PLAN, RECORDS};
-use event_log::manifest::Manifest;
-use event_log::plan::{Backend as BackendKind, Plan};
+use gossip_plan::{Backend as BackendKind, Plan};
+use gossip_records::circumstances;
+use gossip_records::folder::{INPUTS, PLAN, RECORDS};
+use gossip_records::manifest::Manifest;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -55,7 +55,7 @@ impl ResultFolder {
             (path.clone(), lock, store, finished_runs)
         } else {
             let started = SystemTime::now();
-            let plan_text = event_log::file::read_text(&request.plan).map_err(fail)?;
+            let plan_text = gossip_plan::file::read_text(&request.plan).map_err(fail)?;
             let part = job
                 .part
                 .map_or_default(|part| format!("-part-{}-of-{}", part.number(), part.count()));
@@ -105,7 +105,7 @@ impl ResultFolder {
 /// and the result is an error.
 pub(super) fn prepare_resume(job: &mut LaunchJob<'_>, result: &Path) -> Result<Choice, BackendError> {
     let fail = |why: String| BackendError::new(format!("resume {}", result.display()), why);
-    let stored = event_log::read::manifest_of(&result.join(RECORDS)).map_err(|why| fail(why.to_string()))?;
+    let stored = gossip_records::read::manifest_of(&result.join(RECORDS)).map_err(|why| fail(why.to_string()))?;
     let request = job.request;
 
     job.plan.seed = request.seed.unwrap_or(stored.seed);
@@ -142,7 +142,7 @@ pub(super) fn prepare_resume(job: &mut LaunchJob<'_>, result: &Path) -> Result<C
     let differences = [
         (!is_same_backend, backend),
         (
-            stored.schema != event_log::SCHEMA,
+            stored.schema != gossip_records::SCHEMA,
             format!("release {}, whose runs are drawn differently", stored.version),
         ),
         (

@@ -12,9 +12,9 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use event_log::circumstances::Build;
-use event_log::manifest::NodeProgram;
-use event_log::plan::{Backend as BackendKind, Part, Place, Plan, PlanError};
+use gossip_plan::{Backend as BackendKind, Part, Place, Plan, PlanError};
+use gossip_records::circumstances::Build;
+use gossip_records::manifest::NodeProgram;
 use netem::spec::Span;
 use thiserror::Error;
 

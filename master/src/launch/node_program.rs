@@ -8,8 +8,8 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use event_log::manifest::NodeProgram;
-use event_log::plan::{Action, Judge, Place, Plan};
+use gossip_plan::{Action, Judge, Place, Plan};
+use gossip_records::manifest::NodeProgram;
 use tokio::process::Command;
 
 use super::{Request, find_agent};

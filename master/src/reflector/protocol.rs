@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-use event_log::plan::Judge;
-use event_log::record::FaultCounts;
+use gossip_plan::Judge;
+use gossip_records::record::FaultCounts;
 use netem::BandwidthCounts;
 use serde::{Deserialize, Serialize};
 

@@ -3,8 +3,8 @@
 
 use std::io::Write as _;
 
-use event_log::plan::Judge;
-use event_log::record::FaultCounts;
+use gossip_plan::Judge;
+use gossip_records::record::FaultCounts;
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
 use netem::{Burst, Effect};
 

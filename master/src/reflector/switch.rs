@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use event_log::plan::Judge;
-use event_log::record::FaultCounts;
+use gossip_plan::Judge;
+use gossip_records::record::FaultCounts;
 use netem::spec::Direction;
 use netem::{BandwidthCounts, Endpoint, Fate, Fault, Netem, Passage};
 

@@ -6,8 +6,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::plan::{Backend as BackendKind, node_name};
-use event_log::token::{self, Side, Token};
+use gossip_plan::{Backend as BackendKind, node_name};
+use gossip_records::token::{self, Side, Token};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use event_log::token::{self, Side, Token};
+use gossip_records::token::{self, Side, Token};
 use netem::spec::Span;
 use tokio::net::TcpStream;
 use tokio::process::Child;
@@ -143,7 +143,7 @@ async fn try_connect(master: &str, options: &Options, token: &Token) -> io::Resu
         challenge,
         proof: token.prove(Side::Node, &challenge, &their_challenge),
         addr,
-        boot_id: event_log::clock::boot_id(),
+        boot_id: gossip_records::clock::boot_id(),
         is_container: Path::new("/.dockerenv").exists(),
     };
     connection.send(&offer).await?;

@@ -14,7 +14,7 @@ mod protocol;
 
 use std::path::Path;
 
-use event_log::token::{self, Token};
+use gossip_records::token::{self, Token};
 
 pub(crate) use self::awaited::StandbyBackend;
 pub use self::host::{Options, run};
@@ -32,7 +32,7 @@ pub(crate) fn read_shared_token(file: Option<&Path>) -> Result<Token, BackendErr
     let (source, secret) = match file {
         Some(file) => (
             file.display().to_string(),
-            event_log::file::read_text(file).map_err(|why| why.to_string()),
+            gossip_plan::file::read_text(file).map_err(|why| why.to_string()),
         ),
         None => (
             token::VARIABLE.to_owned(),

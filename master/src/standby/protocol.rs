@@ -6,8 +6,8 @@
 use std::io;
 use std::net::SocketAddr;
 
-use event_log::lines::LineReader;
-use event_log::token::{Challenge, Proof};
+use gossip_records::lines::LineReader;
+use gossip_records::token::{Challenge, Proof};
 use nix::sys::socket::{setsockopt, sockopt};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
 //! Tests applications, which are programs that the laboratory runs beside each node. They can work together, and can
 //! request outages (sleep, leave and crash) from their own agents, instead of the plan ordering them.
 
-use event_log::record::APPLICATION_FAULTS;
+use gossip_records::record::APPLICATION_FAULTS;
 
 use super::*;
 

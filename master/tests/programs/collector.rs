@@ -7,10 +7,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::control::{LINE_MAX, Order, Report};
-use event_log::record::{Line, Record, RecordBody};
-use event_log::token::{Side, Token};
-use event_log::{SCHEMA, Version};
+use gossip_records::control::{LINE_MAX, Order, Report};
+use gossip_records::record::{Line, Record, RecordBody};
+use gossip_records::token::{Side, Token};
+use gossip_records::{SCHEMA, Version};
 use master::collector::{Collector, Link, Notice, Roster};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -218,7 +218,7 @@ async fn somebody_who_knows_only_a_name_is_refused() {
 
 #[tokio::test]
 async fn a_node_speaks_for_itself_only() {
-    let event = |addr: SocketAddr| event_log::record::EventKey::new(addr, 0);
+    let event = |addr: SocketAddr| gossip_records::record::EventKey::new(addr, 0);
     let other = SocketAddr::from(([127, 99, 1, 11], 7400));
     let started = |addr| RecordBody::EventStarted { event: event(addr), index: 0, payload_bytes: 1 };
 

@@ -3,7 +3,7 @@
 //!
 //! A busy machine can only make a real node late, so the tests assert lower bounds for times.
 
-use event_log::record::MemberState;
+use gossip_records::record::MemberState;
 
 use super::*;
 
@@ -161,7 +161,7 @@ fn assert_informed_on_both(fixture: &ExperimentFixture, expected: &[&str]) {
 
     let mut simulator = Command::new(node_program().with_file_name("gossip-sim"));
     assert_succeeds(simulator.args(["run", "plan.toml", "--out", "sim"]).current_dir(folder));
-    let simulated = event_log::read::read(&folder.join("sim/latest/records.jsonl")).unwrap();
+    let simulated = gossip_records::read::read(&folder.join("sim/latest/records.jsonl")).unwrap();
     assert_eq!(informed(simulated), expected, "in the simulator");
 
     assert_succeeds(&mut fixture.master("local"));

@@ -7,15 +7,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::support::{self, MockCluster, Quirks, master_records, plan, run_plan, warnings};
-use event_log::control::{Impairment, Order};
-use event_log::plan::node_name;
-use event_log::record::{MASTER, RecordBody};
+use gossip_plan::node_name;
+use gossip_records::control::{Impairment, Order};
+use gossip_records::record::{MASTER, RecordBody};
 use master::experiment::conductor::ExperimentError;
+
+use crate::support::{self, MockCluster, Quirks, master_records, plan, run_plan, warnings};
 
 /// Returns a tuple for each completed event: its run, the number of nodes that were expected to receive it, the number
 /// that did, and the names of the missing nodes.
-fn completed_events(log: &event_log::read::Log) -> Vec<(u32, u32, u32, Vec<String>)> {
+fn completed_events(log: &gossip_records::read::Log) -> Vec<(u32, u32, u32, Vec<String>)> {
     log.lines
         .iter()
         .filter_map(|line| match &line.record.what {
@@ -100,8 +101,9 @@ async fn new_nodes_join_through_earlier_ones_and_the_first_through_nobody() {
 
 #[tokio::test]
 async fn the_same_seed_starts_the_same_events_at_the_same_nodes() {
-    let origins = |log: &event_log::read::Log| -> Vec<String> {
-        let started = |line: &&event_log::record::Line| matches!(line.record.what, RecordBody::EventStarted { .. });
+    let origins = |log: &gossip_records::read::Log| -> Vec<String> {
+        let started =
+            |line: &&gossip_records::record::Line| matches!(line.record.what, RecordBody::EventStarted { .. });
         log.lines.iter().filter(started).map(|line| line.node.clone()).collect()
     };
 

@@ -80,7 +80,7 @@ fn a_flood_passes_the_faults_hop_by_hop_and_is_counted() {
                 );
 
                 // On a line that begins at the origin, a node's index is its number of hops. Each hop takes 20 ms.
-                let hops = u64::from(event_log::plan::node_index(&line.node).unwrap());
+                let hops = u64::from(gossip_plan::node_index(&line.node).unwrap());
                 assert!(line.record.at_ns >= started[event] + hops * 20_000_000, "{line:?}");
             }
             _ => {}
@@ -332,7 +332,7 @@ fn a_foreign_node_is_named_in_the_manifest_and_refused_what_it_cannot_do() {
                 .output()
                 .unwrap(),
         );
-        let header = event_log::read::manifest_of(&fixture.folder.path().join("out/latest/records.jsonl"));
+        let header = gossip_records::read::manifest_of(&fixture.folder.path().join("out/latest/records.jsonl"));
         header
             .map(|header| header.node_program.map(|program| (program.name, program.sha256.len())))
             .map_err(|_| output)

@@ -30,8 +30,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use event_log::read::Log;
-use event_log::record::{EventKey, MASTER, RecordBody};
+use gossip_records::read::Log;
+use gossip_records::record::{EventKey, MASTER, RecordBody};
 use hearsay_testing::{need, require, within};
 
 use crate::images::{ImageGuard, import_image};

@@ -4,7 +4,7 @@
 //! The *master* is the program that conducts an experiment. The first argument of `ExperimentFixture::new` is a tag for
 //! the name of the test's instance, and `clean` removes what that instance has left behind.
 
-use event_log::record::{FaultCounts, MemberState};
+use gossip_records::record::{FaultCounts, MemberState};
 
 use super::*;
 

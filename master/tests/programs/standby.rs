@@ -116,7 +116,7 @@ fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
         }
     }
 
-    let header = event_log::read::manifest_of(&fixture.folder.path().join("out/latest/records.jsonl")).unwrap();
+    let header = gossip_records::read::manifest_of(&fixture.folder.path().join("out/latest/records.jsonl")).unwrap();
     // `awaited` describes the nodes that the master has waited for.
     assert!(header.awaited.unwrap().ends_with("on 1 machine"));
 }

@@ -12,14 +12,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use event_log::SCHEMA;
-use event_log::circumstances::{Build, describe};
-use event_log::clock;
-use event_log::control::{Impairment, Order, Report};
-use event_log::plan::{Backend as BackendKind, Plan};
-use event_log::read::Log;
-use event_log::record::{EventKey, FaultCounts, MASTER, MemberState, Record, RecordBody, Via};
-use event_log::token::{Side, Token, challenge};
+use gossip_plan::{Backend as BackendKind, Plan};
+use gossip_records::SCHEMA;
+use gossip_records::circumstances::{Build, describe};
+use gossip_records::clock;
+use gossip_records::control::{Impairment, Order, Report};
+use gossip_records::read::Log;
+use gossip_records::record::{EventKey, FaultCounts, MASTER, MemberState, Record, RecordBody, Via};
+use gossip_records::token::{Side, Token, challenge};
 use master::backend::{Backend, BackendError, NodeSpec};
 use master::display::Display;
 use master::experiment::conductor::{Conductor, ExperimentError, Options};
@@ -203,7 +203,7 @@ impl Backend for MockBackend {
             let master: SocketAddr = flag("--master").parse().expect("an address");
             // The mock does not use these arguments, but a real agent must be able to parse them.
             flag("--seed").parse::<u64>().expect("a seed");
-            serde_json::from_str::<event_log::protocol::Protocol>(&flag("--protocol")).expect("a configuration");
+            serde_json::from_str::<gossip_core::protocol::Protocol>(&flag("--protocol")).expect("a configuration");
             flag("--orphan-timeout").parse::<netem::spec::Span>().expect("a time");
 
             let never_connects = {
@@ -628,7 +628,7 @@ pub(crate) async fn run_plan(plan: &Plan, cluster: &MockCluster) -> (Result<(), 
 
 /// Reads the log in `folder`, and checks that no record appears twice.
 pub(crate) fn read_log(folder: &Path) -> Log {
-    let log = event_log::read::read(&folder.join("records.jsonl")).expect("the log is valid");
+    let log = gossip_records::read::read(&folder.join("records.jsonl")).expect("the log is valid");
 
     let mut seen = BTreeSet::new();
     // A restarted node numbers its records from 0 again, so the starts of each node are counted.

@@ -6,7 +6,7 @@
 //! this number of events to all nodes. `fixture.master(backend)` returns the command of the *master*, the program that
 //! conducts the experiment.
 
-use event_log::plan::{Plan, origins};
+use gossip_plan::{Plan, origins};
 
 use super::*;
 
@@ -74,7 +74,7 @@ fn parts_of_real_runs_merge_into_the_whole() {
     });
 
     assert_eq!(complete_runs(&fixture.read_log()), [0, 2]);
-    event_log::sweep::merge(&parts, &out).unwrap();
+    gossip_records::sweep::merge(&parts, &out).unwrap();
     assert_complete(&fixture.read_log(), &[3, 4, 5], 3);
 }
 
@@ -122,7 +122,7 @@ fn real_and_simulated_runs_have_the_same_origins_and_victims() {
 
     assert_succeeds(&mut fixture.master("local"));
     let plan = Plan::load(&fixture.folder.path().join("plan.toml")).unwrap();
-    let build = event_log::circumstances::Build::default();
+    let build = gossip_records::circumstances::Build::default();
     let finished = gossip_sim::run::Sweep::new(&plan, build).start(&fixture.folder.path().join("sim"), "");
     let real = fixture.read_log();
     let simulated = support::read_log(&finished.unwrap().folder);
@@ -180,7 +180,7 @@ fn idle_traffic_is_measured_after_the_gossip_about_joins_and_earlier_events() {
             let end = sent.next().unwrap();
             (end.0 - begin.0, end.1 - begin.1)
         };
-        let nodes = (0..size).map(event_log::plan::node_name).map(sent_while_idle);
+        let nodes = (0..size).map(gossip_plan::node_name).map(sent_while_idle);
         let (datagrams, bytes) = nodes.fold((0, 0), |sum, node| (sum.0 + node.0, sum.1 + node.1));
 
         // A call or a probe without news has about 15 bytes.

@@ -4,7 +4,7 @@
 //! The *master* conducts the experiment that a plan describes, and a *setting* is a named variant of that plan. The
 //! *reflector* forwards the frames between the nodes, and can drop or delay them.
 
-use event_log::record::Via;
+use gossip_records::record::Via;
 
 use super::*;
 

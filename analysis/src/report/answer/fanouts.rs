@@ -1,7 +1,7 @@
 //! Shows the measured times beside those of larger simulated clusters, which ran the same protocol code with constant
 //! fan-outs and with the growing one. `gossip-sim fanouts` simulates these clusters for a result.
 
-use event_log::plan::Backend;
+use gossip_plan::Backend;
 use plotters::style::RGBColor;
 
 use crate::estimate::Estimate;

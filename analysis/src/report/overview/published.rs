@@ -1,6 +1,6 @@
 //! Sets the results of papers, which a plan states in its sections `[[published]]`, beside the measured values.
 
-use event_log::plan::{Formula, Plan, PublishedResult};
+use gossip_plan::{Formula, Plan, PublishedResult};
 
 use crate::clusters::CLUSTERS_MIN;
 use crate::estimate::Estimate;

@@ -8,7 +8,7 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
-use event_log::protocol::Fanout;
+use gossip_core::protocol::Fanout;
 use rand_core::Rng;
 
 use super::{How, Model};

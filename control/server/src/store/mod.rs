@@ -431,8 +431,9 @@ mod test_database;
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use hearsay_control::engine::{Input, Request, Submission};
+
+    use super::*;
 
     /// Writes a job that has ended without tasks, as the engine creates it for a host that does not exist.
     fn add_job(store: &mut Store, at: u64) {

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use event_log::folder::RECORDS;
-use event_log::plan::{Backend, RunKey};
-use event_log::read::{Visit, visit};
-use event_log::record::{EventKey, Line, RecordBody};
+use gossip_plan::{Backend, RunKey};
+use gossip_records::folder::RECORDS;
+use gossip_records::read::{Visit, visit};
+use gossip_records::record::{EventKey, Line, RecordBody};
 use gossip_sim::run::Show;
 use gossip_sim::run::measure::measure;
 

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use event_log::plan::Start;
-use event_log::plan::schedule::{Arrival, Strike};
+use gossip_plan::Start;
+use gossip_plan::schedule::{Arrival, Strike};
 
 use super::{Conductor, HostState, RunError};
 use crate::NodeId;

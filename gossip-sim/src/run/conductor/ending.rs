@@ -8,9 +8,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use event_log::plan::schedule::Strike;
-use event_log::plan::{Action, node_name};
-use event_log::record::RecordBody;
+use gossip_plan::schedule::Strike;
+use gossip_plan::{Action, node_name};
+use gossip_records::record::RecordBody;
 
 use super::{COLLECT_INTERVAL, Conductor, RunError};
 use crate::NodeId;

@@ -10,9 +10,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use event_log::audience::Rule;
-use event_log::plan::{node_name, origins};
-use event_log::record::RecordBody;
+use gossip_plan::{node_name, origins};
+use gossip_records::audience::Rule;
+use gossip_records::record::RecordBody;
 
 use super::agenda::RunStage;
 use super::{COLLECT_INTERVAL, Conductor, Host, HostState, RunError};

@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use event_log::plan::schedule::{self, Arrival, Strike, Turn, below, stream};
-use event_log::plan::{Action, Crash, node_name};
-use event_log::record::RecordBody;
 use gossip_core::raw::Command;
+use gossip_plan::schedule::{self, Arrival, Strike, Turn, below, stream};
+use gossip_plan::{Action, Crash, node_name};
+use gossip_records::record::RecordBody;
 use netem::Endpoint;
 
 use super::agenda::AgendaTask;

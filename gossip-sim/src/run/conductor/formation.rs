@@ -7,11 +7,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::plan::schedule::{self, node_seed};
-use event_log::plan::{Start, node_name};
-use event_log::record::RecordBody;
 use gossip_core::Config;
 use gossip_core::raw::{Command, MemberTable};
+use gossip_plan::schedule::{self, node_seed};
+use gossip_plan::{Start, node_name};
+use gossip_records::record::RecordBody;
 
 use super::agenda::RunStage;
 use super::nodes::SimulatedNodes;

@@ -18,11 +18,11 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use event_log::plan::schedule::{Strike, seed_for};
-use event_log::plan::{Plan, Run, RunKey, node_name};
-use event_log::program::NODE_VERSION;
-use event_log::record::RecordBody;
 use gossip_core::Config;
+use gossip_plan::schedule::{Strike, seed_for};
+use gossip_plan::{Plan, Run, RunKey, node_name};
+use gossip_records::program::NODE_VERSION;
+use gossip_records::record::RecordBody;
 use thiserror::Error;
 
 use self::agenda::{AgendaTask, RunStage};

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use event_log::plan::{Plan, Route, Routes, Run};
+use gossip_plan::{Plan, Route, Routes, Run};
 
 use crate::network::{DrawKey, NetworkSeeds};
 use crate::run::network::network;

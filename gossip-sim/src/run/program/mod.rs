@@ -15,9 +15,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use event_log::plan::{Plan, Run, node_name};
-use event_log::program::clocked::{INPUT_TIMEOUT, declares_clock};
-use event_log::program::{START_TIMEOUT, describe_bad_line, excerpt, node_id};
+use gossip_plan::{Plan, Run, node_name};
+use gossip_records::program::clocked::{INPUT_TIMEOUT, declares_clock};
+use gossip_records::program::{START_TIMEOUT, describe_bad_line, excerpt, node_id};
 use serde_json::{Value, json};
 
 pub(super) use self::nodes::ProgramNodes;

@@ -9,11 +9,11 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use event_log::plan::schedule::node_seed;
-use event_log::plan::{Plan, Run, Topology, node_name};
-use event_log::program::clocked::{ClockedInput, ClockedMessage, ClockedOutput, MessageCounts};
-use event_log::program::{BroadcastValue, WITHOUT_MESSAGE};
 use gossip_core::EventId;
+use gossip_plan::schedule::node_seed;
+use gossip_plan::{Plan, Run, Topology, node_name};
+use gossip_records::program::clocked::{ClockedInput, ClockedMessage, ClockedOutput, MessageCounts};
+use gossip_records::program::{BroadcastValue, WITHOUT_MESSAGE};
 use netem::spec::Direction;
 use netem::{Endpoint, Fate, Netem, Passage};
 

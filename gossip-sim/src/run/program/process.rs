@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use event_log::program::start::{explain_failure, guard_command};
-use event_log::program::{LINE_BYTES_MAX, excerpt};
+use gossip_records::program::start::{explain_failure, guard_command};
+use gossip_records::program::{LINE_BYTES_MAX, excerpt};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 /// The number of bytes that one read asks for, which is the capacity of a pipe.

@@ -54,8 +54,9 @@ impl RateLimiter {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use hearsay_home_core::model::point::Value;
+
+    use super::*;
 
     /// Returns how many readings a module with an endless backlog gets accepted in 1,000 s. `gap` is how many reading
     /// numbers are missing in each batch.

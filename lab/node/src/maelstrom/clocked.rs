@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use event_log::program::clocked::{ClockedInput, ClockedMessage, ClockedOutput, INPUT_TIMEOUT, MessageCounts};
-use event_log::program::{BroadcastValue, excerpt};
+use gossip_records::program::clocked::{ClockedInput, ClockedMessage, ClockedOutput, INPUT_TIMEOUT, MessageCounts};
+use gossip_records::program::{BroadcastValue, excerpt};
 
 use super::conversation::{Conversation, SessionOutput, SessionTime};
 

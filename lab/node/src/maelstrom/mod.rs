@@ -19,17 +19,17 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use event_log::clock::{boot_id, now_ns};
-use event_log::control::{Order, Report};
-use event_log::lines::LineError;
-use event_log::plan::Topology;
-use event_log::program::clocked::counted_len;
-use event_log::program::start::explain_failure;
-use event_log::program::{DATAGRAM_MAX, NODE_VERSION, excerpt, node_id};
-use event_log::record::{EventKey, RecordBody};
-use event_log::token::Token;
 use gossip_core::Instant;
 use gossip_node::{Counters, Hook as _, Time, Timer, Way};
+use gossip_plan::Topology;
+use gossip_records::clock::{boot_id, now_ns};
+use gossip_records::control::{Order, Report};
+use gossip_records::lines::LineError;
+use gossip_records::program::clocked::counted_len;
+use gossip_records::program::start::explain_failure;
+use gossip_records::program::{DATAGRAM_MAX, NODE_VERSION, excerpt, node_id};
+use gossip_records::record::{EventKey, RecordBody};
+use gossip_records::token::Token;
 use netem::{Effect, Fault};
 use socket2::SockRef;
 use tokio::net::UdpSocket;
@@ -138,7 +138,7 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
     };
 
     let hello = Report::Hello {
-        schema: event_log::SCHEMA,
+        schema: gossip_records::SCHEMA,
         name,
         addr: bind,
         pid: std::process::id(),

@@ -6,10 +6,10 @@ use std::io::{self, Write as _};
 use std::process::Stdio;
 use std::time::Duration;
 
-use event_log::clock::now_ns;
-use event_log::lines::{LineError, LineReader};
-use event_log::program::{LINE_BYTES_MAX, excerpt};
-use event_log::token;
+use gossip_records::clock::now_ns;
+use gossip_records::lines::{LineError, LineReader};
+use gossip_records::program::{LINE_BYTES_MAX, excerpt};
+use gossip_records::token;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};

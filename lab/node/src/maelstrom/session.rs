@@ -8,9 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use event_log::plan::Topology;
-use event_log::program::clocked::declares_clock;
-use event_log::program::{
+use gossip_plan::Topology;
+use gossip_records::program::clocked::declares_clock;
+use gossip_records::program::{
     BroadcastValue, DATAGRAM_MAX, LABORATORY, START_TIMEOUT, describe_bad_destination, describe_bad_line,
     describe_long_message, excerpt, node_id, parse_value, whole_number,
 };

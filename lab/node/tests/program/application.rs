@@ -7,9 +7,10 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::played::Agent;
 use hearsay_testing::http::Request;
 use hearsay_testing::until;
+
+use crate::played::Agent;
 
 /// Starts an agent in `folder`, with `script` as its application. The agent's standard error goes to the file `log`
 /// there. `number` is the last byte of its address.

@@ -4,10 +4,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use crate::played::{Agent, InProcessMember};
 use gossip_core::raw::{Command, Input, Setup};
 use gossip_core::{Key, Keyring};
 use rustix::process::Signal;
+
+use crate::played::{Agent, InProcessMember};
 
 fn key(id: u8) -> Key {
     Key::new(id, [id; 32])

@@ -5,10 +5,11 @@ use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Instant;
 
-use crate::played::{Agent, InProcessMember};
 use gossip_core::raw::{Command, Input, Setup};
 use gossip_core::wire::{Encoder, Item, Message, Sender, Update};
 use gossip_core::{Bytes, Claim, ClusterTag, MemberState};
+
+use crate::played::{Agent, InProcessMember};
 
 /// Encodes a datagram that is full of updates about members that do not exist. Their addresses begin at 10.0.0.0 plus
 /// `first`. Returns the datagram and the number of these members.

@@ -12,11 +12,12 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
-use self::samples::{EARLY_LABS, assert_contains, run, unpack};
-use crate::played::{Agent, InProcessMember};
 use gossip_core::Snapshot;
 use gossip_core::raw::Setup;
 use rustix::process::Signal;
+
+use self::samples::{EARLY_LABS, assert_contains, run, unpack};
+use crate::played::{Agent, InProcessMember};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_hearsay-node");
 

@@ -4,10 +4,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
-use crate::played::{Agent, InProcessMember};
 use gossip_core::raw::Setup;
 use gossip_core::{MemberState, Node, Snapshot};
 use rustix::process::Signal;
+
+use crate::played::{Agent, InProcessMember};
 
 /// Returns the state and the incarnation in which `node` knows the member `addr`.
 fn member_state(node: &Node<SocketAddr>, addr: SocketAddr) -> Option<(MemberState, u32)> {

@@ -9,8 +9,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use event_log::control::{Impairment, Order, Report};
-use event_log::record::{MemberState, Record, RecordBody};
+use gossip_records::control::{Impairment, Order, Report};
+use gossip_records::record::{MemberState, Record, RecordBody};
 use hearsay_testing::{TIMEOUT, until, within};
 use netem::spec::{Direction, DropNext, Loss, Probability, Sleep, Span};
 use rustix::process::{Pid, Signal, kill_process};
@@ -209,7 +209,7 @@ impl Agent {
     }
 
     /// Returns the counts of datagrams that faults have affected, as of the last collection.
-    fn fault_counts(&self) -> event_log::record::FaultCounts {
+    fn fault_counts(&self) -> gossip_records::record::FaultCounts {
         let faults = |record: &Record| {
             if let RecordBody::Faults(counts) = record.what {
                 Some(counts)

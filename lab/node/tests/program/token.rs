@@ -5,8 +5,8 @@ use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 
-use event_log::control::{Order, Report};
-use event_log::token::{Side, Token, VARIABLE};
+use gossip_records::control::{Order, Report};
+use gossip_records::token::{Side, Token, VARIABLE};
 use hearsay_testing::{TIMEOUT, until};
 
 /// Accepts a connection from the agent, and reads its `Hello`.

@@ -1,11 +1,11 @@
-//! Defines the JSON of a manifest, which has the plan in two values: see `crate::plan::stored`.
+//! Defines the JSON of a manifest, which has the plan in two values: see `gossip_plan::stored`.
 
+use gossip_plan::stored::{StoredAdditions, StoredPlan};
+use gossip_plan::{Backend, Part, Plan};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{Machine, Manifest, NodeProgram, Simulation};
 use crate::Version;
-use crate::plan::stored::{StoredAdditions, StoredPlan};
-use crate::plan::{Backend, Part, Plan};
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct StoredManifest {

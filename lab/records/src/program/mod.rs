@@ -4,18 +4,15 @@
 //!
 //! [`clocked`] defines the extension with which a program takes its time and its timers from the laboratory, and
 //! [`start`] has the helpers for starting a program's process. [`mistakes`] checks its command line beforehand, and
-//! `imports` finds the files of a Python program.
 
 pub mod clocked;
-pub(crate) mod imports;
 pub mod mistakes;
 pub mod start;
 
 use std::time::Duration;
 
+use gossip_plan::EVENTS_MAX;
 use serde_json::Value;
-
-use crate::plan::EVENTS_MAX;
 
 /// Longest payload of a UDP datagram over IPv4.
 pub const DATAGRAM_MAX: usize = 65_507;

@@ -7,14 +7,14 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use gossip_plan::Backend;
+use gossip_plan::file;
 use thiserror::Error;
 
 use super::create_folder;
 use super::parts::{self, PartResult};
-use crate::file;
 use crate::folder::{PLAN, RECORDS, StoreError};
 use crate::manifest::{Machine, Manifest, Simulation};
-use crate::plan::Backend;
 use crate::read::ReadError;
 use crate::record::{Line, MASTER, Record, RecordBody};
 use crate::trace::{Assembly, write_line};

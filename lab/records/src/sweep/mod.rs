@@ -12,10 +12,11 @@ use std::time::SystemTime;
 use serde_json::Value;
 
 pub use self::merge::{MergeError, merge};
+use gossip_plan::Plan;
+
 use crate::circumstances::stamp;
 use crate::folder::{self, StoreError};
 use crate::manifest::Manifest;
-use crate::plan::Plan;
 
 /// Creates a result folder in `out` for `manifest`, and stores the folder's name in it. The name is unique
 /// even if other processes or machines start the same plan in the same second.

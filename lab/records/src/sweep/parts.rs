@@ -6,15 +6,16 @@ use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use gossip_plan::file;
+use gossip_plan::{Backend, Part};
 use serde::Deserialize;
 
 use super::{MergeError, differences};
 use crate::folder::RECORDS;
 use crate::manifest::Manifest;
-use crate::plan::{Backend, Part};
 use crate::read::{LINE_LENGTH_MAX, ReadError, manifest_of};
 use crate::record::MASTER;
-use crate::{file, trace};
+use crate::trace;
 
 /// The result of one part.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use event_log::token;
+use gossip_records::token;
 use tokio::time::Instant;
 
 use self::api::Engine;

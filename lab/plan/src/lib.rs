@@ -1,0 +1,305 @@
+//! Defines plans, the descriptions of experiments that `gossip-master` runs on real nodes and `gossip-sim` simulates.
+//!
+//! A plan is a TOML file. Unknown keys are refused and every value is checked. An error names the file, the line, the
+//! value, and what would be valid.
+//!
+//! This module and `fault` have the types. `parse` reads a file with the help of `toml_file`, `sweep` expands a list of
+//! values into settings, and `check` has the rules that involve several values. `stored` is the form of a plan in a
+//! log, and [`retired`] knows the keys that only release 0.1.0 had.
+//!
+//! `runs` lists the runs of a plan, and `settings` says which values apply under a setting. [`schedule`] and
+//! [`origins`] draw from the seed which nodes suffer a fault and which nodes start events. `topology` has the graph of
+//! neighbours for nodes that run a Maelstrom program, and `graph` reads the files of graphs for topologies and
+//! networks.
+
+#![forbid(unsafe_code)]
+
+#[macro_use]
+mod check;
+mod fault;
+pub mod file;
+mod graph;
+mod imports;
+pub mod network;
+mod node_network;
+pub mod origins;
+mod outage_kind;
+mod outages;
+mod parse;
+mod part;
+mod placement;
+mod published;
+pub mod retired;
+mod runs;
+pub mod schedule;
+mod settings;
+pub mod sheet;
+pub mod stored;
+mod sweep;
+mod toml_file;
+mod topology;
+mod traffic;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+
+use netem::spec::Span;
+use serde::{Deserialize, Serialize};
+
+pub use fault::{Action, Churn, Crash, Fault, Judge, Nodes, Partition, Place, Repeat};
+pub use network::Network;
+pub use node_network::NodeNetwork;
+pub use outage_kind::OutageKind;
+pub use parse::PlanError;
+pub use part::Part;
+pub use placement::Placement;
+pub use published::{Formula, Measure, PublishedResult};
+pub use runs::{Run, RunKey};
+pub use sweep::SweepPoint;
+pub use topology::{EdgeFile, EdgeProperties, RandomGraph, Route, Routes, Topology};
+pub use traffic::{Partners, Requests, Traffic};
+
+use gossip_core::protocol::Protocol;
+
+use self::retired::RetiredKey;
+
+/// Largest cluster of real nodes in a plan.
+pub const SIZE_MAX: u32 = 4096;
+
+/// Largest simulated cluster.
+pub(crate) const SIM_SIZE_MAX: u32 = 1_000_000;
+
+/// Largest number of events in one run.
+pub const EVENTS_MAX: u32 = 100_000;
+
+/// An experiment. Each combination of a cluster size and a [`Setting`] is one run.
+///
+/// A setting can replace some of these values. Methods such as [`Plan::protocol_of`] return the value that applies.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Plan {
+    /// Name of the plan: letters, digits, `-` and `_`.
+    pub name: String,
+    /// The question that the experiment answers. It appears at the top of the report.
+    pub question: String,
+    /// The seed from which all randomness is derived.
+    pub seed: u64,
+    /// Number of clusters for each size and setting, each with its own seed.
+    pub repeat: u32,
+    /// The cluster.
+    pub cluster: Cluster,
+    /// The network between the nodes. Real nodes emulate it on top of their real network.
+    pub network: Option<Network>,
+    /// The way in which the nodes get their sites in a network with sites.
+    pub placement: Placement,
+    /// Configuration of the protocol.
+    pub protocol: Protocol,
+    /// The events that the nodes broadcast in each run.
+    pub events: Events,
+    /// Requests and responses between Hearsay's nodes.
+    pub traffic: Option<Traffic>,
+    /// A program and its arguments, which every node starts beside its agent, in the folder of the plan. The program
+    /// uses the agent's API, and finds the API's socket in the environment variable `HEARSAY_API`.
+    pub application: Vec<String>,
+    /// The command line of a node for Maelstrom's broadcast workload, which runs instead of Hearsay.
+    pub program: Option<Vec<String>>,
+    /// The SHA-256 of each file that a program's command line names, so that a result never mixes two versions of a
+    /// program.
+    pub program_files: BTreeMap<String, String>,
+    /// The graph of neighbours that is sent to the nodes of a program.
+    pub topology: Option<Topology>,
+    /// Docker image that contains the plan's application or programs.
+    pub image: Option<String>,
+    /// The place of every fault that does not state its own.
+    pub place: Place,
+    /// The kind of packets that faults in the network affect.
+    pub judge: Judge,
+    /// The recordings to make in addition to the log.
+    pub record: Recording,
+    /// The variants to compare. There is at least one.
+    pub settings: Vec<Setting>,
+    /// The first key that `[sweep]` varies. The settings have been expanded into one for each value of this key. The
+    /// values of a second key make separate [series](SweepPoint::series).
+    pub swept_key: Option<String>,
+    /// The results of papers that the report shows beside the measured ones.
+    pub published: Vec<PublishedResult>,
+    /// The retired keys of the plan's protocol. Only the plan of a stored result can have any.
+    pub retired: Vec<RetiredKey>,
+    /// The folder of the plan's file, in which its programs run. A result does not store it.
+    pub folder: Option<PathBuf>,
+}
+
+/// The recordings that real nodes make in addition to the log. The simulator ignores these keys, because it can repeat
+/// a run exactly.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Recording {
+    /// Whether to record all inputs and outputs of each node, for `gossip-sim inputs`. They are stored in
+    /// `inputs/<node>.<life>.rec` in the result folder.
+    pub inputs: bool,
+    /// The maximum size of the recording of one life of a node (from one start to its exit), in MiB.
+    pub inputs_max_mib: u32,
+}
+
+impl Default for Recording {
+    fn default() -> Self {
+        Self { inputs: false, inputs_max_mib: 64 }
+    }
+}
+
+/// Sizes of the cluster, and how it forms.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Cluster {
+    /// Numbers of nodes. Each size is run in turn, from the smallest to the largest.
+    pub sizes: Vec<u32>,
+    /// Time limit until every node sees every node.
+    #[serde(default = "default_convergence_limit")]
+    pub convergence_limit: Span,
+    /// The way in which the nodes join before the first event.
+    #[serde(default, skip_serializing_if = "Start::is_joined")]
+    pub start: Start,
+}
+
+/// The way in which the nodes of a cluster join.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Start {
+    /// Each node joins through up to three earlier ones.
+    #[default]
+    Joined,
+    /// All nodes start first, and then they all join through the first node at the same moment. This puts the greatest
+    /// load on the join protocol.
+    Burst,
+    /// All nodes know each other from the start. This is meant for simulated clusters that would take too long to join,
+    /// or whose joining does not matter.
+    Preloaded,
+}
+
+impl Start {
+    fn is_joined(&self) -> bool {
+        *self == Self::Joined
+    }
+}
+
+/// The workload of a run: events, each of which starts at a node that is drawn from the seed. By default each event
+/// waits until the previous one has finished.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Events {
+    /// Number of events per run.
+    pub count: u32,
+    /// Length of each payload, bytes.
+    pub payload_bytes: u32,
+    /// The time after an event's start during which the master, which conducts the experiment, collects no records from
+    /// the nodes, so that this traffic does not disturb the spread. Faults that are due in this time are still ordered.
+    pub quiet: Span,
+    /// Time limit for an event to reach the last living node.
+    pub limit: Span,
+    /// If given, events do not wait for each other. Time is divided into intervals of this length, and one event
+    /// starts at a random moment of each, drawn from the seed. `quiet` then follows the last start.
+    pub every: Option<Span>,
+    /// The time before a run's first event in which the idle traffic is measured.
+    pub idle: Span,
+    /// The node that starts all events, instead of nodes that are drawn.
+    pub origin: Option<String>,
+}
+
+impl Default for Events {
+    fn default() -> Self {
+        Self {
+            count: 20,
+            payload_bytes: 64,
+            quiet: Span::from_millis(1_500),
+            limit: Span::from_millis(30_000),
+            every: None,
+            idle: Span::from_millis(5_000),
+            origin: None,
+        }
+    }
+}
+
+/// A named variant within a plan: its faults, and the values of the plan that it replaces.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Setting {
+    /// The name of the setting in plots and tables.
+    pub name: String,
+    /// The cluster sizes at which the setting is run. `None` means all sizes of the plan.
+    pub sizes: Option<Vec<u32>>,
+    /// The faults. Empty for a run without faults.
+    pub faults: Vec<Fault>,
+    /// Replaces [`Plan::network`].
+    pub network: Option<Network>,
+    /// The plan's protocol, with the keys that the setting overrides. A setting that has a protocol runs Hearsay, even
+    /// if the plan has a program.
+    pub protocol: Option<Protocol>,
+    /// Replaces [`Plan::program`]. An empty list means Hearsay.
+    pub program: Option<Vec<String>>,
+    /// Replaces [`Plan::topology`].
+    pub topology: Option<Topology>,
+    /// Replaces [`Plan::traffic`].
+    pub traffic: Option<Traffic>,
+    /// Replaces [`Events::origin`].
+    pub origin: Option<String>,
+    /// Replaces [`Events::payload_bytes`]. Only a sweep sets it.
+    pub payload_bytes: Option<u32>,
+    /// The swept value, if `[sweep]` generated this setting.
+    pub point: Option<SweepPoint>,
+    /// The name of the setting in the file, if the second key of `[sweep]` generated this setting.
+    pub name_in_file: Option<String>,
+}
+
+/// Rounds to six decimal places, so that floating-point noise does not appear in printed values.
+fn round_for_display(value: f64) -> f64 {
+    (value * 1e6).round() / 1e6
+}
+
+/// The environment in which the nodes of a run execute.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Backend {
+    /// Docker containers on a macvlan network.
+    Docker,
+    /// Network namespaces on a macvlan network.
+    Netns,
+    /// Processes on 127.x.y.z.
+    Local,
+    /// Simulated nodes in virtual time.
+    Sim,
+}
+
+impl fmt::Display for Backend {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Docker => "docker",
+            Self::Netns => "netns",
+            Self::Local => "local",
+            Self::Sim => "sim",
+        })
+    }
+}
+
+/// Returns the name of the node with this index (from 0). It is the same on every backend: `n001`, `n002`, …
+#[must_use]
+pub fn node_name(index: u32) -> String {
+    format!("n{:03}", index + 1)
+}
+
+/// Returns the index of the node called `name`: the inverse of [`node_name`].
+#[must_use]
+pub fn node_index(name: &str) -> Option<u32> {
+    let index = name.strip_prefix('n')?.parse::<u32>().ok()?.checked_sub(1)?;
+    (node_name(index) == name).then_some(index)
+}
+
+fn default_seed() -> u64 {
+    1
+}
+
+fn default_convergence_limit() -> Span {
+    Span::from_millis(60_000)
+}
+
+fn default_settings() -> Vec<Setting> {
+    vec![Setting { name: "no faults".to_owned(), ..Setting::default() }]
+}

@@ -1,0 +1,552 @@
+//! Reads the TOML file of an experiment plan and turns it into a checked [`Plan`]. An error names the
+//! line and uses the terms of the file, not those of this program's types.
+//!
+//! A *setting* is a named variant within the plan, with its own faults. The section `[sweep]` replaces each setting by
+//! one setting for each of several values. A *backend* is the environment in which the nodes run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write as _;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use thiserror::Error;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+use super::check::{PathStep, Violation, check_backend, check_plan};
+use super::sweep::{self, SweepSection};
+use super::toml_file::PlanFile;
+use super::{Backend, Network, Plan, Setting, Topology, published, retired};
+use crate::imports::with_imported_modules;
+
+/// The reason why a plan cannot be used. The message names the file and, where possible, the line.
+#[derive(Debug, Error)]
+pub enum PlanError {
+    /// The file cannot be read.
+    #[error("{file}: {source}")]
+    Io {
+        /// The file.
+        file: String,
+        /// Cause.
+        source: std::io::Error,
+    },
+    /// The file is not a valid plan.
+    #[error("{file}:{line}: {message}")]
+    Invalid {
+        /// The file.
+        file: String,
+        /// The line, from 1.
+        line: usize,
+        /// The problem, and what would be valid.
+        message: String,
+    },
+}
+
+impl Plan {
+    /// Reads a plan file.
+    ///
+    /// # Errors
+    /// [`PlanError`] with file and line.
+    pub fn load(path: &Path) -> Result<Self, PlanError> {
+        Self::parse(&path.display().to_string(), &read_plan_text(path)?)
+    }
+
+    /// Reads a plan from `text`. `file` is used in error texts, and to find the files that the plan names.
+    ///
+    /// # Errors
+    /// [`PlanError::Invalid`].
+    pub fn parse(file: &str, text: &str) -> Result<Self, PlanError> {
+        parse_plan(file, text)
+    }
+
+    /// Returns the paths of the files that [`load`](Self::load) reads: the plan itself, and the files that it names.
+    pub fn inputs(path: &Path) -> Result<Vec<PathBuf>, String> {
+        let text = read_plan_text(path).map_err(|error| error.to_string())?;
+        let plan = Self::unchecked(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+
+        let programs = program_files(&plan, &path.with_file_name(""));
+        let topologies = plan
+            .settings
+            .iter()
+            .filter_map(|setting| setting.topology.as_ref())
+            .chain(&plan.topology);
+        let edges = topologies.filter_map(|topology| match topology {
+            Topology::File(edge_file) => Some(edge_file.file.as_str()),
+            _ => None,
+        });
+        let networks = plan
+            .settings
+            .iter()
+            .filter_map(|setting| setting.network.as_ref())
+            .chain(&plan.network);
+
+        let named_files = networks
+            .flat_map(|network| network.latency.files())
+            .map(|file| file.name.as_str())
+            .chain(edges)
+            .chain(programs.iter().map(String::as_str))
+            .map(|name| path.with_file_name(name));
+        Ok(named_files.chain([path.to_owned()]).collect())
+    }
+
+    /// Parses a plan without checking its values or reading the files that it names. Retired keys are ignored.
+    ///
+    /// # Errors
+    /// Returns the problem, without its line.
+    pub fn unchecked(text: &str) -> Result<Self, String> {
+        let document = retired::parse_without(text).and_then(PlanFile::from_document);
+        let mut document = document.map_err(|error| error.message().to_owned())?;
+        let sweep = document.take_sweep();
+        let stated_place = document.stated_place();
+        let mut plan = document.into_plan().map_err(|violation| violation.message)?;
+
+        if let Some(sweep) = sweep {
+            sweep::expand_settings(&mut plan, &sweep)?;
+        }
+        plan.place = stated_place.unwrap_or_else(|| plan.default_place());
+        Ok(plan)
+    }
+
+    /// Returns the SHA-256 of each file in `folder` that belongs to a program.
+    #[must_use]
+    pub fn hash_program_files(&self, folder: &Path) -> BTreeMap<String, String> {
+        // A file that cannot be read gets no hash. That is no error, because the program may still be executable.
+        let with_hash = |name: &str| Some((name.to_owned(), crate::file::sha256(&folder.join(name)).ok()?));
+        program_files(self, folder)
+            .iter()
+            .filter_map(|name| with_hash(name))
+            .collect()
+    }
+
+    /// Returns the reason why `backend` cannot run this plan, or `None` if it can.
+    #[must_use]
+    pub fn obstacle_on(&self, backend: Backend) -> Option<String> {
+        check_backend(self, backend).err().map(|violation| violation.message)
+    }
+
+    /// Checks that `backend` can run everything in this plan, which was read from `path`.
+    ///
+    /// # Errors
+    /// Returns the first part of the plan that the backend cannot run, with its line.
+    pub fn check_backend(&self, path: &Path, backend: Backend) -> Result<(), PlanError> {
+        check_backend(self, backend).map_err(|violation| to_plan_error(path, self.with_path_before_sweep(violation)))
+    }
+
+    /// Checks that at least one backend can run this plan, which was read from `path`.
+    ///
+    /// # Errors
+    /// The error says why real nodes cannot run the plan, with the line, and why the simulator cannot run it either.
+    pub fn check_any_backend(&self, path: &Path) -> Result<(), PlanError> {
+        let Err(in_simulator) = check_backend(self, Backend::Sim) else {
+            return Ok(());
+        };
+        let Err(mut violation) = check_backend(self, Backend::Netns) else {
+            return Ok(());
+        };
+        if [Backend::Docker, Backend::Local]
+            .into_iter()
+            .any(|backend| check_backend(self, backend).is_ok())
+        {
+            return Ok(());
+        }
+
+        violation.message = format!(
+            "no backend can run this plan\n  on real nodes: {}\n  in the simulator: {}",
+            violation.message, in_simulator.message
+        );
+        Err(to_plan_error(path, self.with_path_before_sweep(violation)))
+    }
+
+    /// Warns on standard error of each setting whose name gets an apostrophe in the CSV files of a report. A script
+    /// that selects rows by such a name would find none, without an error. This plan was read from `path`.
+    pub fn warn_of_formula_names(&self, path: &Path) {
+        let text = crate::file::read_text(path).unwrap_or_default();
+        let mut last_line = None;
+
+        for (index, setting) in self.settings.iter().enumerate() {
+            let name = &setting.name;
+            if !crate::sheet::is_formula(name) {
+                continue;
+            }
+
+            let message = format!(
+                "a spreadsheet would take the name {name:?} for a formula, so the report's CSV files put an \
+                 apostrophe before it, unless gossip-analysis or run.sh gets --plain-names"
+            );
+            let warning = self.with_path_before_sweep(Violation { path: path!["setting", index, "name"], message });
+            let line = line_of_path(&text, &warning.path);
+
+            // A sweep expands one setting of the file into many, and one warning is enough for all of them.
+            if last_line.replace(line) != Some(line) {
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "warning: {}:{line}: {}",
+                    path.display(),
+                    warning.message
+                );
+            }
+        }
+    }
+
+    /// Rewrites the path of an error so that it refers to the setting in the file. The indices differ if `[sweep]` has
+    /// expanded each setting into several.
+    fn with_path_before_sweep(&self, mut violation: Violation) -> Violation {
+        if let [PathStep::Key(key), PathStep::Index(index), ..] = &mut violation.path[..]
+            && key == "setting"
+        {
+            let names = self.settings[..=*index].iter().map(|setting| &setting.name);
+            let mut names_in_file: Vec<_> = names.map(|name| self.name_in_file(name)).collect();
+            names_in_file.dedup();
+            *index = names_in_file.len() - 1;
+        }
+        violation
+    }
+}
+
+/// Reads a plan file as text. If it cannot be decoded, the error names the offending line.
+fn read_plan_text(path: &Path) -> Result<String, PlanError> {
+    let file = path.display().to_string();
+    let bytes = crate::file::read(path).map_err(|source| PlanError::Io { file: file.clone(), source })?;
+    let invalid = |line| PlanError::Invalid {
+        file,
+        line,
+        message: "this is not text (UTF-8)".to_owned(),
+    };
+    hearsay_base::text::decode_keeping_line_ends(&bytes).map_err(|error| invalid(error.line))
+}
+
+/// Parses a plan, reads the files that it names, checks it, and expands its sweep.
+fn parse_plan(file: &str, text: &str) -> Result<Plan, PlanError> {
+    let invalid = |line, message| PlanError::Invalid { file: file.to_owned(), line, message };
+    if let Some((line, key)) = retired::find(text).first() {
+        return Err(invalid(*line, key.message()));
+    }
+
+    let from_toml_error = |error: toml::de::Error| {
+        let line = error
+            .span()
+            .map_or(1, |span| line_of_offset(text.as_bytes(), span.start));
+        let source_line = error
+            .span()
+            .map_or("", |_| without_comment(text.lines().nth(line - 1).unwrap_or("")));
+        invalid(line, rephrase_error(source_line, error.message()))
+    };
+    let from_violation = |violation: Violation| invalid(line_of_path(text, &violation.path), violation.message);
+
+    let document = DeTable::parse(text).and_then(PlanFile::from_document);
+    let mut document = document.map_err(from_toml_error)?;
+    let sweep = document.take_sweep();
+    let stated_place = document.stated_place();
+    let mut plan = document.into_plan().map_err(from_violation)?;
+
+    let folder = Path::new(file).parent().unwrap_or(Path::new(""));
+    load_latency_files(&mut plan, folder).map_err(from_violation)?;
+    load_edge_files(&mut plan, folder).map_err(from_violation)?;
+
+    // The plan is checked before the sweep is expanded, so that errors point to the settings in the file. It is checked
+    // again afterwards, and those errors point to the sweep.
+    check_plan(&plan).map_err(from_violation)?;
+    if let Some(sweep) = sweep {
+        apply_sweep(&mut plan, &sweep, folder).map_err(|message| {
+            // The error points to the key that it names, or else to the first.
+            let keys = || sweep.iter().map(|(key, _)| key.as_str());
+            let is_named = |key: &&str| message.starts_with(key) || message.contains(&format!(" {key}:"));
+            let key = keys().find(is_named).or(keys().next()).unwrap_or_default();
+            from_violation(Violation {
+                path: path!["sweep", key],
+                message: format!("sweep: {message}"),
+            })
+        })?;
+    }
+    // The default depends on the faults, and a sweep may have added some.
+    plan.place = stated_place.unwrap_or_else(|| plan.default_place());
+    published::check_published(&plan).map_err(from_violation)?;
+
+    plan.program_files = plan.hash_program_files(folder);
+    plan.folder = Some(folder.to_owned());
+    Ok(plan)
+}
+
+/// Expands the settings of a checked plan with the values of its sweep, and checks the generated settings.
+fn apply_sweep(plan: &mut Plan, sweep: &SweepSection, folder: &Path) -> Result<(), String> {
+    sweep::expand_settings(plan, sweep)?;
+    if sweep.iter().any(|(key, _)| key == "topology") {
+        load_edge_files(plan, folder).map_err(|violation| violation.message)?;
+        check_all_have_a_network(plan)?;
+    }
+
+    check_plan(plan).map_err(|Violation { path, message }| match path[..] {
+        // The name of a generated setting has the values that do not work.
+        [_, PathStep::Index(index), ..] if path[0] == "setting".into() && !message.starts_with("setting") => {
+            format!("setting {:?}: {message}", plan.settings[index].name)
+        }
+        _ => message,
+    })
+}
+
+/// Refuses a sweep of graphs with delays or losses beside a setting of Hearsay that has no network of its own. That
+/// setting is not swept, so it would be compared with the programs without suffering what they do.
+fn check_all_have_a_network(plan: &Plan) -> Result<(), String> {
+    let has_properties = |setting: &Setting| setting.topology.as_ref().is_some_and(Topology::has_edge_properties);
+    let lacks_network = |setting: &&Setting| setting.topology.is_none() && setting.network.is_none();
+
+    match plan.settings.iter().find(lacks_network) {
+        Some(setting) if plan.settings.iter().any(has_properties) => Err(format!(
+            "topology: the edges have delays or losses, which the setting {:?} would escape: give it one of the files \
+             as its topology, or a network of its own",
+            setting.name
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the words in the command lines of all programs (nodes that run instead of Hearsay) that name a file in
+/// `folder`, and the Python modules there that these files import.
+fn program_files(plan: &Plan, folder: &Path) -> BTreeSet<String> {
+    let programs = plan
+        .settings
+        .iter()
+        .filter_map(|setting| setting.program.as_ref())
+        .chain(&plan.program);
+    let named_files = programs.flatten().filter(|word| folder.join(word).is_file());
+    with_imported_modules(named_files.cloned(), folder)
+}
+
+/// Reads the files of edges that the topologies of the plan and of its settings name.
+fn load_edge_files(plan: &mut Plan, folder: &Path) -> Result<(), Violation> {
+    let of_settings = plan
+        .settings
+        .iter_mut()
+        .enumerate()
+        .map(|(index, setting)| (path!["setting", index, "topology"], &mut setting.topology));
+    let of_plan = (path!["topology"], &mut plan.topology);
+
+    for (path, topology) in of_settings.chain([of_plan]) {
+        let Some(topology) = topology else { continue };
+        topology
+            .load_edges(folder)
+            .map_err(|message| Violation { path, message: format!("topology: {message}") })?;
+    }
+    Ok(())
+}
+
+/// Converts a violated rule into an error with a line number. It reads the plan at `path` again to find the line.
+fn to_plan_error(path: &Path, violation: Violation) -> PlanError {
+    let text = crate::file::read_text(path).unwrap_or_default();
+    PlanError::Invalid {
+        file: path.display().to_string(),
+        line: line_of_path(&text, &violation.path),
+        message: violation.message,
+    }
+}
+
+/// Reads the latency files that the networks of the plan and of its settings name.
+fn load_latency_files(plan: &mut Plan, folder: &Path) -> Result<(), Violation> {
+    let key = |key: &str| PathStep::Key(key.to_owned());
+    // The number of pairs of regions is limited for all networks of the plan together.
+    let mut region_pairs = 0;
+    let mut load_network = |network: &mut Network, mut path: Vec<PathStep>| {
+        network
+            .load_files(folder)
+            .and_then(|()| network.add_pair_count(&mut region_pairs))
+            .map_err(|message| {
+                path.extend([key("network"), key("latency")]);
+                Violation {
+                    path,
+                    message: format!("network: latency: {message}"),
+                }
+            })
+    };
+
+    if let Some(network) = &mut plan.network {
+        load_network(network, Vec::new())?;
+    }
+    for (index, setting) in plan.settings.iter_mut().enumerate() {
+        if let Some(network) = &mut setting.network {
+            load_network(network, vec![key("setting"), PathStep::Index(index)])?;
+        }
+    }
+
+    Ok(())
+}
+
+/// Returns the line number (from 1) of byte `offset`.
+fn line_of_offset(text: &[u8], offset: usize) -> usize {
+    text[..offset.min(text.len())]
+        .iter()
+        .filter(|&&byte| byte == b'\n')
+        .count()
+        + 1
+}
+
+/// Removes the comment from a line of TOML, and trims the rest. A `#` within quotes does not begin a comment.
+fn without_comment(line: &str) -> &str {
+    let mut quote = None;
+    let comment = line.char_indices().find(|&(_, c)| {
+        match quote {
+            Some(open) if open == c => quote = None,
+            None if c == '"' || c == '\'' => quote = Some(c),
+            _ => {}
+        }
+        c == '#' && quote.is_none()
+    });
+
+    line[..comment.map_or(line.len(), |(start, _)| start)].trim()
+}
+
+/// Returns the line of the value at `path`. If the value is not in the file, returns the line of its closest ancestor
+/// that is, usually its section, or else line 1.
+fn line_of_path(text: &str, path: &[PathStep]) -> usize {
+    let Ok(document) = DeTable::parse(text) else { return 1 };
+    let line = |span: Range<usize>| line_of_offset(text.as_bytes(), span.start);
+    let Some((PathStep::Key(key), rest)) = path.split_first() else {
+        return 1;
+    };
+    let Some((key, mut value)) = document.get_ref().get_key_value(key.as_str()) else {
+        return 1;
+    };
+
+    let mut closest_line = line(key.span());
+    for step in rest {
+        let next = match (step, value.get_ref()) {
+            (PathStep::Key(key), DeValue::Table(table)) => table
+                .get_key_value(key.as_str())
+                .map(|(key, value)| (line(key.span()), value)),
+            (PathStep::Index(index), DeValue::Array(list)) => list
+                .get(*index)
+                .map(|value: &Spanned<DeValue<'_>>| (line(value.span()), value)),
+            _ => None,
+        };
+        let Some((next_line, next)) = next else { break };
+        closest_line = next_line;
+        value = next;
+    }
+
+    closest_line
+}
+
+/// Rephrases an error message of the TOML parser for the authors of plans. `source_line` is the content of the
+/// offending line, which most messages quote first.
+fn rephrase_error(source_line: &str, message: &str) -> String {
+    if message == "missing field `cluster`" {
+        return "the section [cluster] is missing; it says how many nodes there are: sizes = [8, 16]".to_owned();
+    }
+    if message == "missing field `name`" && !source_line.starts_with("[[") {
+        return "the key `name` is missing; it stands above the first section: name = \"my-plan\"".to_owned();
+    }
+    if source_line.starts_with("application") {
+        return format!("{source_line}: expected a list of texts such as [\"python3\", \"worker.py\"]");
+    }
+    if source_line.starts_with("program") && message.starts_with("invalid type") {
+        return format!("{source_line}: expected a list of texts such as [\"python3\", \"node.py\"]");
+    }
+
+    let is_key_of_fault = message.contains("`nodes`, `at`");
+    if is_key_of_fault && message.starts_with("unknown field `duration`") {
+        return format!(
+            "{source_line}: a duration stands in the action: loss = {{ probability = 0.1, duration = \"3s\" }}"
+        );
+    }
+
+    let message = match message.strip_prefix("missing field ") {
+        Some(key) => format!("the key {key} is missing"),
+        // This message comes from a malformed enum, and only the `nodes` of a fault can be either a word or a table.
+        None if message.starts_with("wanted ") => {
+            "expected \"all\", { random = 4 } or { named = [\"n001\", \"n002\"] }".to_owned()
+        }
+        None => PLAIN_PHRASES
+            .iter()
+            .fold(message.to_owned(), |text, (phrase, replacement)| {
+                text.replace(phrase, replacement)
+            }),
+    };
+
+    if source_line.is_empty() {
+        message
+    } else {
+        format!("{source_line}: {message}")
+    }
+}
+
+/// Phrases of the parser, and their replacements for authors of plans.
+const PLAIN_PHRASES: [(&str, &str); 12] = [
+    ("unknown field", "unknown key"),
+    ("unknown variant", "unknown value"),
+    (
+        "invalid type: map, expected a sequence",
+        "expected a list: write [[…]] with double brackets",
+    ),
+    ("expected a sequence", "expected a list such as [8, 16]"),
+    ("expected a string", "expected a text in quotes such as \"200ms\""),
+    ("expected u8", "expected a whole number from 0 to 255"),
+    ("expected u16", "expected a whole number from 0 to 65535"),
+    ("expected u32", "expected a whole number from 0 to 4294967295"),
+    ("expected u64", "expected a whole number, not negative"),
+    ("expected f64", "expected a number"),
+    ("invalid type: ", ""),
+    ("invalid value: ", ""),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = "name = \"x\"\n\n[cluster]\nsizes = [\n  8,\n  16,\n]\n\n[[setting]]\nname = \"a\"\n\n\
+        [[setting.fault]]\nloss = { probability = 0.1 }\nnodes = \"all\"\n\n[[setting.fault]]\nleave = {}\n\n\
+        [[setting]]\nname = \"b\"\nfault = [\n  { crash = {} },\n]\n";
+
+    #[test]
+    fn values_are_found_where_they_stand() {
+        let key = |name: &str| PathStep::Key(name.to_owned());
+        let fault = |setting, fault| {
+            vec![
+                key("setting"),
+                PathStep::Index(setting),
+                key("fault"),
+                PathStep::Index(fault),
+            ]
+        };
+        let fault_key = |setting, number, name: &str| [fault(setting, number), vec![key(name)]].concat();
+
+        for (path, line) in [
+            (vec![key("name")], 1),
+            (vec![key("cluster")], 3),
+            (vec![key("cluster"), key("sizes")], 4),
+            (vec![key("cluster"), key("sizes"), PathStep::Index(1)], 6),
+            (vec![key("setting"), PathStep::Index(0)], 9),
+            (vec![key("setting"), PathStep::Index(0), key("name")], 10),
+            (fault(0, 0), 12),
+            (fault_key(0, 0, "loss"), 13),
+            (fault_key(0, 0, "nodes"), 14),
+            (fault(0, 1), 16),
+            (fault_key(0, 1, "nodes"), 16),
+            (fault_key(0, 1, "leave"), 17),
+            (vec![key("setting"), PathStep::Index(1), key("name")], 20),
+            (fault_key(1, 0, "crash"), 22),
+            (vec![key("events"), key("count")], 1),
+        ] {
+            assert_eq!(line_of_path(TEXT, &path), line, "{path:?}");
+        }
+    }
+
+    #[test]
+    fn a_comment_is_not_quoted() {
+        for (line, expected) in [
+            ("a = 1 # b", "a = 1"),
+            ("  a = 1", "a = 1"),
+            ("# b", ""),
+            ("a = \"x#y\" # b", "a = \"x#y\""),
+            ("a = 'x\"' # b # c", "a = 'x\"'"),
+            ("a = \"it's # 1\"", "a = \"it's # 1\""),
+        ] {
+            assert_eq!(without_comment(line), expected);
+        }
+    }
+
+    #[test]
+    fn the_line_of_an_offset_counts_from_1() {
+        for (offset, line) in [(0, 1), (1, 1), (2, 2), (3, 3), (99, 3)] {
+            assert_eq!(line_of_offset(b"a\n\nb", offset), line, "offset {offset}");
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! Tests the experiment plans in `experiments/plans`, and the example plan in the laboratory's guide,
+//! `experiments/README.md`.
+//!
+//! A *plan* is a TOML file that describes an experiment, and a *setting* is one of its sets of faults. An
+//! `Plan` is a `Plan` together with the keys that the type `Plan` has no fields for.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use gossip_plan::{Action, Plan};
+
+/// Returns the plans directly in `experiments/plans`, each with its path.
+fn top_level_plans() -> Vec<(PathBuf, Plan)> {
+    plans_in("../../experiments/plans")
+}
+
+/// Loads all plans in `folder`, which is relative to this crate, sorted by path. Panics if a plan is invalid.
+fn plans_in(folder: &str) -> Vec<(PathBuf, Plan)> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
+    let mut files: Vec<PathBuf> = std::fs::read_dir(&folder)
+        .expect("the plans' folder")
+        .map(|entry| entry.expect("an entry of the folder").path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "toml"))
+        .collect();
+    files.sort();
+
+    files
+        .into_iter()
+        .map(|path| {
+            let plan = Plan::load(&path).unwrap_or_else(|error| panic!("{error}"));
+            (path, plan)
+        })
+        .collect()
+}
+
+#[test]
+fn every_plan_of_the_repository_is_good_and_asks_a_question() {
+    let plans = top_level_plans();
+    let names: Vec<&str> = plans.iter().map(|(_, plan)| plan.name.as_str()).collect();
+    assert_eq!(
+        names,
+        [
+            "delay",
+            "eager",
+            "fanout",
+            "flood",
+            "large",
+            "leave",
+            "loss",
+            "mixed",
+            "network",
+            "overview",
+            "peers-crash",
+            "peers-idle",
+            "peers-join",
+            "peers",
+            "quick",
+            "reality-eager",
+            "reality",
+            "regions",
+            "scale",
+            "sleep",
+            "spread",
+            "traffic",
+            "worker"
+        ]
+    );
+
+    for (path, plan) in &plans {
+        assert_eq!(
+            path.file_stem().and_then(|stem| stem.to_str()),
+            Some(plan.name.as_str()),
+            "{}",
+            path.display()
+        );
+        assert!(
+            plan.question.ends_with('?'),
+            "{}: its question is {:?}",
+            path.display(),
+            plan.question
+        );
+
+        // Four plans may have few events. `overview` is the default plan and must be short. The other three measure
+        // crashes, and the cost of joining and of idle nodes.
+        let enough = plan.events.count >= 20
+            || ["overview", "peers-crash", "peers-idle", "peers-join"].contains(&plan.name.as_str());
+        assert!(enough, "{}: too few events for a band of 10 to 90 %", path.display());
+    }
+}
+
+/// The plans in the folder `answer` ask, for each strategy, how the time to inform all nodes grows with their number
+/// and with the loss of datagrams.
+#[test]
+fn the_plans_of_the_answer_have_the_events_that_their_tests_need() {
+    let plans = plans_in("../../experiments/plans/answer");
+    assert!(
+        plans.len() >= 17,
+        "a plan without and one with loss for each strategy, and those in virtual time"
+    );
+
+    for (path, plan) in &plans {
+        let stem = path.file_stem().and_then(|stem| stem.to_str()).expect("a name");
+        assert_eq!(plan.name, format!("answer-{stem}"), "{}", path.display());
+        assert!(
+            plan.question.ends_with('?'),
+            "{}: its question is {:?}",
+            path.display(),
+            plan.question
+        );
+
+        let simulated = stem.ends_with("-sim");
+        assert!(
+            plan.events.count >= if simulated { 20 } else { 100 },
+            "{}",
+            path.display()
+        );
+        assert_eq!(
+            plan.settings.len(),
+            if stem.ends_with("-loss") { 2 } else { 1 },
+            "{}",
+            path.display()
+        );
+    }
+}
+
+#[test]
+fn each_plan_of_a_paper_states_what_the_paper_found() {
+    let plans = plans_in("../../experiments/plans/papers");
+    let names: Vec<&str> = plans.iter().map(|(_, plan)| plan.name.as_str()).collect();
+    assert_eq!(names, ["plumtree", "swim", "threshold"]);
+
+    for (path, _) in &plans {
+        let plan = Plan::load(path).expect("it was loaded before");
+        assert!(!plan.published.is_empty(), "{}", path.display());
+    }
+}
+
+/// A sleeping node is suspected one protocol period after it fell asleep at the earliest. It is declared dead after the
+/// shortest suspicion timeout (Lifeguard, LHA-Suspicion), which is α·max(1, log10 N)·T′ or `suspicion_min`, whichever
+/// is longer. Once the node is awake, its refutation needs half a second to spread.
+#[test]
+fn no_sleeper_of_the_plans_can_be_declared_dead() {
+    let mut sleeps = 0;
+    for (path, plan) in top_level_plans() {
+        let config = plan.protocol.config().expect("checked while it was read");
+        let smallest = plan.cluster.sizes.iter().copied().min().expect("at least one size");
+        // α is `suspicion_multiplier`, N is the cluster size, and T′ is `probe_interval`.
+        let factor = f64::from(config.suspicion_multiplier) * f64::from(smallest).log10().max(1.0);
+        let shortest_suspicion = config.probe_interval.mul_f64(factor).max(config.suspicion_min);
+        let spread = Duration::from_millis(500);
+
+        for fault in plan.settings.iter().flat_map(|setting| &setting.faults) {
+            if let Action::Sleep(sleep) = fault.action {
+                sleeps += 1;
+                let refuted_after = sleep.duration.get() + spread;
+                assert!(
+                    refuted_after <= shortest_suspicion + config.probe_interval,
+                    "{}: {fault} reaches {shortest_suspicion:?}",
+                    path.display()
+                );
+            }
+        }
+    }
+
+    assert!(sleeps >= 2, "sleep and mixed have sleepers");
+}
+
+/// The example in experiments/README.md must be a valid plan, and the errors that it quotes must be the real ones.
+#[test]
+fn the_guide_tells_the_truth() {
+    let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../experiments/README.md");
+    let guide = std::fs::read_to_string(guide).expect("the guide");
+    let block = |kind: &str| {
+        let (_, rest) = guide.split_once(&format!("```{kind}\n")).expect("the block begins");
+        rest.split_once("```").expect("the block ends").0
+    };
+
+    let example = block("toml");
+    let plan = Plan::parse("plan.toml", example).unwrap_or_else(|error| panic!("{error}"));
+    let error = |text: &str| Plan::parse("plan.toml", text).expect_err(text).to_string();
+    assert_eq!((plan.runs().len(), plan.settings[1].faults.len()), (4, 2));
+
+    let mistakes = [
+        ("probability = 0.1 }", "probability = 1.4 }"),
+        ("random = 2", "random = 9"),
+    ];
+    let errors: Vec<String> = mistakes
+        .iter()
+        .map(|(good, bad)| error(&example.replace(good, bad)))
+        .collect();
+    let quoted: Vec<&str> = block("text").lines().collect();
+    assert_eq!(errors, quoted);
+}
