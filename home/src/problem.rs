@@ -3,13 +3,12 @@
 use std::fmt::Display;
 
 use axum::response::{IntoResponse, Response};
-use gossip_node::http;
 use hearsay_home_core::model::Error;
 use serde::Serialize;
 
 /// An error of the API: `application/problem+json` (RFC 9457).
 ///
-/// It has the form of the agent's [`http::Problem`]. Only a type of this crate can be made from the home's [`Error`]
+/// It has the form of the agent's [`hearsay_web::Problem`]. Only a type of this crate can be made from the home's [`Error`]
 /// with `?`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct Problem {
@@ -52,15 +51,15 @@ impl From<Error> for Problem {
     }
 }
 
-impl From<http::Problem> for Problem {
-    fn from(http::Problem { title, status, field, detail, .. }: http::Problem) -> Self {
+impl From<hearsay_web::Problem> for Problem {
+    fn from(hearsay_web::Problem { title, status, field, detail, .. }: hearsay_web::Problem) -> Self {
         Self { title, status, field, detail }
     }
 }
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let mut problem = http::Problem::new(self.status, self.title, self.detail);
+        let mut problem = hearsay_web::Problem::new(self.status, self.title, self.detail);
         problem.field = self.field;
         problem.into_response()
     }

@@ -6,9 +6,9 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip_node::http::Problem;
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::time::Time;
+use hearsay_web::Problem;
 use tracing::{info, warn};
 
 use crate::api::App;

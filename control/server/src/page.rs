@@ -2,7 +2,7 @@
 //! other client.
 
 use axum::Router;
-use gossip_node::http::{PageFile, page_routes};
+use hearsay_web::{PageFile, page_routes};
 
 const JAVASCRIPT: &str = "text/javascript";
 

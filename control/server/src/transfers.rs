@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use futures_util::stream::poll_fn;
-use gossip_node::http::Problem;
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::step::transfer::SIZE_MAX;
 use hearsay_control::session::grpc::KEY;
@@ -20,6 +19,7 @@ use hearsay_control::session::grpc::transfer::transfer_server::Transfer;
 use hearsay_control::session::grpc::transfer::{
     FetchReply, FetchRequest, UpdateReply, UpdateRequest, UploadReply, UploadRequest,
 };
+use hearsay_web::Problem;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 use tonic::metadata::MetadataMap;

@@ -8,10 +8,10 @@ use axum::extract::State;
 use axum::extract::rejection::BytesRejection;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
+use hearsay_web::Parameters;
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use super::json::Parameters;
 use super::{AppState, Problem};
 use crate::{Error, LONG_MESSAGE_MAX, LongMessage, SendOptions};
 
@@ -56,7 +56,7 @@ pub(super) async fn send(
         .map_err(too_slow)?;
     result
         .map(|()| StatusCode::NO_CONTENT)
-        .map_err(|error| Problem::for_member(error, "to"))
+        .map_err(|error| super::problem::member_problem(error, "to"))
 }
 
 /// Handles `POST /api/long-messages/take`: returns the next long message, or status 204 if none arrives in time.

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::IntoResponse;
+use hearsay_web::gauge;
 
 use super::json::state_label;
 use super::{AppState, Problem, STREAMS_MAX};
@@ -65,20 +66,6 @@ pub(super) async fn metrics(State(app): State<AppState>) -> Result<impl IntoResp
     }
 
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text))
-}
-
-/// Appends a gauge with a value for each set of labels. Its name gets the prefix `hearsay_`.
-pub fn gauge(text: &mut String, name: &str, about: &str, values: impl IntoIterator<Item = (impl AsRef<str>, usize)>) {
-    let _ = writeln!(text, "# HELP hearsay_{name} {about}\n# TYPE hearsay_{name} gauge");
-    for (labels, value) in values {
-        let labels = labels.as_ref();
-        let labels = if labels.is_empty() {
-            String::new()
-        } else {
-            format!("{{{labels}}}")
-        };
-        let _ = writeln!(text, "hearsay_{name}{labels} {value}");
-    }
 }
 
 /// Escapes the value of a Prometheus label.

@@ -50,11 +50,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::{Agent, Error};
-pub use json::{Body, Parameters, Segment};
+pub use hearsay_web::Problem;
 use listener::{BoundedListener, PeerInfo};
-pub use metrics::gauge;
-pub use page::{PageFile, page_routes};
-pub use problem::Problem;
 use token::Token;
 
 /// The maximum number of server-sent event streams that are open at a time.

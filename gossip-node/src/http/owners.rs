@@ -7,9 +7,9 @@ use axum::extract::{RawQuery, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
+use hearsay_web::{Parameters, parameter_text, raw_parameters};
 use serde::Serialize;
 
-use super::json::{Parameters, parameter_text, raw_parameters};
 use super::ready::{WaitParameters, wait_problem};
 use super::stream::{parse_number, sse_event, wants_stream};
 use super::{AppState, Problem};

@@ -14,9 +14,10 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
 use futures_util::stream::iter;
+use hearsay_web::{Body, Segment};
 use serde::{Deserialize, Serialize};
 
-use super::json::{Body, Payload, Segment, decode_payload, parse_short_timeout, parse_timeout};
+use super::json::{Payload, decode_payload, parse_short_timeout, parse_timeout};
 use super::stream::{parse_number, sse_event, wants_stream};
 use super::{AppState, Problem};
 use crate::queries::{RequestAllowances, WantedReplies};
@@ -126,7 +127,7 @@ pub(super) async fn start_query(
     let filter = has_tags.then(|| Arc::new(matches) as _);
     let answers = app.agent.start_query(query, filter, wanted).await;
     // If a member is unknown, not alive or ambiguous, the error names `to` as the wrong field.
-    let answers = answers.map_err(|error| Problem::for_member(error, "to"))?;
+    let answers = answers.map_err(|error| super::problem::member_problem(error, "to"))?;
     let members = answers.members();
     let started = QueryStarted { members, not_alive: answers.not_alive().to_vec() };
 
@@ -190,7 +191,7 @@ pub(super) async fn send_request(
                 let detail = format!("{len} bytes are more than the {max} that fit: set the option long");
                 Problem::new(413, "payload too long", detail).at("payload")
             }
-            error => Problem::for_member(error, "to"),
+            error => super::problem::member_problem(error, "to"),
         })?;
     Ok(Json(Payload::new(&response)).into_response())
 }

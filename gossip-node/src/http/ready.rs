@@ -6,9 +6,10 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
+use hearsay_web::Parameters;
 use serde::{Deserialize, Serialize};
 
-use super::json::{Parameters, parse_short_timeout};
+use super::json::parse_short_timeout;
 use super::{AppState, Problem};
 use crate::Error;
 

@@ -10,11 +10,12 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post};
 use axum::{Json, Router};
 use gossip_core::{Keyring, SEEDS_MAX};
+use hearsay_web::{Body, Parameters, Segment};
 use serde::{Deserialize, Serialize};
 
-use super::json::{Body, MemberRow, Parameters, Segment, decode_payload, state_label};
+use super::json::{MemberRow, decode_payload, state_label};
 use super::{AppState, Problem, metrics, owners, page, queries, ready, state, stream, versions};
-use crate::{CommandError, Counters, Driver, LeaveOptions, SendOptions, Tags};
+use crate::{CommandError, Counters, Driver, Error, LeaveOptions, SendOptions, Tags};
 
 /// The default size limit for a request body. In JSON, a payload of control characters takes six times its length.
 const BODY_MAX: usize = 64 << 10;
@@ -236,7 +237,7 @@ async fn send_message(State(app): State<AppState>, Body(message): Body<NewMessag
     app.agent
         .send_with(&message.to, payload, SendOptions { relay: message.relay })
         .await
-        .map_err(|error| Problem::for_member(error, "to"))?;
+        .map_err(|error| super::problem::member_problem(error, "to"))?;
     Ok(StatusCode::ACCEPTED)
 }
 
@@ -273,7 +274,7 @@ async fn join(
         ));
     }
     if seeds.len() > SEEDS_MAX {
-        return Err(CommandError::TooManySeeds { count: seeds.len(), max: SEEDS_MAX }.into());
+        return Err(Error::Refused(CommandError::TooManySeeds { count: seeds.len(), max: SEEDS_MAX }).into());
     }
 
     // The option is a `Prefer` header (RFC 7240).

@@ -10,9 +10,9 @@ use axum::response::{IntoResponse as _, Response};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use hearsay_web::{Body, Parameters, Segment};
 use serde::{Deserialize, Serialize};
 
-use super::json::{Body, Parameters, Segment};
 use super::stream::{sse_event, wants_stream};
 use super::{AppState, Problem};
 use crate::sync::SyncScope;
@@ -181,7 +181,7 @@ async fn read_state(
     app.agent
         .state_of(member.as_deref(), prefix)
         .await
-        .map_err(|error| Problem::for_member(error, "member"))
+        .map_err(|error| super::problem::member_problem(error, "member"))
 }
 
 /// Returns true if `member` is given, and is the name or address of this agent.

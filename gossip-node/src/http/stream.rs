@@ -14,10 +14,11 @@ use axum::response::sse::{self, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::unfold;
 use futures_util::{Stream, StreamExt as _};
+use hearsay_web::Parameters;
 use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::json::{Parameters, line_json};
+use super::json::line_json;
 use super::{AppState, Problem, STREAMS_MAX};
 use crate::{Event, EventKind};
 

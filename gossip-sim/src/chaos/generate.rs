@@ -573,7 +573,7 @@ mod tests {
     #[test]
     fn every_seed_has_a_valid_plan_that_survives_its_text() {
         // The first number is for a small test run, and the second for a full one.
-        for seed in 0..test_support::size(300, 2_000) {
+        for seed in 0..hearsay_testing::size(300, 2_000) {
             let plan = plan(seed);
             assert_eq!(plan.check(), Ok(()), "{seed}");
             assert_eq!(Plan::parse(&plan.to_text()), Ok(plan), "{seed}");

@@ -75,7 +75,7 @@ fn a_fault_after_all_gossip_changes_no_figure_of_spreading() {
         ),
     ];
 
-    for seed in 0..test_support::size(3, 60) {
+    for seed in 0..hearsay_testing::size(3, 60) {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
         let (software, events, gossip_end_ms) = variants[seed as usize % variants.len()];
         let size = 8 + below(&mut rng, 20);
@@ -105,7 +105,7 @@ fn a_longer_limit_changes_no_cost_per_event() {
     // The unreliable program waits for the limit after most events.
     let variants = [UNRELIABLE, EAGER, "protocol.preset = 'lan'"];
 
-    for seed in 0..test_support::size(3, 30) {
+    for seed in 0..hearsay_testing::size(3, 30) {
         let software = variants[seed % variants.len()];
         let costs = [2, 3 + 7 * seed].map(|limit| {
             let plan = format!(

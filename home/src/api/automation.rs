@@ -7,7 +7,6 @@ use axum::Router;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::routing::{get, post, put};
-use gossip_node::http::{Body, Segment};
 use hearsay_home_core::model;
 use hearsay_home_core::model::channel::Channel;
 use hearsay_home_core::model::command::{Command, DEFAULT_LIFETIME, Order};
@@ -17,6 +16,7 @@ use hearsay_home_core::model::settings::{Role, Settings};
 use hearsay_home_core::model::status::Inquiry;
 use hearsay_home_core::model::{Named, check_id, invalid, named_entries};
 use hearsay_service::secret;
+use hearsay_web::{Body, Segment};
 use serde::Deserialize;
 use serde_json::Value;
 

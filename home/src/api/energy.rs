@@ -6,7 +6,6 @@ use std::ops::Range;
 use axum::Router;
 use axum::extract::FromRequestParts;
 use axum::routing::{get, put};
-use gossip_node::http::{Body, Parameters, Segment};
 use hearsay_home_core::model::energy::corrections::CorrectionRequest;
 use hearsay_home_core::model::energy::overview::{EnergyOverview, OverviewCount};
 use hearsay_home_core::model::energy::plan::{CorrectionError, CorrectionPlan};
@@ -15,6 +14,7 @@ use hearsay_home_core::model::settings::Role;
 use hearsay_home_core::model::summary::Sample;
 use hearsay_home_core::model::summary::periods::PeriodQuery;
 use hearsay_home_core::model::view::DeviceView;
+use hearsay_web::{Body, Parameters, Segment};
 
 use super::automation::{HomeAccess, require_owner_body};
 use super::web::{DeferredExtraction, RestResult, json_response, no_content_response, put_response};

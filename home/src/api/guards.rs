@@ -6,11 +6,11 @@
 use axum::Router;
 use axum::extract::FromRequestParts;
 use axum::routing::{get, post, put};
-use gossip_node::http::{Body, Segment};
 use hearsay_home_core::model::check_id;
 use hearsay_home_core::model::guard::Guard;
 use hearsay_home_core::model::settings::{Role, Settings};
 use hearsay_home_core::model::status::Inquiry;
+use hearsay_web::{Body, Segment};
 use serde::Deserialize;
 
 use super::automation::{HomeAccess, require_owner_body};

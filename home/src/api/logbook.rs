@@ -1,9 +1,9 @@
 //! The REST route of a home's logbook. The logbook is at the module, to which a provider passes the request.
 
-use gossip_node::http::Parameters;
 use hearsay_home_core::model::logbook::LogQuery;
 use hearsay_home_core::model::settings::Role;
 use hearsay_home_core::model::status::Inquiry;
+use hearsay_web::Parameters;
 
 use super::automation::HomeAccess;
 use super::web::{DeferredExtraction, RestResult, json_response};

@@ -7,11 +7,11 @@ use axum::Router;
 use axum::extract::FromRequestParts;
 use axum::http::HeaderMap;
 use axum::routing::{get, post};
-use gossip_node::http::Body;
 use hearsay_home_core::model::heartbeat::Heartbeat;
 use hearsay_home_core::model::settings::Role;
 use hearsay_home_core::model::status::Inquiry;
 use hearsay_home_core::model::{Error, check_text};
+use hearsay_web::Body;
 use serde::Deserialize;
 use serde_json::json;
 

@@ -6,11 +6,11 @@
 use axum::Router;
 use axum::extract::FromRequestParts;
 use axum::routing::{get, put};
-use gossip_node::http::{Body, Segment};
 use hearsay_home_core::devices::Formula;
 use hearsay_home_core::model::invalid;
 use hearsay_home_core::model::settings::{Role, Settings};
 use hearsay_home_core::model::virtual_point::VirtualPoint;
+use hearsay_web::{Body, Segment};
 
 use super::automation::{HomeAccess, require_owner_body};
 use super::web::{DeferredExtraction, RestResult, json_response, no_content_response, put_response};

@@ -11,9 +11,9 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use futures_util::{Stream, StreamExt as _, stream};
-use gossip_node::http::page_routes;
 use hearsay_home_core::model::view::StreamUpdate;
 use hearsay_service::listener::read_body;
+use hearsay_web::page_routes;
 use serde::Serialize;
 
 use crate::limits::LimitCounters;
@@ -23,7 +23,7 @@ use crate::problem::Problem;
 pub(crate) type RestResult = Result<Response, Problem>;
 
 /// An extracted argument whose error the handler reports only after it has checked the caller's rights.
-pub(crate) type DeferredExtraction<T> = Result<T, gossip_node::http::Problem>;
+pub(crate) type DeferredExtraction<T> = Result<T, hearsay_web::Problem>;
 
 /// Returns the routes of the web UI and of the API's descriptions.
 pub(crate) fn static_routes() -> Router {

@@ -8,12 +8,12 @@ use axum::Router;
 use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::routing::{delete, get, post};
-use gossip_node::http::{Body, Parameters, Segment};
 use hearsay_home_core::model::command::Order;
 use hearsay_home_core::model::history::HistoryQuery;
 use hearsay_home_core::model::settings::ReplacedSettings;
 use hearsay_home_core::model::settings::{DevicePatch, Key, Role};
 use hearsay_home_core::model::summary::consumption;
+use hearsay_web::{Body, Parameters, Segment};
 
 use super::service::{Caller, HomeHandle};
 use crate::api::automation::HomeAccess as _;

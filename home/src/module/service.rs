@@ -9,7 +9,6 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use gossip_node::http::gauge;
 use gossip_node::reply::wait_for_reply;
 use hearsay_home_core::house::House;
 use hearsay_home_core::model;
@@ -25,6 +24,7 @@ use hearsay_home_core::model::summary::Sample;
 use hearsay_home_core::model::summary::consumption::{self, Consumption};
 use hearsay_home_core::model::view::{DeviceList, DeviceView, STREAMS_MAX, Session};
 use hearsay_service::secret;
+use hearsay_web::gauge;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 

@@ -2,7 +2,7 @@
 //! and need no build step.
 
 use axum::Router;
-use gossip_node::http::{PageFile, page_routes};
+use hearsay_web::{PageFile, page_routes};
 
 /// The files to serve with [`page_routes`].
 pub(crate) const FILES: &[PageFile] = &[

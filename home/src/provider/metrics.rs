@@ -7,7 +7,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::response::Response;
 use axum::routing::get;
-use gossip_node::http::gauge;
+use hearsay_web::gauge;
 
 use super::Role;
 use super::gateway::Gateway;

@@ -11,12 +11,12 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::{delete, get, patch, post};
-use gossip_node::http::{Body, Segment};
 use hearsay_home_core::model;
 use hearsay_home_core::model::no_device;
 use hearsay_home_core::model::settings::{DevicePatch, Key, NewKey, Role, SETTINGS_LEVEL, Settings};
 use hearsay_home_core::model::settings::{ReplacedSettings, reconcile};
 use hearsay_service::secret;
+use hearsay_web::{Body, Segment};
 use tracing::warn;
 
 use super::bus::{ChangeNotice, Subject};

@@ -10,7 +10,6 @@ use axum::Router;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::routing::get;
-use gossip_node::http::Parameters;
 use hearsay_home_core::model::energy::overview::{EnergyOverview, OverviewCount};
 use hearsay_home_core::model::history::{History, HistoryQuery};
 use hearsay_home_core::model::rule::PointDescriptions as _;
@@ -18,6 +17,7 @@ use hearsay_home_core::model::settings::Role;
 use hearsay_home_core::model::summary::Sample;
 use hearsay_home_core::model::summary::consumption::{Consumption, ConsumptionQuery};
 use hearsay_home_core::model::view::DeviceView;
+use hearsay_web::Parameters;
 
 use super::context::{Caller, ProviderContext};
 use super::series::{SeriesName, SeriesReader};

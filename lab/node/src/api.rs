@@ -10,9 +10,10 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
-use gossip_node::http::{self, Body, Listen, Problem};
+use gossip_node::http::{self, Listen};
 use gossip_node::{Agent, Error};
 use gossip_records::control::{Impairment, Outage, Report};
+use hearsay_web::{Body, Problem};
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
 use serde::Deserialize;
 

@@ -10,13 +10,13 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use gossip_node::http::Problem;
 use hearsay_control::model::account::{ALL, Role, Roles};
 use hearsay_control::model::action::Action;
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::host::Host;
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::select::Select;
+use hearsay_web::Problem;
 
 use super::{App, AppState, refusal_to_problem};
 use crate::clock::wall_time;

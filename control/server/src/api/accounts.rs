@@ -8,9 +8,9 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
-use gossip_node::http::{Body, Parameters, Problem, Segment};
 use hearsay_control::model::account::{ALL, Role, Roles};
 use hearsay_control::model::{duration, text};
+use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 

@@ -4,8 +4,8 @@
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Extension, Json};
-use gossip_node::http::{Body, Parameters, Problem};
 use hearsay_control::model::job::JobId;
+use hearsay_web::{Body, Parameters, Problem};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use gossip_node::http::{Parameters, Problem, Segment};
 use hearsay_control::model::account::{ALL, Role};
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::job::NewJob;
 use hearsay_control::model::step::Step;
+use hearsay_web::{Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 use tracing::info;
 

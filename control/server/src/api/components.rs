@@ -6,11 +6,11 @@ use std::sync::PoisonError;
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use gossip_node::http::{Parameters, Problem};
 use hearsay_control::fleet::HostComponent;
 use hearsay_control::model::component::Health;
 use hearsay_control::model::host::Host;
 use hearsay_control::model::select::Select;
+use hearsay_web::{Parameters, Problem};
 use serde::Deserialize;
 
 use super::access::Account;

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use gossip_node::http::Problem;
+use hearsay_web::Problem;
 
 use super::openapi;
 

@@ -9,8 +9,8 @@ use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use futures_util::stream::try_unfold;
-use gossip_node::http::{Parameters, Problem};
 use hearsay_control::model::event::Event;
+use hearsay_web::{Parameters, Problem};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
 

@@ -10,9 +10,9 @@ use axum::extract::State;
 use axum::http::{HeaderName, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::stream::try_unfold;
-use gossip_node::http::{Parameters, Problem, Segment};
 use hearsay_control::model::account::Role;
 use hearsay_control::model::job;
+use hearsay_web::{Parameters, Problem, Segment};
 use serde::Deserialize;
 
 use super::access::Account;

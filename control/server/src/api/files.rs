@@ -5,11 +5,11 @@ use std::fs;
 use std::io::Write as _;
 use std::sync::Arc;
 
-use gossip_node::http::Problem;
 use hearsay_base::atomic::AtomicFile;
 use hearsay_control::engine::Answer;
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::job::JobId;
+use hearsay_web::Problem;
 
 use super::App;
 use crate::clock::wall_time;

@@ -9,13 +9,13 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use gossip_node::http::{Body, Parameters, Problem, Segment};
 use hearsay_control::engine::Request;
 use hearsay_control::model::account::Role;
 use hearsay_control::model::host::Host;
 use hearsay_control::model::select::Select;
 use hearsay_control::model::{duration, text};
 use hearsay_control::session::token::JoinToken;
+use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use gossip_node::http::{Parameters, Problem, Segment};
 use hearsay_control::model::account::Role;
 use hearsay_control::model::job::{self, Job, JobId};
+use hearsay_web::{Parameters, Problem, Segment};
 use serde::Serialize;
 
 use super::access::{Account, Visibility};

@@ -8,9 +8,9 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
-use gossip_node::http::Problem;
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::text;
+use hearsay_web::Problem;
 
 use crate::store::{self, Store};
 

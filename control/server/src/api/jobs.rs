@@ -7,10 +7,10 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use gossip_node::http::{Body, Parameters, Problem, Segment};
 use hearsay_control::engine::{Answer, Request, Submission};
 use hearsay_control::model::account::Role;
 use hearsay_control::model::job::{JobId, NewJob};
+use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::Deserialize;
 
 use super::access::{Account, Visibility};

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use gossip_node::http::{Body, Problem};
 use hearsay_service::listener::PeerAddress;
+use hearsay_web::{Body, Problem};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 

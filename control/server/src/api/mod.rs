@@ -50,9 +50,9 @@ use std::time::Instant;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::{MethodRouter, delete, get, patch, post};
 use axum::{Router, middleware};
-use gossip_node::http::Problem;
 use gossip_node::reply::wait_for_reply;
 use hearsay_control::engine::{Problem as RefusalKind, Refusal};
+use hearsay_web::Problem;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::driver::{DriverMessage, Reply, SharedState};

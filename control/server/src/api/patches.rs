@@ -12,7 +12,6 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Extension, Json};
-use gossip_node::http::{Body, Parameters, Problem, Segment};
 use hearsay_control::model::action::Action;
 use hearsay_control::model::component::Facts;
 use hearsay_control::model::forecast;
@@ -22,6 +21,7 @@ use hearsay_control::model::select::Select;
 use hearsay_control::model::spec::Parallel;
 use hearsay_control::model::step::Step;
 use hearsay_control::model::update::{HostState, Preview};
+use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -11,9 +11,9 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{get, put};
 use axum::{Extension, Json};
-use gossip_node::http::{Body, Problem, Segment};
 use hearsay_control::model::account::{ALL, Role};
 use hearsay_control::model::{secret, text};
+use hearsay_web::{Body, Problem, Segment};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -4,8 +4,8 @@
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Extension, Json};
-use gossip_node::http::gauge;
 use hearsay_control::model::account::{ALL, Role};
+use hearsay_web::gauge;
 
 use super::access::Account;
 use super::{App, AppState, Routes};

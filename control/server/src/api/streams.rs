@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::http::{HeaderName, header};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::Stream;
-use gossip_node::http::Problem;
+use hearsay_web::Problem;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::App;

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
-use gossip_node::http::{Body, Parameters, Problem, Segment};
 use hearsay_control::fleet::rolled_back::{installs, is_withdrawn};
 use hearsay_control::fleet::sync::{self, Plan};
 use hearsay_control::model::job::JobId;
@@ -18,6 +17,7 @@ use hearsay_control::model::release::Release;
 use hearsay_control::model::select::Select;
 use hearsay_control::model::spec::Parallel;
 use hearsay_control::model::update::{Inherited, NewUpdate, SavedUpdate, Update};
+use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
 use super::access::Account;

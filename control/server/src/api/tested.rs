@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use gossip_node::http::Problem;
 use hearsay_control::fleet::tested::tested_versions;
 use hearsay_control::model::account::Role;
 use hearsay_control::model::patch::{Choice, Like};
+use hearsay_web::Problem;
 
 use super::App;
 use super::access::Account;

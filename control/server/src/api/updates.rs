@@ -10,7 +10,6 @@ use axum::extract::{self, FromRequest as _, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use gossip_node::http::{Body, Parameters, Problem, Segment};
 use hearsay_control::engine::Answer;
 use hearsay_control::fleet::{Request, Start};
 use hearsay_control::model::account::Role;
@@ -19,6 +18,7 @@ use hearsay_control::model::patch;
 use hearsay_control::model::step::Ticket;
 use hearsay_control::model::update::{NewUpdate, Preview, SavedUpdate};
 use hearsay_control::session::grpc::transfer::UpdateRequest;
+use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

@@ -11,9 +11,9 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{delete, get, post};
 use axum::{Extension, Json};
-use gossip_node::http::{Body, Parameters, Problem, Segment, gauge};
 use hearsay_control::model::account::{ALL, Role};
 use hearsay_control::model::time::Time;
+use hearsay_web::{Body, Parameters, Problem, Segment, gauge};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -21,9 +21,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip_node::http::Problem;
 use hearsay_base::atomic::sync_folder;
 use hearsay_control::model::digest::Digest;
+use hearsay_web::Problem;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tracing::warn;

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip_node::http::Problem;
+use hearsay_web::Problem;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 

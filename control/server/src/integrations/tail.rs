@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use gossip_node::http::Problem;
 use hearsay_control::model::account::Role;
 use hearsay_control::model::job::JobId;
+use hearsay_web::Problem;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout_at;
 

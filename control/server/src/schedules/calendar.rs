@@ -2,10 +2,10 @@
 
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Year};
-use gossip_node::http::Problem;
 use hearsay_control::model::text;
 use hearsay_control::model::time::Time;
 use hearsay_control::schedules::Calendar;
+use hearsay_web::Problem;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{Timestamp, ZonedDateTime};
 

@@ -16,11 +16,11 @@ pub(crate) use work::{ScheduledWork, SyncOptions, WorkKind};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use gossip_node::http::Problem;
 use hearsay_control::model::duration;
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::time::Time;
 use hearsay_control::schedules::{Progress, Skip};
+use hearsay_web::Problem;
 use serde::{Deserialize, Serialize};
 
 /// The kind of the event that reports due times for which no run started.

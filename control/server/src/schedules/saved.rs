@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use gossip_node::http::Problem;
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::job::NewJob;
 use hearsay_control::template::withheld::{self, Fingerprint, Withhold};
 use hearsay_control::template::{self, JobTemplate, TemplateError, Values, job_file};
+use hearsay_web::Problem;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

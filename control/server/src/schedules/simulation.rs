@@ -358,7 +358,7 @@ fn a_calm_year_starts_exactly_the_due_times() {
 fn a_year_of_faults_starts_no_time_twice_and_reports_each_that_does_not_start() {
     let mut seen = BTreeMap::<_, u32>::new();
     // `size` chooses between a number for a quick run of the tests and one for a full run.
-    for seed in 0..test_support::size(6, 12) {
+    for seed in 0..hearsay_testing::size(6, 12) {
         for case in cases() {
             let mut simulation = Simulation::new(seed, case, true);
             simulation.run_year(seed % 3 == 0);
@@ -379,7 +379,7 @@ fn a_year_of_faults_starts_no_time_twice_and_reports_each_that_does_not_start() 
 
 #[test]
 fn catching_up_starts_no_time_twice_and_none_later_than_its_delay() {
-    for seed in 0..test_support::size(3, 12) {
+    for seed in 0..hearsay_testing::size(3, 12) {
         for case in cases() {
             let mut simulation = Simulation::new(seed, case, true);
             simulation.catch_up = Some(20 * HOUR);

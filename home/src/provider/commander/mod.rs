@@ -15,12 +15,12 @@ use std::time::Duration;
 
 use axum::routing::get;
 use axum::{Extension, Router};
-use gossip_node::http::{Body, Segment};
 use hearsay_home_core::model;
 use hearsay_home_core::model::command::{Command, CommandState, OPEN_COMMANDS_MAX, Order, RECENT_COMMANDS_MAX};
 use hearsay_home_core::model::rule::PointDescriptions as _;
 use hearsay_home_core::model::view::{DeviceList, DeviceView, Session};
 use hearsay_home_core::model::{check_id, no_device};
+use hearsay_web::{Body, Segment};
 use tokio::time::sleep;
 
 use super::activity;

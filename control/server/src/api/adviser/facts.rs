@@ -10,7 +10,6 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, PoisonError};
 
-use gossip_node::http::Problem;
 use hearsay_control::engine::SavedJob;
 use hearsay_control::fleet::HostComponent;
 use hearsay_control::model::account::Role;
@@ -20,6 +19,7 @@ use hearsay_control::model::event::Event;
 use hearsay_control::model::host::Host;
 use hearsay_control::model::job::{JobId, State, Task};
 use hearsay_control::services::{self, Member, Report, Service, Wanted};
+use hearsay_web::Problem;
 use tokio::task::spawn_blocking;
 
 use super::prompt::PromptSection;

@@ -12,12 +12,12 @@ mod reply;
 
 use std::sync::Arc;
 
-use gossip_node::http::Problem;
 use hearsay_control::engine::Request;
 use hearsay_control::model::account::Role;
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::job::NewJob;
 use hearsay_control::model::text;
+use hearsay_web::Problem;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 

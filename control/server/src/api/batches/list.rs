@@ -8,9 +8,9 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::sync::Arc;
 
-use gossip_node::http::Problem;
 use hearsay_control::model::batch::{self, ITEM_BYTES_MAX, LIST_BYTES_MAX};
 use hearsay_control::model::digest::Digest;
+use hearsay_web::Problem;
 
 use crate::api::App;
 use crate::api::access::Account;

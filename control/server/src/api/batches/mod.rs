@@ -12,13 +12,13 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{get, post};
 use axum::{Extension, Json};
-use gossip_node::http::{Body, Parameters, Problem, Segment};
 use hearsay_control::engine::Answer;
 use hearsay_control::fleet::batches::{Request, SavedBatch, Start};
 use hearsay_control::model::account::Role;
 use hearsay_control::model::batch::{Batch, BatchId, Item, NewBatch, PLACEHOLDER, Progress};
 use hearsay_control::model::job;
 use hearsay_control::model::time::Time;
+use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
 use super::access::{Account, Visibility};

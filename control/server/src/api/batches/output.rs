@@ -8,10 +8,10 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use gossip_node::http::{Parameters, Problem, Segment};
 use hearsay_control::model::account::Role;
 use hearsay_control::model::batch::{Item, Progress};
 use hearsay_control::model::job::{self, JobId, Task};
+use hearsay_web::{Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
 use super::BatchView;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use gossip_node::http::Problem;
 use hearsay_control::model::account::Role;
+use hearsay_web::Problem;
 
 use super::require_schedule_role;
 use super::targets::Inventory;

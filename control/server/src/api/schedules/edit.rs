@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use gossip_node::http::{Body, Parameters, Problem, Segment};
 use hearsay_control::model::account::{ALL, Role};
 use hearsay_control::model::time::Time;
 use hearsay_control::model::{duration, text};
 use hearsay_control::template::withheld::{self, Fingerprint, Withhold};
 use hearsay_control::template::{JobTemplate, names_in};
+use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 

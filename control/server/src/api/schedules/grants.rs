@@ -7,9 +7,9 @@ use axum::Extension;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use gossip_node::http::Problem;
 use hearsay_control::model::account::Role;
 use hearsay_control::model::text;
+use hearsay_web::Problem;
 
 use crate::api::AppState;
 use crate::api::access::Account;

@@ -2,10 +2,10 @@
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use gossip_node::http::{Parameters, Problem, Segment};
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::text;
 use hearsay_control::model::time::Time;
+use hearsay_web::{Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
 use super::rights::ScheduleRights;

@@ -30,9 +30,9 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{get, post, put};
 use axum::{Extension, Json};
-use gossip_node::http::{Problem, Segment};
 use hearsay_control::model::account::Role;
 use hearsay_control::template::Values;
+use hearsay_web::{Problem, Segment};
 use serde::Deserialize;
 
 use super::access::Account;

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use gossip_node::http::Problem;
 use hearsay_control::model::account::Role;
 use hearsay_control::model::text;
+use hearsay_web::Problem;
 
 use super::require_schedule_role;
 use super::save::{CheckedWork, invalid};

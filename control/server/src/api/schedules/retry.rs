@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use gossip_node::http::Problem;
 use hearsay_control::engine::Answer;
 use hearsay_control::model::account::Role;
 use hearsay_control::model::job::JobId;
+use hearsay_web::Problem;
 
 use crate::api::App;
 use crate::api::access::Account;

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use gossip_node::http::Problem;
 use hearsay_control::model::account::Role;
 use hearsay_control::model::text;
+use hearsay_web::Problem;
 use serde::Serialize;
 
 use crate::api::App;

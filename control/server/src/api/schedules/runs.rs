@@ -7,13 +7,13 @@
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
-use gossip_node::http::Problem;
 use hearsay_control::model::account::Role;
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::text;
 use hearsay_control::model::time::{Now, Time};
 use hearsay_control::schedules::{CatchUp, Claim, Outcome, POLL_INTERVAL, RunRequest, Situation};
 use hearsay_control::template::Values;
+use hearsay_web::Problem;
 use serde::Serialize;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::timeout;

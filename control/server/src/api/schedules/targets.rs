@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use gossip_node::http::Problem;
 use hearsay_control::model::account::Role;
 use hearsay_control::model::host::Host;
 use hearsay_control::template::JobTemplate;
+use hearsay_web::Problem;
 
 use crate::api::access::Account;
 use crate::api::components::choose_visible_hosts;

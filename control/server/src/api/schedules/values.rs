@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use gossip_node::http::Problem;
 use hearsay_control::model::text;
 use hearsay_control::template::{JobTemplate, Parameter, Values};
+use hearsay_web::Problem;
 
 use super::targets::Inventory;
 use crate::api::access::Account;

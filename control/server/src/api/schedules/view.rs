@@ -7,12 +7,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use gossip_node::http::Problem;
 use hearsay_control::model::duration;
 use hearsay_control::model::event::Event;
 use hearsay_control::model::job::{JobId, NewJob};
 use hearsay_control::model::time::Time;
 use hearsay_control::template::{JobTemplate, Parameter, Values};
+use hearsay_web::Problem;
 use serde::Serialize;
 use serde_json::{Value, json};
 

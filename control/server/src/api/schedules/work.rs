@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use gossip_node::http::Problem;
 use hearsay_control::engine::Answer;
 use hearsay_control::model::job::JobId;
+use hearsay_web::Problem;
 
 use crate::api::access::Account;
 use crate::api::{App, sync};

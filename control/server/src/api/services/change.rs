@@ -18,7 +18,6 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, post, put};
 use axum::{Extension, Json};
-use gossip_node::http::{Body, Parameters, Problem};
 use hearsay_control::engine::{Answer, Refusal};
 use hearsay_control::fleet::Begin;
 use hearsay_control::model::account::Role;
@@ -30,6 +29,7 @@ use hearsay_control::services::draft::{Draft, Request};
 use hearsay_control::services::member::Bundle;
 use hearsay_control::services::stack::Settings;
 use hearsay_control::services::{Changes, Deployment, Kind, OldData, member_key};
+use hearsay_web::{Body, Parameters, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

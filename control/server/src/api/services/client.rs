@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use gossip_node::http::Problem;
 use hearsay_control::model::account::Role;
 use hearsay_control::services::draft::Draft;
+use hearsay_web::Problem;
 use serde::Serialize;
 use tracing::info;
 

@@ -7,10 +7,10 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use gossip_node::http::{Body, Parameters, Problem};
 use hearsay_control::model::account::Role;
 use hearsay_control::model::select::Select;
 use hearsay_control::services::MASKED_SERVICE_VARIABLE;
+use hearsay_web::{Body, Parameters, Problem};
 use serde::Deserialize;
 use serde_json::json;
 

@@ -16,10 +16,10 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 use axum::routing::{get, post};
-use gossip_node::http::Problem;
 use hearsay_control::model::account::Role;
 use hearsay_control::model::host::Host;
 use hearsay_control::services::{Kind, Service};
+use hearsay_web::Problem;
 
 use super::access::Account;
 use super::{App, Routes};

@@ -11,10 +11,10 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use gossip_node::http::{Body, Problem, Segment};
 use hearsay_control::model::account::{ALL, Role};
 use hearsay_control::model::digest::Digest;
 use hearsay_control::services::stack::{Manifest, Stack};
+use hearsay_web::{Body, Problem, Segment};
 use serde::{Deserialize, Serialize};
 use tracing::info;
 

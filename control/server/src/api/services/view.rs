@@ -8,7 +8,6 @@ use std::sync::{Arc, PoisonError};
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use gossip_node::http::{Parameters, Problem, Segment, gauge};
 use hearsay_control::model::account::Role;
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::host::Host;
@@ -20,6 +19,7 @@ use hearsay_control::services::stack::Settings;
 use hearsay_control::services::{
     self, Changes, Debt, Kind, Manner, Member, Operation, Report, Service, UnknownPromotion, Version, Wanted,
 };
+use hearsay_web::{Parameters, Problem, Segment, gauge};
 use serde::{Deserialize, Serialize};
 
 use super::{ServicePath, VisibleRows};

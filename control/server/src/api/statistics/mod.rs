@@ -9,13 +9,13 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
-use gossip_node::http::{Parameters, Problem, gauge};
 use hearsay_control::fleet::HostComponent;
 use hearsay_control::model::account::{ALL, Role};
 use hearsay_control::model::component::Health;
 use hearsay_control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
 use hearsay_control::model::time::Time;
 use hearsay_control::model::{duration, job, update};
+use hearsay_web::{Parameters, Problem, gauge};
 use serde::Deserialize;
 
 use super::access::Account;

@@ -1,8 +1,8 @@
 //! The Prometheus metrics of schedules, which are saved jobs, patches or syncs that run on request or at set times.
 
-use gossip_node::http::{Problem, gauge};
 use hearsay_control::model::time::Time;
 use hearsay_control::schedules::Run;
+use hearsay_web::{Problem, gauge};
 
 use super::unix_seconds;
 use crate::api::App;

@@ -7,9 +7,9 @@
 use std::io;
 use std::sync::Arc;
 
-use gossip_node::http::Problem;
 use hearsay_control::model::account::Role;
 use hearsay_control::model::job::JobId;
+use hearsay_web::Problem;
 use serde_json::{Value, json};
 
 use super::folder::{DropFolder, ResultDraft};

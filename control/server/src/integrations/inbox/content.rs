@@ -1,9 +1,9 @@
 //! Parses a message from a job source (Kafka, Redis or the drop folder). A message is either the body of `POST
 //! /api/jobs` or `{"cancel":7}`, with an optional idempotency `key`.
 
-use gossip_node::http::Problem;
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::job::NewJob;
+use hearsay_web::Problem;
 use serde_json::{Map, Value};
 
 /// The maximum size of a message, in bytes. It equals the limit for a request to the API.

@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip_node::http::Problem;
 use hearsay_control::engine::{self, Request, Submission};
 use hearsay_control::model::account::Role;
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::job::NewJob;
 use hearsay_control::model::text;
 use hearsay_control::model::time::Time;
+use hearsay_web::Problem;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 use tracing::warn;

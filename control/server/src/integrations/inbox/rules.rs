@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use gossip_node::http::Problem;
 use hearsay_control::model::duration;
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::job::NewJob;
 use hearsay_control::model::time::Time;
+use hearsay_web::Problem;
 
 use super::content::{InboxRequest, MessageContent};
 use crate::secret;

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip_node::http::Problem;
 use hearsay_control::model::job::JobId;
+use hearsay_web::Problem;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 

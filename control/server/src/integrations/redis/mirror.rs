@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::PoisonError;
 use std::time::Duration;
 
-use gossip_node::http::Problem;
 use hearsay_control::model::job::JobId;
+use hearsay_web::Problem;
 use redis::Pipeline;
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -1,0 +1,13 @@
+//! What the HTTP APIs and web pages of agent, server and home share.
+
+#![forbid(unsafe_code)]
+
+mod extract;
+mod metrics;
+mod page;
+mod problem;
+
+pub use extract::{Body, Parameters, Segment, parameter_text, raw_parameters};
+pub use metrics::gauge;
+pub use page::{PageFile, SHARED_FILES, page_routes};
+pub use problem::Problem;
