@@ -8,14 +8,7 @@
 //! draws the figures of `experiments/FINDINGS.md`.
 //!
 //! [`compare`] compares two logs, with the statistics in [`twosample`]. [`slower`] and [`unfinished`] turn such a
-//! comparison into checks that pass or fail. [`goodness`] compares any number of logs with a theoretical model, and
-//! [`peers`] compares the logs of Hearsay's agent with those of another agent, such as Serf. [`laws`] reads no logs,
-//! but the output of the simulator's kernel, which computes gossip in synchronous rounds.
-//!
-//! `study` computes the measurements of a whole log, and `clusters` the statistics over the repetitions of a run.
-//! `clock` converts the nodes' timestamps to the master's clock. `parts` joins the results of a split experiment, and
-//! `simulated` reads the times of simulated clusters, against which a report checks the real ones. `fanouts`
-//! reads those of larger simulated clusters, and `estimate` gives means and shares their confidence intervals.
+//! comparison into checks that pass or fail.
 
 #![forbid(unsafe_code)]
 
@@ -28,10 +21,9 @@ mod estimate;
 pub mod export;
 mod fanouts;
 pub mod fit;
-pub mod goodness;
 mod input;
+pub mod kernel;
 mod label;
-pub mod laws;
 pub mod load;
 pub mod metrics;
 pub mod parts;

@@ -8,9 +8,7 @@ use std::process::ExitCode;
 
 use analysis::compare::Comparison;
 use analysis::export::Names;
-use analysis::goodness::{self, Goodness};
-use analysis::laws;
-use analysis::load::{Experiment, folder_of, load, load_plain};
+use analysis::load::{Experiment, folder_of, load};
 use analysis::peers::Peers;
 use analysis::plot::Titles;
 use analysis::report::{self, Options, comparison, terminal};
@@ -144,22 +142,10 @@ enum AnalysisCommand {
         #[command(flatten)]
         figures: FigureArguments,
     },
-    /// Frozen study. Fits laws of growth to the runs of `gossip-sim kernel sweep`: laws.html, laws.md, plots.
-    Laws {
+    /// Tabulates the runs of `gossip-sim kernel run --json`: kernel.html, kernel.md.
+    Kernel {
         /// The runs, one JSON object per line.
         runs: PathBuf,
-        /// Output folder.
-        #[arg(long, value_name = "DIR")]
-        out: PathBuf,
-        /// Seed of the bootstrap.
-        #[arg(long, default_value_t = 1)]
-        seed: u64,
-    },
-    /// Frozen study. Compares clusters with the model without fitted parameters: goodness.html, goodness.md, plots.
-    Goodness {
-        /// Result folders or logs.
-        #[arg(required = true)]
-        results: Vec<PathBuf>,
         /// Output folder.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
@@ -170,8 +156,7 @@ fn main() -> ExitCode {
     let arguments = AnalysisArguments::parse();
 
     let outcome = match (&arguments.task, &arguments.result) {
-        (Some(AnalysisCommand::Laws { runs, out, seed }), _) => run_laws(runs, out, *seed),
-        (Some(AnalysisCommand::Goodness { results, out }), _) => run_goodness(results, out),
+        (Some(AnalysisCommand::Kernel { runs, out }), _) => run_kernel(runs, out),
         (Some(AnalysisCommand::Peers { ours, theirs, name, out, csv_files }), _) => {
             run_peers(ours, theirs, name, out, csv_files.report_options(Titles::Shown))
         }
@@ -244,65 +229,9 @@ fn run_answer(tables: &Path, out: &Path, titles: Titles) -> Result<(), String> {
     Ok(())
 }
 
-/// Fits laws of growth to the kernel sweep in the file `runs`, writes the report, and prints the verdict on each
-/// strategy.
-fn run_laws(runs: &Path, out: &Path, seed: u64) -> Result<(), String> {
-    let describe_error = |error: &dyn std::fmt::Display| format!("{}: {error}", runs.display());
-    let file = gossip_plan::file::open(runs).map_err(|error| describe_error(&error))?;
-    let series = laws::runs::read(file).map_err(|error| describe_error(&error))?;
-
-    let studies: Vec<laws::study::Study> = series
-        .into_iter()
-        .map(|series| laws::study::Study::of(series, seed))
-        .collect();
-    let page = laws::report::write(&studies, out).map_err(|error| error.to_string())?;
-
-    let mut text = String::new();
-    for study in &studies {
-        text.push_str(&format!("{}: {}\n", study.series.title(), study.all.verdict().words()));
-    }
-    let _ = writeln!(std::io::stdout().lock(), "{text}report: {}", page.display());
-    Ok(())
-}
-
-/// Tests `results` against the theoretical model, writes the report, and prints the p-values and the verdict.
-fn run_goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
-    // `load_plain` refuses a result in which a setting (a variant of the experiment) has its own protocol or program.
-    let results = results
-        .iter()
-        .map(|path| load_plain(path))
-        .collect::<Result<Vec<_>, _>>()?;
-    results.iter().try_for_each(check_complete)?;
-    let tested = Goodness::of(&results, |cell| {
-        let mut line = format!("{}, N = {}, {}:", cell.strategy, cell.size, cell.setting);
-        for test in cell.tests.iter().flatten() {
-            line.push_str(&format!(" {} p = {:.3};", test.quantity.name(), test.p));
-        }
-        let _ = writeln!(
-            std::io::stdout().lock(),
-            "{line} {} of {} events complete",
-            cell.complete,
-            cell.events
-        );
-    });
-    let page = goodness::report::write(&tested, out).map_err(|error| error.to_string())?;
-
-    let mut text = String::new();
-    // For each setting, say whether the strategies rank in the order that the model predicts.
-    for setting in tested.settings() {
-        let misordered_pairs = goodness::report::wrong_order(&tested.under(setting));
-        let order = if tested.under(setting).iter().all(|cell| cell.tests.is_err()) {
-            "not tested".to_owned()
-        } else if misordered_pairs.is_empty() {
-            "as the model says".to_owned()
-        } else {
-            misordered_pairs.join("; ")
-        };
-        text.push_str(&format!("order under {setting}: {order}\n"));
-    }
-
-    text.push_str(&goodness::report::verdict(&tested));
-    let _ = writeln!(std::io::stdout().lock(), "{text}\nreport: {}", page.display());
+fn run_kernel(runs: &Path, out: &Path) -> Result<(), String> {
+    let page = analysis::kernel::write(runs, out).map_err(|error| format!("{error:#}"))?;
+    let _ = writeln!(std::io::stdout(), "report: {}", page.display());
     Ok(())
 }
 

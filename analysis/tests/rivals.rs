@@ -13,7 +13,7 @@ use std::fs;
 use gossip_plan::Backend;
 use gossip_records::manifest::NodeProgram;
 use gossip_records::record::{FaultCounts, RecordBody};
-use synthetic::sweep::{BEGIN, END, Sweep, assert_contains, run_analysis};
+use synthetic::sweep::{BEGIN, END, Sweep, assert_contains};
 
 /// Words that a report uses only when it describes Hearsay.
 const HEARSAY_WORDS: [&str; 8] = [
@@ -60,14 +60,6 @@ fn a_foreign_node_is_named_with_its_hash_and_gets_none_of_our_models() {
     // This is the start of the SHA-256 of an empty file.
     assert_contains(&report, "| program SHA-256 | e3b0c442");
     assert_no_hearsay_words(&sweep);
-
-    let (code, output) = run_analysis(&[
-        "goodness".as_ref(),
-        &sweep.write(),
-        "--out".as_ref(),
-        sweep.folder.path(),
-    ]);
-    assert!(code == 1 && output.contains("has the program mine.py"), "{output}");
 }
 
 #[test]

@@ -89,7 +89,10 @@ pub(crate) fn assert_documented_is_offered(program: &str, removed: &[&str]) {
     missing.retain(|line| {
         let (command, flag) = line.split_at(line.find("--").unwrap_or(line.len()));
         let command = command.trim();
-        if command.split(' ').next().is_some_and(|first| removed.contains(&first)) {
+        if removed
+            .iter()
+            .any(|name| format!("{command} ").starts_with(&format!("{name} ")))
+        {
             return false;
         }
         let help = helps

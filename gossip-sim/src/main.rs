@@ -38,7 +38,7 @@ enum CliCommand {
     #[cfg(feature = "control")]
     #[command(flatten)]
     Control(hearsay_control_sim::Command),
-    /// Computes rounds of single strategies on the complete graph (older studies; see `rounds`).
+    /// Computes rounds of single strategies on the complete graph.
     #[command(subcommand)]
     Kernel(commands::kernel::KernelCommand),
 }

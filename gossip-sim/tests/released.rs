@@ -21,12 +21,11 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-sim");
 
 #[test]
 fn commands_and_flags_are_still_offered() {
-    let absent: &[&str] = if cfg!(feature = "control") {
-        &["scale"]
-    } else {
-        &["scale", "batches", "control", "updates"]
-    };
-    released::assert_documented_is_offered(PROGRAM, absent);
+    let mut absent = vec!["scale", "kernel sweep", "kernel table"];
+    if !cfg!(feature = "control") {
+        absent.extend(["batches", "control", "updates"]);
+    }
+    released::assert_documented_is_offered(PROGRAM, &absent);
 }
 
 #[test]

@@ -428,32 +428,6 @@ pub fn load(path: &Path) -> Result<Experiment, ReadError> {
     reader::load(&log_path(path))
 }
 
-/// Reads a log as [`load`] does, for studies that take the protocol and the faults from [`Manifest::plan`] alone.
-///
-/// # Errors
-/// Returns a message if the log cannot be read. Also fails if a setting has something that this plan does not describe,
-/// such as its own protocol or program.
-pub fn load_plain(path: &Path) -> Result<Experiment, String> {
-    let experiment = load(path).map_err(|error| error.to_string())?;
-    let plan = &experiment.manifest.plan;
-
-    for setting in &plan.settings {
-        let feature = match experiment.plan_for_model(setting) {
-            Ok(setting_plan) if setting_plan.protocol == plan.protocol => continue,
-            Ok(_) => "its own protocol".to_owned(),
-            Err(feature) => feature,
-        };
-
-        return Err(format!(
-            "{}: setting {:?} has {feature}, which this study does not know: see the result's own report",
-            path.display(),
-            setting.name
-        ));
-    }
-
-    Ok(experiment)
-}
-
 #[cfg(test)]
 #[path = "tests.rs"]
 pub(crate) mod tests;

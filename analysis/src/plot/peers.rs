@@ -1,13 +1,14 @@
 //! Draws the time until all nodes know an event against N, for two gossip implementations (agents) that ran the same
 //! experiment plans. `gossip-analysis peers` puts the figure into its report.
 
-use plotters::element::{Circle, PathElement};
+use plotters::element::{Circle, PathElement, Text};
 use plotters::prelude::LineSeries;
-use plotters::style::Color;
+use plotters::style::{Color, RGBColor};
 
-use crate::laws::figures::label_ends;
 use crate::metrics::times::Summary;
-use crate::plot::style::{Axis, chart, mark_sizes, plain, qualitative, stroke, titled};
+use crate::plot::style::{
+    Area, Axis, Drawn, MIDDLE_LEFT, chart, mark_sizes, plain, qualitative, stroke, text_style, titled,
+};
 use crate::plot::{Figure, PlotError};
 
 /// Results of one agent under one setting.
@@ -25,6 +26,8 @@ pub struct Line {
 
 /// The width reserved for the names at the right ends of the lines, in pixels.
 const NAME_MARGIN_WIDTH: i32 = 420;
+
+const LABEL_FONT_SIZE: f64 = 21.0;
 
 /// Draws the time to inform all nodes against N, with both axes logarithmic and one colour per agent.
 ///
@@ -123,4 +126,51 @@ pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
 
         label_ends(&name_margin, &plot, ends, height as i32)
     })
+}
+
+/// Writes names beside the ends of their lines, and moves the names apart where they would overlap.
+///
+/// `name_margin` is the area to the right of `plot`. Each item of `ends` has the pixel position of a line's end, its
+/// name and its colour.
+fn label_ends(
+    name_margin: &Area<'_>,
+    plot: &Area<'_>,
+    mut ends: Vec<((i32, i32), &String, RGBColor)>,
+    height: i32,
+) -> Drawn {
+    /// The minimum vertical distance between two names, in pixels.
+    const NAME_SPACING_MIN: i32 = 30;
+
+    ends.sort_unstable_by_key(|((_, y), ..)| *y);
+    let (_, top) = name_margin.get_base_pixel();
+    let mut name_ys: Vec<i32> = ends.iter().map(|((_, y), ..)| y - top).collect();
+
+    // The first pass pushes overlapping names down. The second pushes them back up from the bottom edge.
+    for i in 1..name_ys.len() {
+        name_ys[i] = name_ys[i].max(name_ys[i - 1] + NAME_SPACING_MIN);
+    }
+
+    let bottom = height - 60;
+    if let Some(last) = name_ys.last_mut().filter(|last| **last > bottom) {
+        *last = bottom;
+    }
+    for i in (1..name_ys.len()).rev() {
+        name_ys[i - 1] = name_ys[i - 1].min(name_ys[i] - NAME_SPACING_MIN);
+    }
+
+    let (plot_left, _) = plot.get_base_pixel();
+    let plot_right = plot_left + plot.dim_in_pixel().0 as i32;
+    for (((x, y), name, color), name_y) in ends.into_iter().zip(name_ys) {
+        name_margin.draw(&Text::new(
+            name.clone(),
+            (20, name_y),
+            text_style(LABEL_FONT_SIZE, color, true, MIDDLE_LEFT),
+        ))?;
+        // A short leader line points from the name towards its line if the name was moved, or if the line ends early.
+        if plot_right - x > 80 || (y - top - name_y).abs() > 12 {
+            let leader = vec![(0, y - top), (14, name_y)];
+            name_margin.draw(&PathElement::new(leader, stroke(color, 1)))?;
+        }
+    }
+    Ok(())
 }

@@ -2,9 +2,6 @@
 //! node. The *kernel* is this round model, and does not run the real protocol. It either samples an exact Markov chain
 //! of the number of informed nodes, or simulates every node.
 
-mod sweep;
-mod table;
-
 use std::io::Write as _;
 use std::num::NonZeroUsize;
 use std::process::ExitCode;
@@ -17,11 +14,6 @@ use gossip_sim::kernel::{Cap, Detail, HeavyTail, Options, Outcome, Spec, Strateg
 pub(crate) enum KernelCommand {
     /// Simulates one strategy and prints one line per run.
     Run(Box<KernelRunArguments>),
-    /// Prints rounds and traffic of all strategies by size, as Markdown.
-    Table(table::TableArguments),
-    /// Prints every run of all strategies at every decade of sizes, one JSON object per line, for
-    /// `gossip-analysis laws`.
-    Sweep(sweep::SweepArguments),
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -121,8 +113,6 @@ pub(crate) struct KernelRunArguments {
 pub(crate) fn run(command: KernelCommand) -> Result<ExitCode, String> {
     match command {
         KernelCommand::Run(run) => run.run(),
-        KernelCommand::Sweep(sweep) => sweep.run(&mut std::io::stdout().lock()).map(|()| ExitCode::SUCCESS),
-        KernelCommand::Table(table) => table.run(&mut std::io::stdout().lock()).map(|()| ExitCode::SUCCESS),
     }
 }
 

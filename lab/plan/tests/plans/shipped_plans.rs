@@ -88,41 +88,6 @@ fn every_plan_of_the_repository_is_good_and_asks_a_question() {
     }
 }
 
-/// The plans in the folder `answer` ask, for each strategy, how the time to inform all nodes grows with their number
-/// and with the loss of datagrams.
-#[test]
-fn the_plans_of_the_answer_have_the_events_that_their_tests_need() {
-    let plans = plans_in("../../experiments/plans/answer");
-    assert!(
-        plans.len() >= 17,
-        "a plan without and one with loss for each strategy, and those in virtual time"
-    );
-
-    for (path, plan) in &plans {
-        let stem = path.file_stem().and_then(|stem| stem.to_str()).expect("a name");
-        assert_eq!(plan.name, format!("answer-{stem}"), "{}", path.display());
-        assert!(
-            plan.question.ends_with('?'),
-            "{}: its question is {:?}",
-            path.display(),
-            plan.question
-        );
-
-        let simulated = stem.ends_with("-sim");
-        assert!(
-            plan.events.count >= if simulated { 20 } else { 100 },
-            "{}",
-            path.display()
-        );
-        assert_eq!(
-            plan.settings.len(),
-            if stem.ends_with("-loss") { 2 } else { 1 },
-            "{}",
-            path.display()
-        );
-    }
-}
-
 #[test]
 fn each_plan_of_a_paper_states_what_the_paper_found() {
     let plans = plans_in("../../experiments/plans/papers");
