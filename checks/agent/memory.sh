@@ -8,7 +8,7 @@
 # shellcheck source=checks/lib/demo.sh
 . "$repository/checks/lib/demo.sh"
 
-hearsay/layout.py --check "$1"
+python3 checks/agent/idle.py "$1"
 
 use_program "$1"
 # Read the program as after a boot.

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Neither experiments nor an installation of hearsay compile the home, which reuses SQLite and tokio of the latter.
+# Neither experiments nor an installation of hearsay compile the home.
 # reads: manifests
 # minutes: 1
 # shellcheck source=checks/lib/common.sh
@@ -16,12 +16,3 @@ others=$(packages && packages -p hearsay-cli --all-features)
 
 core=$(packages -p hearsay-home-core)
 ! grep -x -e gossip-node -e libsqlite3-sys -e rmqtt -e tokio <<<"$core" || fail "the home's core depends on these"
-
-# Cargo reuses a build only if the package and all of its dependencies have the same features.
-shared() {
-    cargo tree --locked --edges normal,build --prefix none --no-dedupe --format '{p} {f}' --package "$1" |
-        grep -E '^(cc|libc|libsqlite3-sys|mio|ring|tokio) ' | sort -u
-}
-shared hearsay-cli >"$work/hearsay"
-shared hearsay-home >"$work/home"
-! grep -vxFf "$work/hearsay" "$work/home" || fail 'hearsay has other features of these: adjust home/Cargo.toml'
