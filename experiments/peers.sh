@@ -55,9 +55,8 @@ for tool in "${tools[@]}"; do
 done
 
 bin=${CARGO_TARGET_DIR:-$root/target}/release
-# With this feature, which the simulator enables in run.sh, both scripts share their build products.
-cargo build --manifest-path "$root/Cargo.toml" --release --features gossip-core/check \
-    -p master -p analysis -p hearsay-node -p serf-node >&2
+cargo build --manifest-path "$root/Cargo.toml" --release -p hearsay-lab -p master -p analysis -p hearsay-node \
+    -p serf-node >&2
 if commit=$(git -C "$root" rev-parse HEAD 2>/dev/null); then
     HEARSAY_COMMIT=$commit
     HEARSAY_DIRTY=$([ -z "$(git -C "$root" status --porcelain)" ] && echo false || echo true)

@@ -13,8 +13,8 @@ fi
 parts=$1
 program=$2
 shift 2
-case $program in
-    *gossip-sim) set -- "$@" --threads "${SLURM_CPUS_PER_TASK:-1}" ;;
+case "$program $* " in
+    *'gossip-sim '* | *' --backend'[\ =]'sim '*) set -- "$@" --threads "${SLURM_CPUS_PER_TASK:-1}" ;;
     # Jobs that share a machine need instances of their own.
     *) set -- "$@" --instance "part$SLURM_ARRAY_TASK_ID" ;;
 esac

@@ -136,7 +136,7 @@ def shift(scene: Scene, arguments: argparse.Namespace) -> None:
     browser.open(experiment.logged(ADDRESS, 1800))
     experiment.wait_for(lambda: state(browser)["phase"].startswith("Spreading"), "events on the page", 600)
     equal(experiment.child.wait(), 0, "the exit code of run.sh")
-    analysis = Path(experiment.logged(r"To see the page again: (.*)gossip-page", 1)) / "gossip-analysis"
+    analysis = Path(experiment.logged(r"To see the page again: (.*)hearsay-lab page", 1)) / "gossip-analysis"
     code = subprocess.call([analysis, "compare", unwatched, results / "latest", "--fail-if-slower", "0%"])
     expect(code == 0, "watched clusters are slower, or cannot be compared")
 
@@ -163,7 +163,7 @@ def crash(scene: Scene, arguments: argparse.Namespace) -> None:
     equal(experiment.child.wait(300), 0, f"the exit code of {experiment.log.stem}")
     expect(programs or (results / "latest/report.html").exists(), "run.sh has written no report")
 
-    folder = programs or Path(experiment.logged(r"To see the page again: (.*)gossip-page", 1))
+    folder = programs or Path(experiment.logged(r"To see the page again: (.*)hearsay-lab page", 1))
     compare_with_report(scene, browser, folder, results / "latest")
     show_failure(scene, browser, folder)
     read_report(scene, browser, programs)

@@ -12,6 +12,7 @@
 
 pub mod chaos;
 pub mod checkers;
+pub mod cli;
 pub mod cluster;
 pub mod gate;
 pub mod inputs;
@@ -22,6 +23,7 @@ pub mod observe;
 pub mod run;
 
 mod addresses;
+mod commands;
 mod datagram;
 mod host;
 mod meter;

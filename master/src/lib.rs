@@ -1,17 +1,13 @@
-//! The master of a laboratory experiment. It starts a cluster of gossip nodes on a [`backend`], runs the [`experiment`]
-//! that a plan file describes, collects the nodes' records and writes them to a result folder ([`store`]).
+//! The master conducts an experiment on real nodes: it starts a cluster on a [`backend`], runs the [`experiment`] of a
+//! plan, collects the nodes' records and writes them to a result folder.
 //!
-//! The master takes no part in the gossip, and the nodes put the timestamps on their own records: see
-//! [`gossip_records::record`].
-//!
-//! `launch` carries out `gossip-master run`, and `clean` removes what a killed master left behind. `collector` is the
-//! TCP server to which the nodes connect, and `fleet` lists the nodes with their states. `reflector` injects faults in
-//! the network between the nodes. A `standby` runs a node on behalf of a master on another machine.
+//! It takes no part in the gossip, and the nodes put the timestamps on their own records.
 
 #![forbid(unsafe_code)]
 
 pub mod backend;
 pub mod clean;
+pub mod cli;
 pub mod clock_sync;
 pub mod collector;
 pub mod display;
@@ -22,6 +18,3 @@ pub mod reflector;
 pub mod signals;
 pub mod standby;
 pub mod store;
-
-// Cargo.toml has this dependency only to select its features.
-use futures_core as _;

@@ -18,7 +18,7 @@ impl Signals {
     ///
     /// # Errors
     /// If the handlers cannot be installed.
-    pub(crate) fn install() -> io::Result<Self> {
+    pub fn install() -> io::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,

@@ -8,6 +8,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use hearsay_base::terminal::program_name;
+
 /// Runs random plans of faults, and stops at the first one that breaks a promise.
 #[derive(Debug, clap::Args)]
 pub struct SeedsArguments {
@@ -123,11 +125,6 @@ pub fn search<C: RunStatistics>(
     } else {
         ExitCode::FAILURE
     }
-}
-
-fn program_name() -> String {
-    let path = std::path::PathBuf::from(std::env::args_os().next().unwrap_or_default());
-    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// Runs seeds on one thread until none is left, or until a failure stops the search.

@@ -6,11 +6,11 @@ use std::process::ExitCode;
 
 use clap::Args;
 use gossip_plan::{Plan, RunKey};
-use gossip_sim::run::Show;
-use gossip_sim::run::measure::{Measured, Rates, measure};
 
 use super::estimate::{Estimate, median, t_95};
 use super::{output, plans};
+use crate::run::Show;
+use crate::run::measure::{Measured, Rates, measure};
 
 const HEADER: &str = "strategy,loss,all_know_ms,low_ms,high_ms,slowest_ms,datagrams,bytes,idle_datagrams,idle_bytes,\
                       busiest_datagrams,nodes,setting";

@@ -7,11 +7,11 @@ use std::process::ExitCode;
 use clap::Args;
 use gossip_core::protocol::{Fanout, FanoutLaw};
 use gossip_plan::Plan;
-use gossip_sim::run::Show;
-use gossip_sim::run::measure::measure;
 
 use super::estimate::median;
 use super::{output, plans};
+use crate::run::Show;
+use crate::run::measure::measure;
 
 /// The name of the output file in a result folder.
 const OUTPUT_FILE: &str = "simulated-fanouts.csv";

@@ -7,10 +7,10 @@ use std::process::ExitCode;
 
 use clap::Args;
 use gossip_plan::Plan;
-use gossip_sim::gate::{Measurement, SEEDS, Table, check_rows, keys_of, table_of};
-use gossip_sim::run::Show;
 
 use super::{output, plans};
+use crate::gate::{Measurement, SEEDS, Table, check_rows, keys_of, table_of};
+use crate::run::Show;
 
 /// Compares spreading, cost and failure detection with a stored table: ends with 0 if all are as good, 1 if one is
 /// worse, 2 if that cannot be told.

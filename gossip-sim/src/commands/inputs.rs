@@ -13,11 +13,12 @@ use std::time::Duration;
 use clap::Args;
 use gossip_core::Key;
 use gossip_core::recording::Reader;
-use gossip_sim::inputs::recordings;
-use gossip_sim::inputs::replay::{End, play};
-use gossip_sim::inputs::show::Trace;
-use gossip_sim::inputs::version_1;
 use netem::spec::Span;
+
+use crate::inputs::recordings;
+use crate::inputs::replay::{End, play};
+use crate::inputs::show::Trace;
+use crate::inputs::version_1;
 
 /// Gives the recorded inputs of a node (`hearsay-node --record`) to a new one, and compares the outputs. Ends with 0 if
 /// all are equal, else with 1. Recordings of format version 1 are only listed and counted. Those of other earlier

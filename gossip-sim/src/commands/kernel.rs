@@ -7,7 +7,8 @@ use std::num::NonZeroUsize;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand, ValueEnum};
-use gossip_sim::kernel::{Cap, Detail, HeavyTail, Options, Outcome, Spec, Strategy, simulate_chain, simulate_nodes};
+
+use crate::kernel::{Cap, Detail, HeavyTail, Options, Outcome, Spec, Strategy, simulate_chain, simulate_nodes};
 
 /// What the kernel can be asked for.
 #[derive(Debug, Subcommand)]

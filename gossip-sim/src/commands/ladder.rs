@@ -15,10 +15,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use gossip_sim::jobs::Batch;
-use gossip_sim::run::Show;
 
 use super::output;
+use crate::jobs::Batch;
+use crate::run::Show;
 
 /// Checks a step of the evidence from exact chains to containers: ends with 0 if it holds, 1 if it does not, 2 if that
 /// cannot be told.

@@ -9,9 +9,10 @@ use std::time::Duration;
 use clap::Args;
 use gossip_records::folder::RECORDS;
 use gossip_records::read::manifest_of;
-use gossip_sim::inputs::latency::{Collected, Measured, quantiles};
-use gossip_sim::inputs::recordings;
 use netem::spec::Span;
+
+use crate::inputs::latency::{Collected, Measured, quantiles};
+use crate::inputs::recordings;
 
 /// Measures one-way times with the recordings of a result (`--record-inputs`), from the call that returned a datagram
 /// to the call that passed it to the other node. Prints a table for the `[network]` of a plan.

@@ -113,7 +113,7 @@ pub(crate) fn comparison_plan(mut plan: Plan, clusters: u32) -> Plan {
 /// into memory together.
 pub(crate) fn threads_for(plan: &Plan, runs: &[Run], wanted: Option<usize>) -> Result<usize, String> {
     let wanted = super::run::thread_count(wanted);
-    let fit = gossip_sim::run::memory::fit(plan, runs, wanted).map_err(|error| error.to_string())?;
+    let fit = crate::run::memory::fit(plan, runs, wanted).map_err(|error| error.to_string())?;
     if let Some(note) = &fit.note {
         output::note(note);
     }

@@ -6,11 +6,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use gossip_plan::retired;
-use gossip_sim::chaos::{Outcome, Plan, Trace, plan_of, run as run_plan};
 use hearsay_seeds::print_line;
 use serde::Deserialize as _;
 
 use super::output;
+use crate::chaos::{Outcome, Plan, Trace, plan_of, run as run_plan};
 
 /// Runs one plan again and prints what happens.
 #[derive(Debug, clap::Args)]

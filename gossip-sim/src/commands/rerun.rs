@@ -8,8 +8,9 @@ use std::process::ExitCode;
 use clap::Args;
 use gossip_records::folder::RECORDS;
 use gossip_records::read::manifest_of;
-use gossip_sim::run::Show;
-use gossip_sim::run::rerun::rerun;
+
+use crate::run::Show;
+use crate::run::rerun::rerun;
 
 /// Runs a simulated result again, from its folder alone, and compares the records.
 #[derive(Debug, Args)]

@@ -13,13 +13,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use gossip_sim::jobs::Batch;
-use gossip_sim::run::Show;
 
 use self::law::Growth;
 use self::rows::{ROWS, StrategyRow};
 use super::estimate::{Estimate, Z_95};
 use super::output;
+use crate::jobs::Batch;
+use crate::run::Show;
 
 /// The cluster sizes in the table, as powers of ten. Each size is the square of the one before.
 const TABLE_POWERS: [u32; 4] = [2, 4, 8, 16];

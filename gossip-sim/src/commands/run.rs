@@ -11,9 +11,9 @@ use gossip_plan::Part;
 use gossip_records::circumstances::Build;
 use gossip_records::folder::RECORDS;
 use gossip_records::read::manifest_of;
-use gossip_sim::run::{Finished, Show, Sweep};
 
 use super::plans;
+use crate::run::{Finished, Show, Sweep};
 
 /// Runs a plan and writes a result folder, as gossip-master does with real nodes.
 #[derive(Debug, Args)]

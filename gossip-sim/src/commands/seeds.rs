@@ -2,8 +2,9 @@
 
 use std::process::ExitCode;
 
-use gossip_sim::chaos::{plan_of, run as run_plan};
 use hearsay_seeds::{SeedsArguments, search};
+
+use crate::chaos::{plan_of, run as run_plan};
 
 pub(crate) fn run(args: &SeedsArguments) -> ExitCode {
     search(args, "replay", |seed| {

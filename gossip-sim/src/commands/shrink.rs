@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use gossip_sim::chaos::Plan;
-use gossip_sim::chaos::shrink::shrink;
 use hearsay_seeds::print_line;
 
 use super::replay::load_plan;
+use crate::chaos::Plan;
+use crate::chaos::shrink::shrink;
 
 /// Finds a smaller plan that still breaks the same promise.
 #[derive(Debug, clap::Args)]

@@ -7,12 +7,12 @@ use std::process::ExitCode;
 use clap::Args;
 use gossip_plan::Plan;
 use gossip_records::folder::{PLAN, RECORDS};
-use gossip_sim::run::Show;
-use gossip_sim::run::measure::{Measured, measure};
 use netem::spec::Span;
 
 use super::estimate::median;
 use super::{output, plans};
+use crate::run::Show;
+use crate::run::measure::{Measured, measure};
 
 /// The name of the output file in a result folder.
 const OUTPUT_FILE: &str = "simulated.csv";

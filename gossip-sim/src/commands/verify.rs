@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use gossip_sim::run::verify::verify;
 use hearsay_seeds::print_line;
+
+use crate::run::verify::verify;
 
 /// Checks that a result is complete and unmodified, without running it. Exits with 1 if it is not.
 #[derive(Debug, clap::Args)]

@@ -1,13 +1,12 @@
-//! Tests the shell scripts `experiments/answer.sh` and `experiments/run.sh`.
+//! Tests the shell script `experiments/answer.sh`.
 //!
 //! `answer.sh` recomputes the numbers in `FINDINGS.md` with the commands that `answer.csv` lists. Here, a `cat` of a
 //! prepared file stands in for those computations. The last argument of `run_command` is the expected exit code.
 
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use crate::{PROGRAM, Workdir, assert_contains, run_command};
+use crate::{Workdir, assert_contains, run_command};
 
 const EXPERIMENTS_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../experiments");
 
@@ -88,76 +87,4 @@ fn the_findings_are_one_page_and_state_the_numbers_of_the_table() {
         .filter(|word| word.contains(char::is_alphanumeric))
         .count();
     assert!(words <= 1_000, "{words} words");
-}
-
-#[test]
-fn built_programs_take_a_plan_to_its_report_and_a_missing_one_starts_nothing() {
-    let workdir = Workdir::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\n");
-    let run = |programs: &Path, code| {
-        let mut script = Command::new(Path::new(EXPERIMENTS_DIR).join("run.sh"));
-        script
-            .args(["p.toml", "--backend", "sim", "--out", "results", "--bin"])
-            .arg(programs);
-        run_command(script.current_dir(workdir.path("")), code)
-    };
-
-    assert_contains(&run(Path::new("nowhere"), 1), "--bin nowhere: there is no such folder");
-    assert_contains(&run(Path::new("."), 1), "the folder has no program gossip-sim");
-    assert!(!workdir.path("results").exists());
-
-    // The analysis belongs to another package, so Cargo builds it only for the whole workspace.
-    run(Path::new(PROGRAM).parent().unwrap(), 0);
-    assert_contains(&workdir.read("results/latest/report.html"), "<svg");
-}
-
-#[test]
-fn only_the_default_plan_gets_simulated_fanouts_and_only_after_its_run() {
-    // Each stand-in for a program notes its command. That of the master also leaves a result.
-    let stand_in = r#"#!/bin/sh
-[ "$1" != run ] || { mkdir results/$$ && echo '{}' >results/$$/records.jsonl && ln -sfn $$ results/latest; }
-case $0 in *analysis) echo report ;; *) echo "$1" ;; esac >>commands
-"#;
-    let workdir = Workdir::with_plan("");
-    for name in ["gossip-master", "gossip-sim", "gossip-analysis", "hearsay-node"] {
-        workdir.write(name, stand_in);
-        std::fs::set_permissions(workdir.path(name), std::fs::Permissions::from_mode(0o755)).unwrap();
-    }
-
-    let commands = |plan: &[&str]| {
-        workdir.write("commands", "");
-        let mut script = Command::new(Path::new(EXPERIMENTS_DIR).join("run.sh"));
-        script.args(plan).args(["--out", "results", "--bin", "."]);
-        run_command(script.current_dir(workdir.path("")), 0);
-        workdir.read("commands")
-    };
-
-    assert_eq!(commands(&[]), "run\ntimes\nfanouts\nreport\n");
-    assert_eq!(commands(&["quick"]), "run\ntimes\nreport\n");
-}
-
-#[test]
-fn the_report_is_of_the_own_result_although_other_experiments_share_the_folder() {
-    // While the stand-in for the master runs, other experiments leave their results. Two have another plan, and the
-    // last is simulated and takes the link `latest`.
-    let master = r#"#!/bin/sh
-leave() { mkdir results/$1 && echo "{\"backend\":\"$2\"}" >results/$1/records.jsonl && cp $3 results/$1/plan.toml; }
-leave 1-other local other.toml
-leave 2-own local p.toml
-leave 3-other local other.toml
-leave 4-simulated sim p.toml
-ln -s 4-simulated results/latest
-"#;
-    let other_program = "#!/bin/sh\necho \"${0##*/} $1\"\n";
-
-    let workdir = Workdir::with_plan("name = 'p'");
-    workdir.write("other.toml", "name = 'other'");
-    for name in ["gossip-master", "gossip-sim", "gossip-analysis", "hearsay-node"] {
-        workdir.write(name, if name == "gossip-master" { master } else { other_program });
-        std::fs::set_permissions(workdir.path(name), std::fs::Permissions::from_mode(0o755)).unwrap();
-    }
-
-    let mut script = Command::new(Path::new(EXPERIMENTS_DIR).join("run.sh"));
-    script.args(["p.toml", "--out", "results", "--bin", "."]);
-    let output = run_command(script.current_dir(workdir.path("")), 0);
-    assert_contains(&output, "gossip-analysis results/2-own\n");
 }

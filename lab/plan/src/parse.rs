@@ -171,7 +171,7 @@ impl Plan {
 
             let message = format!(
                 "a spreadsheet would take the name {name:?} for a formula, so the report's CSV files put an \
-                 apostrophe before it, unless gossip-analysis or run.sh gets --plain-names"
+                 apostrophe before it, unless the report is written with --plain-names"
             );
             let warning = self.with_path_before_sweep(Violation { path: path!["setting", index, "name"], message });
             let line = line_of_path(&text, &warning.path);

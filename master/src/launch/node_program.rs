@@ -20,7 +20,7 @@ use crate::backend::BackendError;
 pub(super) const DESCRIPTION_VARIABLE: &str = "HEARSAY_NODE_PROGRAM";
 
 /// Names under which Hearsay's node is built.
-const HEARSAY_NODE_NAMES: [&str; 2] = ["hearsay-node", "hearsay-node-application"];
+const HEARSAY_NODE_NAMES: [&str; 2] = ["hearsay-node", "hearsay-lab-node"];
 
 /// Time limit for a program to print its version.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(3);

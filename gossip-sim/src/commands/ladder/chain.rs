@@ -3,12 +3,12 @@
 //! exact Markov chain.
 
 use gossip_core::{Fanout, Strategy};
-use gossip_sim::jobs::Batch;
-use gossip_sim::kernel::{self, Spec, simulate_chain};
 
 use super::Comparison;
 use super::spread::{Case, mean_rounds};
 use crate::commands::estimate::{Estimate, Z_99};
+use crate::jobs::Batch;
+use crate::kernel::{self, Spec, simulate_chain};
 
 /// The tolerance in rounds. The 99 % interval of the difference between code and chain must lie within ± this value.
 const TOLERANCE: f64 = 0.15;

@@ -10,12 +10,12 @@ use gossip_plan::{Backend, RunKey};
 use gossip_records::folder::RECORDS;
 use gossip_records::read::{Visit, visit};
 use gossip_records::record::{EventKey, Line, RecordBody};
-use gossip_sim::run::Show;
-use gossip_sim::run::measure::measure;
 
 use super::Comparison;
 use crate::commands::estimate::{Estimate, median, t_95};
 use crate::commands::plans;
+use crate::run::Show;
+use crate::run::measure::measure;
 
 /// The fraction by which real and simulated times may differ.
 const TOLERANCE: f64 = 0.1;

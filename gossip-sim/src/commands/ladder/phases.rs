@@ -5,11 +5,11 @@
 //! large therefore takes ln 10 / x more rounds until half of its nodes know the event.
 
 use gossip_core::{Config, Fanout, Strategy};
-use gossip_sim::jobs::Batch;
 
 use super::Comparison;
 use super::spread::{Case, LATENCY, mean_rounds};
 use crate::commands::estimate::{Estimate, Z_95};
+use crate::jobs::Batch;
 
 /// The fraction by which the measured growth may differ from that of the equation.
 const TOLERANCE: f64 = 0.1;

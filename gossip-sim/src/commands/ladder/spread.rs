@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use gossip_core::raw::Command;
 use gossip_core::{Config, Event, Fanout, Strategy};
-use gossip_sim::jobs::Batch;
-use gossip_sim::{Cluster, Latency, Network, NodeId, Observer};
 
 use crate::commands::estimate::Estimate;
+use crate::jobs::Batch;
+use crate::{Cluster, Latency, Network, NodeId, Observer};
 
 /// The gossip interval of the preset `lab`.
 const ROUND_INTERVAL: Duration = Config::lab().gossip_interval;

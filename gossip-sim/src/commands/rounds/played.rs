@@ -2,7 +2,7 @@
 //! partners uniformly at random. It prints the rounds next to those that the main table's method computes. Only sizes
 //! up to 10⁶ nodes are simulated.
 
-use gossip_sim::jobs::Batch;
+use crate::jobs::Batch;
 
 use super::RoundsArguments;
 use super::rows::{NON_UNIFORM_ROWS, StrategyRow};

@@ -1,9 +1,9 @@
 //! The rows in the tables of `gossip-sim rounds`: each is a gossip strategy with a probability of loss. A row's rounds
 //! are either computed without simulating single nodes, or found by simulating every call of every node.
 
-use gossip_sim::kernel::skewed::Skewed;
-use gossip_sim::kernel::tree::tree_rounds;
-use gossip_sim::kernel::{
+use crate::kernel::skewed::Skewed;
+use crate::kernel::tree::tree_rounds;
+use crate::kernel::{
     Detail, HeavyTail, KernelError, Options, Outcome, ROUNDS_MAX, Spec, Strategy, simulate_chain, simulate_nodes,
 };
 

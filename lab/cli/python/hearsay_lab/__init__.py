@@ -1,0 +1,1 @@
+../../../../experiments/plans/papers/hearsay_lab.py
