@@ -2,15 +2,6 @@
 //!
 //! A plan is a TOML file. Unknown keys are refused and every value is checked. An error names the file, the line, the
 //! value, and what would be valid.
-//!
-//! This module and `fault` have the types. `parse` reads a file with the help of `toml_file`, `sweep` expands a list of
-//! values into settings, and `check` has the rules that involve several values. `stored` is the form of a plan in a
-//! log, and [`retired`] knows the keys that only release 0.1.0 had.
-//!
-//! `runs` lists the runs of a plan, and `settings` says which values apply under a setting. [`schedule`] and
-//! [`origins`] draw from the seed which nodes suffer a fault and which nodes start events. `topology` has the graph of
-//! neighbours for nodes that run a Maelstrom program, and `graph` reads the files of graphs for topologies and
-//! networks.
 
 #![forbid(unsafe_code)]
 
@@ -191,8 +182,8 @@ pub struct Events {
     pub count: u32,
     /// Length of each payload, bytes.
     pub payload_bytes: u32,
-    /// The time after an event's start during which the master, which conducts the experiment, collects no records from
-    /// the nodes, so that this traffic does not disturb the spread. Faults that are due in this time are still ordered.
+    /// The time after an event's start during which the master collects no records from the nodes, so that this traffic
+    /// does not disturb the spread. Faults that are due in this time are still ordered.
     pub quiet: Span,
     /// Time limit for an event to reach the last living node.
     pub limit: Span,

@@ -2,12 +2,7 @@
 //! applies to all nodes at all times, whereas faults affect chosen nodes. Outside the simulator, each node emulates it
 //! for the datagrams that it sends.
 //!
-//! The submodules read files of measured latencies. `source` detects a file's layout, which is a `list` of times, a
-//! `matrix`, `pairs` of sites, nested `json`, or a graph whose shortest `paths` give the times. `labels` completes the
-//! site names of a matrix, `scale` turns cells into one-way times, and `sites` builds a complete matrix. `options` has
-//! the keys beside `file`, and `rows` serialises a matrix.
-//!
-//! A `Setting` of the plan is a named set of faults, and may have a network of its own.
+//! A `Setting` may have a network of its own.
 
 mod json;
 mod labels;

@@ -1,8 +1,5 @@
 //! Reads the TOML file of an experiment plan and turns it into a checked [`Plan`]. An error names the
 //! line and uses the terms of the file, not those of this program's types.
-//!
-//! A *setting* is a named variant within the plan, with its own faults. The section `[sweep]` replaces each setting by
-//! one setting for each of several values. A *backend* is the environment in which the nodes run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;

@@ -44,8 +44,8 @@ impl RetiredKey {
         })
     }
 
-    /// Classifies an entry of an act (one action in the plan of a chaos test), whose `value` is given as JSON. Returns
-    /// `None` if it is not retired.
+    /// Classifies an entry of an act of a chaos plan, whose `value` is given as JSON. Returns `None` if it is not
+    /// retired.
     fn from_act_entry(key: &str, value: &str) -> Option<Self> {
         (key == "ordered").then(|| Self {
             key: key.to_owned(),
@@ -142,8 +142,8 @@ pub fn find(text: &str) -> Vec<(usize, RetiredKey)> {
         .collect()
 }
 
-/// Removes the retired keys from the `protocol` table and from the `acts` (the steps of a chaos plan). Returns them
-/// with their byte offsets in the file.
+/// Removes the retired keys from the `protocol` table and from the `acts` of a chaos plan. Returns them with their byte
+/// offsets in the file.
 fn strip_retired(table: &mut DeTable<'_>) -> Vec<(usize, RetiredKey)> {
     let mut found = Vec::new();
     for (key, value) in table.iter_mut() {

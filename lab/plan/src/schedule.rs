@@ -1,6 +1,6 @@
-//! Draws from the seed of an experiment which nodes suffer which fault of a setting (a named set of faults), and when.
-//! Real and simulated runs both use this code, so a plan and a seed always choose the same nodes. The module also has
-//! the random helpers that the other draws of a plan use.
+//! Draws from the seed of an experiment which nodes suffer which fault of a setting, and when. Real and simulated runs
+//! both use this code, so a plan and a seed always choose the same nodes. The module also has the random helpers that
+//! the other draws of a plan use.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -347,7 +347,6 @@ fn reserved_nodes(setting: &Setting, known: &BTreeSet<&String>) -> Result<BTreeS
             if !known.contains(name) {
                 return Err(victim_error("is not in the cluster"));
             }
-            // `add` returns false if the outage overlaps or touches another one of the same node.
             if length.is_some_and(|length| !named_outages.add(name, fault.at.get(), length)) {
                 return Err(victim_error(
                     "has another sleep, leave, crash or partition at that time",

@@ -1,8 +1,8 @@
 //! Applies the section `[sweep]` of an experiment plan, which lists several values for one or two keys. Each setting of
-//! the plan (a named variant with its own faults) is replaced by one setting for each value, or each pair of values.
+//! the plan is replaced by one setting for each value, or each pair of values.
 //!
-//! A *program* is a user's node that runs instead of Hearsay. Its command line can have a *placeholder* such as
-//! `{fanout}`, which takes the values of the swept key with that name.
+//! A program's command line can have a *placeholder* such as `{fanout}`, which takes the values of the swept key with
+//! that name.
 
 use gossip_core::protocol::Protocol;
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};

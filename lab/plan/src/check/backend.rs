@@ -1,4 +1,4 @@
-//! Checks whether a *backend*, the environment in which the nodes run, can run a valid plan.
+//! Checks whether a backend can run a valid plan.
 
 use super::{PathStep, Violation, fail, key_path};
 use crate::{Action, Backend, Crash, Place, Plan, SIZE_MAX, Start};
@@ -101,7 +101,6 @@ fn check_programs(plan: &Plan, backend: Backend) -> Result<(), Violation> {
         return Ok(());
     };
 
-    // The adapter is the process that carries a program's messages.
     let reason = "the containers hold nothing but the adapter, unless image = \"NAME\" names an image that can run it";
     fail(
         key_path(index, plan.settings[index].program.is_some(), &["program"]),

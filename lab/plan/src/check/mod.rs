@@ -1,7 +1,6 @@
 //! Checks the rules of an experiment plan that its types cannot express, mostly those that involve several values.
 //!
-//! Each violation carries the path of the offending value, which `parse` turns into a line number. `faults` checks
-//! the faults, `software` what the nodes run, and `backend` whether a backend can run a valid plan.
+//! Each violation carries the path of the offending value, which `parse` turns into a line number.
 
 use std::collections::BTreeSet;
 
@@ -225,7 +224,6 @@ fn check_events(plan: &Plan) -> Result<(), Violation> {
             "limit = 0s gives up before an event can spread",
         );
     }
-    // `quiet` is the time after an event's start in which no records are collected from the nodes.
     if events.quiet > events.limit {
         let message = format!("quiet = {} is longer than limit = {}", events.quiet, events.limit);
         return fail(path!["events", "quiet"], message);

@@ -1,5 +1,4 @@
-//! Checks the software that the nodes of each setting run: either Hearsay or a *program*, which is a node for
-//! Maelstrom's broadcast workload.
+//! Checks the software that the nodes of each setting run: either Hearsay or a user's program.
 
 use super::faults::check_node_names;
 use super::{PathStep, Violation, check_protocol, fail, key_path};

@@ -1,9 +1,6 @@
 //! Reads graphs in the formats in which they are published: GML, GraphML and lists of edges.
 //!
-//! Each reader builds the same [`Graph`], whose `attributes` are still text. `delays` turns attributes into times, with
-//! `coordinates` for graphs that only say where their nodes are, and `losses` into probabilities. The users of a graph
-//! are `topology`, which needs the neighbours, and `network`, which needs the shortest paths. An error or a warning is
-//! a [`Diagnostic`]: an optional line number, and a message.
+//! Each reader builds the same [`Graph`], whose `attributes` are still text.
 
 mod adjacency;
 mod arrows;

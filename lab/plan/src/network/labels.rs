@@ -1,7 +1,6 @@
 //! Completes the site names of a latency matrix that was read from a file. Spreadsheets, NumPy and pandas may omit the
 //! names of the rows, of the columns, or both. This module recognises those layouts and rewrites the rows, so that
-//! `matrix` always finds a header row and a first column of names. An error is a [`Diagnostic`]: an optional line
-//! number, and a message.
+//! `matrix` always finds a header row and a first column of names.
 
 use super::list::COLUMN_ADVICE;
 use super::matrix::has_several_cells;

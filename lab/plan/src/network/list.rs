@@ -1,7 +1,5 @@
 //! Reads a list of measured latencies for the simulated network of a plan, and turns it into a table of quantiles. The
-//! list is either a file with one time per line, or one column of a table. A *gap* is a cell without a measurement. A
-//! *scale* says which unit bare numbers have and whether they are round trips. A [`Diagnostic`] is an optional line
-//! number with a message.
+//! list is either a file with one time per line, or one column of a table.
 
 use netem::spec::Span;
 

@@ -1,6 +1,5 @@
 //! Reads a file with a matrix of latencies between sites, for the simulated network of a plan. The file may come from a
-//! spreadsheet, with titles, notes and summary rows. A *gap* is a cell without a measurement. An error is a
-//! [`Diagnostic`]: an optional line number, and a message.
+//! spreadsheet, with titles, notes and summary rows.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -111,7 +110,6 @@ pub(super) fn read(text: &str, options: &FileOptions) -> Result<ParsedLatencies,
     let cells = rows.iter().flat_map(|row| &row.cells[1..]).filter(|cell| !is_gap(cell));
     let notation = sheet.notation(cells.map(|cell| split_unit(cell).0));
     for row in rows {
-        // `register` returns the site's index, or `None` if the plan does not select the site.
         let Some(from) = sites.register(site_label(&row.cells[0]))? else {
             continue;
         };

@@ -1,5 +1,5 @@
 //! Defines the keys that a plan can give beside `file`, as in `latency = { file = "pings.csv", unit = "ms" }`. They say
-//! how to read that file of latencies. An error is a [`Diagnostic`]: an optional line number, and a message.
+//! how to read that file of latencies.
 
 use std::fmt;
 

@@ -1,6 +1,5 @@
 //! Reads a file of latencies in which each row has a source site, a destination site and a time, for the simulated
-//! network of a plan. The columns are recognised by their names or, failing that, by their contents. An error is a
-//! [`Diagnostic`]: an optional line number, and a message.
+//! network of a plan. The columns are recognised by their names or, failing that, by their contents.
 
 use std::collections::BTreeSet;
 

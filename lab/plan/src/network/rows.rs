@@ -1,5 +1,4 @@
-//! Serialises the latency matrix of [`Regions`](super::Regions) for the manifest, the first line of an experiment's
-//! log.
+//! Serialises the latency matrix of [`Regions`](super::Regions) for the manifest.
 //!
 //! A long row of constant times is written as one string of nanoseconds separated by spaces. That takes a third of the
 //! space of a list, and little memory when manifests are compared as JSON values.

@@ -1,9 +1,7 @@
 //! Collects the measured times between sites, and builds a complete latency matrix from them for the simulated network
 //! of a plan.
 //!
-//! The readers `matrix`, `pairs`, `json` and `paths` supply the measurements. The plan's key `sites` selects sites, and
-//! its key `gaps` says what to do if two sites have no time between them. An error or a warning is a [`Diagnostic`]: an
-//! optional line number, and a message.
+//! The plan's key `sites` selects sites, and its key `gaps` says what to do if two sites have no time between them.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,5 @@
-//! Tests the parts of a plan (the TOML file that describes an experiment) that serve comparisons: other programs as
-//! nodes, a protocol for each setting, sweeps over a parameter, application traffic, and the options of faults.
-//!
-//! A *setting* is a named variant within a plan, with its own faults. A *strike* is one occurrence of a fault, and its
-//! *victims* are the nodes that it affects.
+//! Tests the parts of a plan that serve comparisons: other programs as nodes, a protocol for each setting, sweeps over
+//! a parameter, application traffic, and the options of faults.
 
 use gossip_core::protocol::{Fanout, Preset, Strategy};
 use gossip_plan::{Backend, Plan, Topology, node_name};

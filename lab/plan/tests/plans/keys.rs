@@ -1,8 +1,4 @@
-//! Tests plans, the TOML files that describe experiments: how valid plans are read, and the exact error for each
-//! mistake.
-//!
-//! A *setting* of a plan is a named set of faults, and a *run* is one setting at one cluster size. A *backend* is the
-//! place where the nodes run, such as Docker or the simulator.
+//! Tests how valid plans are read, and the exact error for each mistake.
 
 use gossip_plan::{Action, Backend, Nodes, Plan, PlanError};
 use netem::spec::Span;

@@ -1,8 +1,5 @@
 //! Tests the experiment plans in `experiments/plans`, and the example plan in the laboratory's guide,
 //! `experiments/README.md`.
-//!
-//! A *plan* is a TOML file that describes an experiment, and a *setting* is one of its sets of faults. An
-//! `Plan` is a `Plan` together with the keys that the type `Plan` has no fields for.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
