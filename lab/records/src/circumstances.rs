@@ -1,5 +1,5 @@
-//! Describes the circumstances of an experiment (machine, build and time) for the manifest, the first line of its log.
-//! Both the master, which runs experiments on real nodes, and the simulator use this module.
+//! Describes the circumstances of an experiment (machine, build and time) for the manifest. Both the master and the
+//! simulator use this module.
 
 use std::path::Path;
 use std::process::{Command, Stdio};

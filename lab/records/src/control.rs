@@ -1,13 +1,10 @@
-//! Defines the messages between the master (the program `gossip-master`, which runs an experiment) and a node of the
-//! experiment. They travel over a TCP connection, as one JSON object per line. The master sends *orders*, and the node
-//! sends *reports*.
+//! Defines the messages between the master and a node of an experiment. They travel over a TCP connection, as one JSON
+//! object per line. The master sends *orders*, and the node sends *reports*.
 //!
 //! The node connects and sends [`Report::Hello`]. Then both sides prove that they know the [token](crate::token) of the
-//! run, and the node carries out orders. The node sends nothing else unasked: it keeps its records (its entries for the
-//! experiment's log) until the master collects them, so that the measurement does not disturb the cluster. The node
-//! deletes a record only when the master has acknowledged it, so a lost connection loses no records.
-//!
-//! `datagram` has the orders that reach a node on its gossip port instead.
+//! run, and the node carries out orders. The node sends nothing else unasked: it keeps its records until the master
+//! collects them, so that the measurement does not disturb the cluster. The node deletes a record only when the master
+//! has acknowledged it, so a lost connection loses no records.
 
 pub mod datagram;
 
@@ -60,12 +57,12 @@ pub enum Order {
     },
     /// Starts a fault. The node records [`crate::record::RecordBody::FaultApplied`].
     Impair {
-        /// The index of the fault within its setting (a named set of faults in the experiment's plan).
+        /// The index of the fault within its setting.
         fault: u32,
         /// The fault.
         impairment: Impairment,
     },
-    /// Ends all faults of the socket shim, the layer in the node that drops and delays datagrams.
+    /// Ends all faults of the fault shim.
     Heal,
     /// Orders the node to leave the cluster gracefully and exit.
     Leave,

@@ -102,8 +102,7 @@ pub const REPORT_STEM: &str = "report";
 /// Name of the file with the records in a result folder.
 pub const RECORDS: &str = "records.jsonl";
 
-/// Name of the folder with the recorded inputs of the nodes (`<node>.<life>.rec`) in a result folder. A *life* is one
-/// start of a node's process.
+/// Name of the folder with the recorded inputs of the nodes (`<node>.<life>.rec`) in a result folder.
 pub const INPUTS: &str = "inputs";
 
 /// Name of the file with the original plan in a result folder.

@@ -1,6 +1,5 @@
 //! Defines the manifest, which is the first line of every experiment's log. It states the circumstances under which the
-//! records were made: the plan, the seed, the build and the machine. The *master* is the program that runs an
-//! experiment on real nodes.
+//! records were made: the plan, the seed, the build and the machine.
 
 mod stored;
 

@@ -1,5 +1,5 @@
-//! Reads the log of an experiment: a file of JSON Lines with the manifest (the plan and the circumstances) in its first
-//! line and one record in every other line. A log whose writer was killed in the middle of a line can still be read.
+//! Reads the log of an experiment: a file of JSON Lines with the manifest in its first line and one record in every
+//! other line. A log whose writer was killed in the middle of a line can still be read.
 
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;

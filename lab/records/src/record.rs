@@ -1,8 +1,7 @@
 //! Defines the records in the log of an experiment. A record states one thing that happened at one node at one time.
 //!
-//! Nodes make most records, and the *master*, the program that runs the experiment, collects them and adds its own.
-//! The *fault shim* is the layer around a node's socket that injects faults. The *reflector* injects them in the
-//! network instead. A *life* of a node lasts from one start to its exit or crash.
+//! Nodes make most records, and the master collects them and adds its own. A *life* of a node lasts from one start to
+//! its exit or crash.
 //!
 //! # Time
 //! `at_ns` is the reading of `CLOCK_BOOTTIME`, in nanoseconds, on the machine of the node that made the record. The
@@ -30,8 +29,7 @@ use serde::{Deserialize, Serialize};
 /// One line of a log after the first: a record, its run and its node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Line {
-    /// The index of the run within the plan, from 0. A run measures one cluster size under one setting (a named set of
-    /// faults).
+    /// The index of the run within the plan, from 0.
     pub run: u32,
     /// Name of the node, or [`MASTER`].
     pub node: String,

@@ -1,5 +1,4 @@
-//! Lets the master of an experiment (the program that runs it) and a node prove to each other that they belong to the
-//! same run.
+//! Lets the master and a node prove to each other that they belong to the same run.
 //!
 //! The master generates a random token and passes it to its nodes in the environment variable [`VARIABLE`], because
 //! other users can read the command line of a process but not its environment. The token itself is never sent. Each

@@ -1,6 +1,5 @@
 //! Writes the log of an experiment line by line: first the manifest, then the records. A node sends records again after
-//! a lost connection, so the writer drops duplicates. Record numbers start from 0 in each *life* of a node, which lasts
-//! from one start to its exit or crash.
+//! a lost connection, so the writer drops duplicates. Record numbers start from 0 in each life of a node.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -1,7 +1,5 @@
-//! Tests the writer and the reader of an experiment's log, which is a manifest followed by one record per line. The
-//! cases include a log that was cut off because its writer was killed, and a log of a later schema version.
-//!
-//! Each node numbers its own records, and `Writer::next` returns the lowest number that its next record can have.
+//! Tests the writer and the reader of an experiment's log. The cases include a log that was cut off because its writer
+//! was killed, and a log of a later schema version.
 
 use std::io;
 
@@ -170,7 +168,6 @@ fn fields_and_kinds_of_a_later_minor_version_are_ignored() {
 
     let log = read_bytes(&bytes).expect("a log");
     assert_eq!(log.lines, [line("n001", 0), line("n001", 1), line("n001", 3)]);
-    // `unknown` counts the records that were skipped because of their kind.
     assert_eq!((log.unknown, log.truncated), (1, false));
 }
 

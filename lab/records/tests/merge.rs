@@ -1,8 +1,5 @@
 //! Tests merging the results of a plan whose runs were split into parts (`--part`) and run on real nodes. The
 //! simulator's own tests cover merging simulated parts.
-//!
-//! A *plan* describes an experiment, which consists of several runs. Its result is a folder with the log file
-//! `RECORDS`, whose manifest describes the plan, the build and the machine. The *master* directs the nodes of a run.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;

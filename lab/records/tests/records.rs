@@ -1,6 +1,5 @@
 //! Tests that three kinds of values survive JSON unchanged, whatever they contain: the records of an experiment's log,
-//! the orders that the master sends to nodes, and the reports that nodes send back. The *master* is the process that
-//! directs an experiment.
+//! the orders that the master sends to nodes, and the reports that nodes send back.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

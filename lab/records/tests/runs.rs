@@ -1,9 +1,5 @@
 //! Tests how the keys that shape the runs of a plan, such as `repeat`, `place` and `burst`, are read, checked and
 //! stored.
-//!
-//! A *setting* is a named variant within a plan, with its own faults, and a *strike* is one occurrence of a fault. The
-//! *reflector* carries out the faults whose `place` is the network. A *part* is the share of a plan's runs that one
-//! process executes.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -73,7 +69,6 @@ fn faults_have_their_place_and_bursts() {
         strikes[1].text,
         "loss 10 % at all nodes, in bursts of 5, in the network"
     );
-    // `idle` is the time before a run's first event, in which the idle traffic is measured.
     assert_eq!(plan.events.idle.get(), Duration::from_secs(1));
 }
 

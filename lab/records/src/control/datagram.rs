@@ -1,6 +1,6 @@
 //! Encodes and decodes the orders to sleep, leave or crash that reach a node as a datagram on its gossip port. The
-//! master of an experiment uses them for faults that the plan places in the network. Only a node that was started with
-//! `--obey network` carries them out.
+//! master uses them for faults that the plan places in the network. Only a node that was started with `--obey network`
+//! carries them out.
 //!
 //! | bytes | content, numbers in big-endian order |
 //! |---|---|
@@ -10,10 +10,10 @@
 //! | 4 | index of the fault |
 //! | 4 | 0 for sleep, 1 for leave, 2 for crash |
 //! | 8 | duration of a sleep, nanoseconds |
-//! | 32 | HMAC-SHA-256 over all bytes before, keyed with the token, a secret of the master and its nodes |
+//! | 32 | HMAC-SHA-256 over all bytes before, keyed with the token |
 //!
-//! An order is valid for one life of one node (the time from one start to the exit or crash), and only if its sequence
-//! number is higher than that of every earlier order. A captured order therefore cannot be replayed.
+//! An order is valid for one life of one node, and only if its sequence number is higher than that of every earlier
+//! order. A captured order therefore cannot be replayed.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ pub struct DatagramOrder {
     pub life: u64,
     /// A sequence number, which must be higher than that of every earlier order.
     pub sequence: u64,
-    /// The index of the fault within its setting (a named set of faults in the plan).
+    /// The index of the fault within its setting.
     pub fault: u32,
     /// The fault.
     pub outage: Outage,

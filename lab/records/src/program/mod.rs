@@ -1,9 +1,6 @@
 //! The JSON lines that the laboratory exchanges with a user's *program*, which implements a node of Maelstrom's
 //! broadcast workload. The simulator and the adapter on real nodes both use this module, so that a program means the
 //! same on every backend. `docs/lab/programs.md` is the manual.
-//!
-//! [`clocked`] defines the extension with which a program takes its time and its timers from the laboratory, and
-//! [`start`] has the helpers for starting a program's process. [`mistakes`] checks its command line beforehand, and
 
 pub mod clocked;
 pub mod mistakes;

@@ -1,5 +1,4 @@
 //! Merges the results of an experiment that was run in parts (`--part`) into one result, for `gossip-analysis merge`.
-//! A *sweep* is the set of all runs of a plan, and the *master* is the program that ran a part on real nodes.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read, Seek as _, SeekFrom};
@@ -66,7 +65,6 @@ fn merged_manifest(sources: &[PartResult]) -> Manifest {
     manifest.simulation = None;
 
     for part in sources.iter().map(|source| &source.manifest) {
-        // A result is dirty if the checkout of its code differed from the commit.
         manifest.dirty |= part.dirty;
         manifest.clock_error_ns = manifest.clock_error_ns.max(part.clock_error_ns);
     }

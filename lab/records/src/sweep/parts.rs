@@ -1,5 +1,4 @@
 //! Reads the results that are to be merged, and checks that together they contain every run of their plan exactly once.
-//! Each result is one *part* of a *sweep*, which is the set of all runs of a plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, BufReader, Read as _};
@@ -259,7 +258,6 @@ impl PartResult {
         }
 
         Ok(match &manifest.trace_hash {
-            // `hash_of` returns the hash of the records, and their number.
             Some(hash) if *hash != trace::hash_of(&self.log)?.0 => Some(format!(
                 "the records of {name} do not have their hash: copy or run part {} again",
                 self.part()
