@@ -1,5 +1,5 @@
-//! Runs a Serf agent as a node of an experiment. The orders of the *master*, the program that conducts the experiment,
-//! are translated into Serf's RPC requests, and Serf's events into records for the master.
+//! Runs a Serf agent as a node of an experiment. The master's orders are translated into Serf's RPC requests, and
+//! Serf's events into records for the master.
 
 use std::io;
 use std::net::SocketAddr;

@@ -4,9 +4,6 @@
 //!
 //! Serf does not report the path that an event took, so the records always have 0 hops and name the event's origin as
 //! its sender. The only supported fault is loss.
-//!
-//! `agent` translates between the master and Serf, which it controls through `rpc`. `wire` counts the traffic and
-//! injects loss, both with nftables.
 
 mod agent;
 mod rpc;
