@@ -1,8 +1,7 @@
 //! Serves the agent's HTTP API to the application that runs beside a node of an experiment.
 //!
 //! Two routes are added for the laboratory. `/api/notes` writes a note into the experiment's records. `/api/faults`
-//! applies loss or delay to the node, or requests an *outage*: a sleep, a leave or a crash. The *master* is the program
-//! that conducts the experiment and collects the records.
+//! applies loss or delay to the node, or requests a sleep, a leave or a crash.
 
 use std::path::Path;
 

@@ -25,7 +25,7 @@ use crate::node::NodeError;
 /// `HEARSAY_`, because variables with that prefix are settings of `hearsay`.
 pub(crate) const NODE_VARIABLE: &str = "LAB_NODE";
 
-/// The channel for reports to the master, which conducts the experiment. `None` if the node has no master.
+/// The channel for reports to the master. `None` if the node has no master.
 pub(crate) type MasterSender = Option<mpsc::Sender<Report>>;
 
 /// A running application. It is killed when this is dropped, and when the agent's process ends.
@@ -41,7 +41,7 @@ pub(crate) struct Application {
 
 impl Application {
     /// Serves the API on a private Unix socket, and starts `command` as the application. Returns `None` if `command` is
-    /// empty. The application does not inherit `token::VARIABLE`, the secret that the node shares with the master.
+    /// empty. The application does not inherit `token::VARIABLE`.
     pub(crate) async fn start(
         agent: &Agent,
         laboratory: &Laboratory,
@@ -54,8 +54,7 @@ impl Application {
         };
         let name = program.to_string_lossy().into_owned();
 
-        // `life` is a random number that identifies this start of the node, so no other process uses a folder of this
-        // name.
+        // `life` is random, so no other process uses a folder of this name.
         let folder = std::env::temp_dir().join(format!("hearsay-{:016x}", laboratory.lock().life));
         let guard = spawn_guard(Some(&folder)).map_err(|error| application_error("sh", error))?;
         let created = DirBuilder::new().mode(0o700).create(&folder);
@@ -88,8 +87,8 @@ impl Application {
     }
 }
 
-/// Starts a *guard*, a helper process that kills its process group and removes `folder` when this process ends. Returns
-/// `None` if no guard is needed.
+/// Starts a guard that kills its process group and removes `folder` when this process ends. Returns `None` if no guard
+/// is needed.
 pub(crate) fn spawn_guard(folder: Option<&Path>) -> io::Result<Option<Child>> {
     let mut guard = Command::from(guard_command(folder));
     // Process 1 of a container needs no guard, because the whole container ends with it. Its image may not even have a

@@ -1,5 +1,6 @@
-//! Injects network faults into a real node of an experiment. Every incoming and outgoing datagram passes through the
-//! fault models of the crate `netem`, which may drop or delay it. Delayed datagrams are queued here until they are due.
+//! The *fault shim*, which injects network faults into a real node of an experiment. Every incoming and outgoing
+//! datagram passes through the fault models of the crate `netem`, which may drop or delay it. Delayed datagrams are
+//! queued here until they are due.
 //!
 //! The order is the same as in the simulator. An outgoing datagram meets the faults and then the emulated network. An
 //! incoming one meets the faults, and then waits for as long as the node is paused.

@@ -1,5 +1,5 @@
 //! Parses the command line of a node in an experiment. It has a flag for each setting of the gossip agent, and the
-//! additional flags of the laboratory, such as the address of the master that conducts the experiment.
+//! additional flags of the laboratory, such as the address of the master.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;

@@ -1,8 +1,7 @@
 //! The hook that instruments the gossip agent of a node in an experiment.
 //!
-//! It turns the agent's events into *records* for the master, which conducts the experiment, and passes every datagram
-//! through the fault models. On request it also writes a *recording* of all inputs, from which the node can be
-//! replayed. An *order* is an instruction from the master, and the *driver* is the agent's main task.
+//! It turns the agent's events into records for the master, and passes every datagram through the fault models. On
+//! request it also writes a recording of all inputs, from which the node can be replayed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -42,7 +41,7 @@ pub struct Laboratory(Arc<Mutex<Inside>>);
 pub struct Inside {
     /// Records that the master does not have yet.
     pub records: Recorder,
-    /// The number that identifies this *life* of the node, which lasts from one start to the exit or crash.
+    /// The number that identifies this life of the node.
     pub life: u64,
     /// The index and the payload length of the event that the master has ordered, while that event is being started.
     pub starting: Option<(u32, u32)>,

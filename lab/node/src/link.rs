@@ -1,7 +1,7 @@
-//! Maintains the TCP connection from a node to the *master*, the program that conducts an experiment.
+//! Maintains the TCP connection from a node to the master.
 //!
-//! A background task connects, authenticates and reconnects. It passes the master's *orders* to the node over one
-//! channel, and takes the node's *reports* from another. Both travel as lines of JSON. Most reports belong to one
+//! A background task connects, authenticates and reconnects. It passes the master's orders to the node over one
+//! channel, and takes the node's reports from another. Both travel as lines of JSON. Most reports belong to one
 //! connection, and are dropped with it. The *lasting* ones wait for the next connection.
 
 use std::io;

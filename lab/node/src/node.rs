@@ -1,6 +1,5 @@
 //! The main loop of `hearsay-node`. It starts the gossip agent with the laboratory's instrumentation, and carries out
-//! the orders of the *master*, the program that conducts an experiment. It also handles signals, and exits if the
-//! master stays away for too long.
+//! the orders of the master. It also handles signals, and exits if the master stays away for too long.
 
 use std::io;
 use std::net::SocketAddr;
@@ -92,7 +91,7 @@ enum NextStep {
 
 struct ExperimentNode {
     agent: Agent,
-    /// The node's instrumentation, which injects faults and keeps the records. It is also the agent's *hook*.
+    /// The node's instrumentation, which injects faults and keeps the records. It is also the agent's hook.
     laboratory: Laboratory,
     reports: Reports,
     /// The channel for the reports that outlast a lost connection. `None` without a master.
@@ -124,7 +123,6 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
     let crashed = laboratory.lock().crashed.clone();
     let (agent, _) = Builder::from(config.clone()).hook(laboratory.clone()).start().await?;
 
-    // `life` is the number that identifies this start of the node's process.
     let life = laboratory.lock().life;
     let hello = Report::Hello {
         schema: gossip_records::SCHEMA,

@@ -41,7 +41,6 @@ mod tests {
     fn an_order_counts_once_and_for_one_life() {
         let token = Token::random();
         let mut verifier = OrderVerifier::new(token.clone());
-        // `fault` is the index of the planned fault that an order carries out.
         let own_life = 5;
         let fault = 0;
         let mut accepts = |life, sequence| {

@@ -39,7 +39,6 @@ pub fn main() -> ExitCode {
         }
     };
 
-    // `order_token` is the secret that authenticates the experiment's orders if they arrive as datagrams.
     let result = match mode {
         NodeMode { order_token, is_maelstrom: true } => runtime.block_on(maelstrom::run(flags, order_token)),
         NodeMode { order_token, .. } => runtime.block_on(node::run(flags, order_token)),

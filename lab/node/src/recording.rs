@@ -1,5 +1,5 @@
 //! Writes the *recording* of a node: a file with all inputs of its protocol, from which `gossip-sim inputs` can replay
-//! the node's *life*, the time from one start to the exit or crash.
+//! one life of the node.
 //!
 //! Recorded data are written to the file within `FLUSH_INTERVAL`, and from then on survive however the process ends.
 //! After a panic, a panic hook writes the data that are still buffered.

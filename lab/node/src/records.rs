@@ -1,5 +1,5 @@
-//! Buffers a node's records of what happened during an experiment. They are sent when the *master*, the program that
-//! conducts the experiment, asks for them, and are kept until it has acknowledged them.
+//! Buffers a node's records of what happened during an experiment. They are sent when the master asks for them, and are
+//! kept until it has acknowledged them.
 
 use std::collections::VecDeque;
 

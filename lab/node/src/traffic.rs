@@ -1,11 +1,8 @@
 //! Generates the application traffic that an experiment's plan can ask for. The node sends requests to other nodes at
 //! scheduled times, and responds to their requests.
 //!
-//! If the traffic is *exclusive*, the agent's own gossip rounds and probes are all but switched off, so that news
-//! travels only on these messages.
-//!
-//! The agent's *driver* is the task that runs its protocol, and its *hook*, the `Laboratory`, sees all inputs and
-//! outputs of that protocol.
+//! If the traffic is exclusive, the agent's own gossip rounds and probes are all but switched off, so that news travels
+//! only on these messages.
 
 use std::net::SocketAddr;
 

@@ -1,6 +1,5 @@
-//! The adapter's conversation with a *clocked* program, as a state machine without IO or a clock. Such a program takes
-//! its time and its timers from the laboratory, and announces its receipts, so it needs no polling. On a real node its
-//! process hosts only that one node.
+//! The adapter's conversation with a clocked program, as a state machine without IO or a clock. Such a program
+//! announces its receipts, so it needs no polling. On a real node its process hosts only that one node.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -4,10 +4,7 @@
 //! The adapter carries each of the program's messages in one UDP datagram through the fault models, counts the
 //! messages, and records when the program first has each broadcast value.
 //!
-//! A `conversation` makes the decisions. For an ordinary program that is a [`session`], which polls it with `read`
-//! requests and tracks them in `reads`. A program that takes its clock from the laboratory gets a `clocked` session
-//! instead. [`process`] handles the program's pipes. This file handles the socket and the orders of the *master*, the
-//! program that conducts the experiment.
+//! A `conversation` makes the decisions, and this file handles the socket and the master's orders.
 
 mod clocked;
 mod conversation;
@@ -112,7 +109,7 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
     let timer =
         Timer::new(Time::system()).map_err(|error| application_error(format!("cannot make a timer: {error}")))?;
 
-    // A *life* is one start of the node's process. Here it is identified by the time of that start.
+    // A life is identified by the time of its start.
     let life = now_ns();
     let seed = config.seed.map_or(life, |seed| netem::seed::child(seed, "netem"));
     let mut faults = Faults::new(seed, bind);

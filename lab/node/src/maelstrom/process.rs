@@ -1,5 +1,5 @@
-//! Runs a user's Maelstrom program as a child process of the adapter that connects it to an experiment. Messages travel
-//! as lines on the program's standard input and output. Its standard error is copied to the node's log.
+//! Runs a user's Maelstrom program as a child process of the adapter. Messages travel as lines on the program's
+//! standard input and output. Its standard error is copied to the node's log.
 
 use std::ffi::OsString;
 use std::io::{self, Write as _};

@@ -1,6 +1,5 @@
 //! Tracks the `read` requests that a user's Maelstrom program has not answered yet, and decides when to repeat them.
-//! The adapter that connects the program to an experiment polls it with these reads to learn which values it has
-//! received.
+//! The adapter polls the program with these reads to learn which values it has received.
 //!
 //! Many programs wait with `select` and then take one line from a buffered reader. If two lines arrive together, the
 //! second stays in that buffer until further input comes. An unanswered read is therefore repeated soon, which also

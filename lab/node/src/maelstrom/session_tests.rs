@@ -1,10 +1,6 @@
 //! Tests the adapter's conversation with a Maelstrom program: polling it with reads, relaying messages, and failures.
 //!
-//! The program is the node `n1`, and the session speaks to it as the client `c2`. A program *announces* that it has
-//! received a value with a message to `lab`. A session is *in doubt* while a read is unanswered or a value is missing.
-//!
-//! `SessionOutput::Received` reports that the program has event `index` of the node `origin`, and `Send` carries a
-//! datagram for the node with the given index.
+//! The program is the node `n1`, and the session speaks to it as the client `c2`.
 
 use super::*;
 

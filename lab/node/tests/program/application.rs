@@ -1,5 +1,5 @@
-//! Tests `hearsay-node` with an application, a program that the agent starts beside itself. The application is a shell
-//! script here, and the test calls the agent's API in its place. An `Agent` wraps the agent's child process.
+//! Tests `hearsay-node` with an application beside it. The application is a shell script here, and the test calls the
+//! agent's API in its place.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr};

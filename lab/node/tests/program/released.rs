@@ -1,8 +1,6 @@
 //! Released snapshots, key files and flags still work, and no unreadable file is lost.
 //!
-//! The samples are files that earlier versions wrote, in folders named after their commits. `unpack` copies one to a
-//! temporary folder, and `EARLY_LABS` names the early samples of the laboratory. A program's *surface* is the commands,
-//! flags and variables in its help. The last argument of `run` is the expected exit code.
+//! The samples are files that earlier versions wrote, in folders named after their commits.
 
 #[path = "../../../../checks/released/support.rs"]
 mod samples;

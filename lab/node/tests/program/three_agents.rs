@@ -1,6 +1,5 @@
 //! Tests small clusters of real agents on the loopback interface, each a process of `hearsay-node`. The test itself
-//! acts as the master, the program that conducts an experiment: it sends orders to the agents, and collects their
-//! records. The number `fault` in an order identifies the fault in the records.
+//! acts as the master: it sends orders to the agents, and collects their records.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};

@@ -1,5 +1,5 @@
-//! Tests that an agent with a token obeys only a master that proves that it knows the token. The master is the program
-//! that conducts an experiment, and the test itself acts as one.
+//! Tests that an agent with a token obeys only a master that proves that it knows the token. The test itself acts as
+//! the master.
 
 use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::net::{TcpListener, TcpStream};
