@@ -1,6 +1,5 @@
-//! Builds the table of beliefs for `gossip-page`, the live view of an experiment. The table compares the true state of
-//! each node with what the other nodes believe about it. A *belief* is the state that one node, the *observer*, last
-//! reported for a member.
+//! Builds the table of beliefs, which compares the true state of each node with what the other nodes believe about it.
+//! A *belief* is the state that one node, the *observer*, last reported for a member.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

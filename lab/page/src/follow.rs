@@ -1,6 +1,4 @@
-//! Follows the log of an experiment for `gossip-page`, its live view in the browser. It finds the result folder to
-//! show, and reads each line of the growing log once. The first line is the *manifest*, which describes the experiment,
-//! and the other lines are records.
+//! Follows the log of an experiment. It finds the result folder to show, and reads each line of the growing log once.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};

@@ -1,7 +1,4 @@
 //! Computes the state of an experiment as a fold over the lines of its log. This module reads no clock and no file.
-//!
-//! The lines come from the nodes and from the master, the program that conducts the experiment. An experiment consists
-//! of runs, each with a cluster size and a setting.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,6 +1,5 @@
-//! Feeds short logs into the state of `gossip-page`, the live view of an experiment, and checks what the page would
-//! show. A *belief* is the state in which one node, the *observer*, sees another. The *manifest* is the log's first
-//! line. The plan in it has two runs with one event each.
+//! Feeds short logs into the state of `gossip-page`, and checks what the page would show. The plan of these logs has
+//! two runs with one event each.
 
 use std::net::SocketAddr;
 

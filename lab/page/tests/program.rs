@@ -1,5 +1,4 @@
-//! Runs `gossip-page`, the live view of an experiment, and queries it over HTTP while the experiment's log grows and is
-//! replaced.
+//! Runs `gossip-page` and queries it over HTTP while the experiment's log grows and is replaced.
 
 #[path = "../../../checks/released/support.rs"]
 mod released;
