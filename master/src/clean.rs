@@ -1,8 +1,5 @@
 //! Finds and removes the processes, namespaces, containers and networks that a killed master left behind. This happens
 //! before an experiment starts its nodes, and for `gossip-master clean`.
-//!
-//! The *master* conducts an experiment. Its *instance* name sets its resources apart from those of other masters on the
-//! same machine.
 
 use crate::backend::process::StateFolder;
 use crate::backend::{BackendError, Instance, docker, ip, netns};

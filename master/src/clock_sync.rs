@@ -1,5 +1,5 @@
 //! Estimates the offset of a node's clock from the master's clock, after Cristian (1989) and NTP, so that timestamps
-//! from several machines can be compared. The master is the program that conducts an experiment.
+//! from several machines can be compared.
 //!
 //! The remote clock is read at some time within the round trip of a request. The middle of the round trip is therefore
 //! the best estimate, and half of the round trip bounds the error. The shortest of several round trips gives the

@@ -1,9 +1,7 @@
 //! The master's TCP server for the nodes of an experiment. It authenticates each new connection, and turns the lines
-//! that arrive into [`Notice`]s for the *conductor*, the part of the master that runs the experiment.
+//! that arrive into [`Notice`]s for the conductor.
 //!
-//! An *order* is a message from the master to a node, and a *report* is a message in the other direction. Some nodes,
-//! such as `serf-node`, understand only the basic orders. The *token* is a secret that the
-//! master and its nodes share.
+//! Some nodes, such as `serf-node`, understand only the basic orders.
 //!
 //! ```text
 //! node                          collector                       conductor

@@ -19,7 +19,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 /// The width of the list of node names in the table, in columns.
 const NAMES_WIDTH: usize = 60;
 
-/// The progress output of the master, which conducts the experiment.
+/// The progress output of the master.
 #[derive(Debug)]
 pub struct Display {
     /// The live bar and table. It is `None` if there is no terminal, and after `finish`.
@@ -111,8 +111,7 @@ impl Display {
         }
     }
 
-    /// Updates the table from `fleet`, the master's list of nodes and their states, unless the last update was less
-    /// than `TABLE_INTERVAL` ago.
+    /// Updates the table from `fleet`, unless the last update was less than `TABLE_INTERVAL` ago.
     pub fn table(&mut self, fleet: &Fleet) {
         let Some(screen) = &mut self.screen else { return };
         if screen.last_drawn.is_some_and(|drawn| drawn.elapsed() < TABLE_INTERVAL) {

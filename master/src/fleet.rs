@@ -1,5 +1,5 @@
 //! The *fleet* is the master's list of the nodes in an experiment's cluster, with the state and the control connection
-//! of each node. The master is the program that conducts the experiment.
+//! of each node.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
-//! Catches the signals that interrupt `gossip-master`, the program that conducts experiments, so that it can save its
-//! records and stop its nodes before it exits.
+//! Catches the signals that interrupt `gossip-master`, so that it can save its records and stop its nodes before it
+//! exits.
 
 use std::io;
 

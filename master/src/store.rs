@@ -1,5 +1,4 @@
-//! Writes the result folder of an experiment, above all its *records*: the timestamped JSON lines in which the master
-//! and the nodes say what happened. The first line, the *manifest*, describes the experiment.
+//! Writes the result folder of an experiment.
 //!
 //! ```text
 //! <out>/latest                                  → the newest result
@@ -11,9 +10,6 @@
 //!     discarded.jsonl                           records of attempts that were repeated, if there were any
 //!     inputs/<name>.<life>.rec                  inputs of each node, if they were recorded
 //! ```
-//!
-//! The *master* conducts the experiment. A *life* is one start of a node's process. A *run* measures one setting of the
-//! plan (a named set of faults) at one cluster size.
 
 use std::collections::BTreeSet;
 use std::fs::File;

@@ -1,7 +1,4 @@
 //! The released flags and plans of `gossip-master` still work.
-//!
-//! `LABS` names the saved files of the laboratory's earlier releases, and a program's *surface* is its commands and
-//! flags. The last argument of `run` is the expected exit code.
 
 #[path = "../../checks/released/support.rs"]
 mod released;

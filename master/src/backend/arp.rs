@@ -40,8 +40,7 @@ pub(crate) fn make_room(nodes: u32) -> Neighbours {
 }
 
 fn make_room_in(folder: &Path, nodes: u32) -> Neighbours {
-    // The entries beyond the mesh are for the master, which conducts the experiment and talks to every node, and for
-    // the machine's own neighbours.
+    // The entries beyond the mesh are for the master, which talks to every node, and for the machine's own neighbours.
     let needed = u64::from(nodes) * u64::from(nodes) + 2 * u64::from(nodes) + 256;
 
     let Ok(before) = read_limits(folder) else {

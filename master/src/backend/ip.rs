@@ -1,6 +1,4 @@
-//! Runs the program `ip`, which manages network interfaces, addresses and namespaces. The master's backends use it to
-//! create and remove the veth pairs that carry the nodes' traffic. The *master* conducts an experiment, and a *backend*
-//! is one way of running its nodes.
+//! Runs the program `ip`, with which the backends create and remove the veth pairs that carry the nodes' traffic.
 
 use std::io;
 use std::process::{Output, Stdio};

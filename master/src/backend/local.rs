@@ -1,7 +1,5 @@
 //! The backend that runs the nodes of an experiment as plain processes. Each node has a loopback address of its own:
 //! `127.77.0.1:7400`, `127.77.0.2:7400`, …
-//!
-//! The *master* is the process that conducts the experiment.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;

@@ -3,9 +3,6 @@
 //!
 //! Each backend implements the trait `Backend` in a module of its own. A further one, for nodes on other machines, is
 //! in `standby`. This file also has the addresses and names that the backends share.
-//!
-//! Three modules are helpers. `arp` raises the limits of the kernel's neighbour table, `ip` runs the program of that
-//! name, and `process` starts and stops the processes of the local and netns backends.
 
 pub mod arp;
 pub mod docker;

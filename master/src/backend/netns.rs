@@ -7,11 +7,9 @@
 //! ```
 //!
 //! In bridge mode the macvlan interfaces reach each other directly, and they reach the master through the veth pair. In
-//! VEPA mode they reach each other through a *reflector* at `hsv1`, which injects faults by dropping or delaying
-//! frames. The backend needs root and the program `ip`.
+//! VEPA mode they reach each other through the reflector at `hsv1`. The backend needs root and the program `ip`.
 //!
-//! The names of namespaces and interfaces depend on the *instance*, the name that keeps the masters on one machine
-//! apart. A *master* is the program that conducts an experiment.
+//! The names of namespaces and interfaces depend on the instance.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

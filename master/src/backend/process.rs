@@ -1,8 +1,7 @@
 //! Starts and stops the nodes of an experiment as processes on this machine, for the local and netns backends.
 //!
-//! Each process has the *token* of its experiment, a secret that the master and its nodes share, in its environment.
-//! The token is recorded in a state folder before the first process starts, so that a later master can find and kill
-//! all processes that a killed master left behind.
+//! Each process has the token of its experiment in its environment. The token is recorded in a state folder before the
+//! first process starts, so that a later master can find and kill all processes that a killed master left behind.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -27,8 +26,8 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The subfolder of the state folder that records the tokens in use. Each token is the name of an empty file.
 const TOKENS_FOLDER: &str = "tokens";
 
-/// The folder in which a master records the tokens of its processes. There is one for each instance, the name that
-/// keeps several masters on one machine apart. The folder is locked for as long as its master runs.
+/// The folder in which a master records the tokens of its processes. There is one for each instance. The folder is
+/// locked for as long as its master runs.
 #[derive(Debug)]
 pub struct StateFolder {
     path: PathBuf,

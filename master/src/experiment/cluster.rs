@@ -1,12 +1,8 @@
 //! Brings the cluster to the size that the next run needs, which includes restarting the nodes that left or crashed in
-//! the previous run. These are methods of the conductor, the part of the master that runs an experiment.
+//! the previous run.
 //!
-//! Nodes join either one by one as they connect, or all at once in a *burst*. A plan may also name a *program*, a
-//! Maelstrom node that runs instead of Hearsay. A program does not join, but is sent the list of all nodes.
-//!
-//! The *fleet* is the master's list of the nodes with their states, and a node is *living* if it has neither left nor
-//! crashed. The *roster* has the nodes that may connect, and the *sweep* is the list of runs that this master conducts.
-//! A node's `link` is its control connection, and `setting` names the variant of the plan that the cluster is for.
+//! Nodes join either one by one as they connect, or all at once in a *burst*. A user's program does not join, but is
+//! sent the list of all nodes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -118,14 +114,13 @@ impl<B: Backend> Conductor<B> {
             ("--log", self.options.node_log.clone()),
         ];
 
-        // `inputs` is the folder in which the nodes record their inputs, if they are to do so.
         if let Some(folder) = &self.options.inputs
             && self.program().is_none()
         {
             flags.push(("--record", folder.to_string_lossy().into_owned()));
             flags.push(("--record-max", self.plan().record.inputs_max_mib.to_string()));
         }
-        // The reflector, which injects faults in the network, may order a node by datagram to sleep, leave or crash.
+        // The reflector may order a node by datagram to sleep, leave or crash.
         if self.sweep.has_datagram_orders() {
             flags.push(("--obey", "network".to_owned()));
         }

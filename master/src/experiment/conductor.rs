@@ -1,12 +1,6 @@
-//! The *conductor* is the part of the master that runs an experiment. It owns the *fleet* (the nodes and their states),
-//! the store of records and the connections. It sends *orders* to the nodes, and handles the *reports* that they send
-//! back. The other files of this folder add methods for the steps of a run.
-//!
-//! A *run* measures one *setting* of the plan (a named set of faults, optionally with its own protocol) at one cluster
-//! size. A setting may name a *program*, a Maelstrom node that runs behind an adapter instead of Hearsay.
-//!
-//! The nodes keep their *records*, the timestamped facts of the experiment, until the master collects them. The master
-//! writes its own records with `Store::tell`.
+//! The *conductor* is the part of the master that runs an experiment. It owns the fleet, the store of records and the
+//! connections. It sends orders to the nodes, and handles the reports that they send back. The other files of this
+//! folder add methods for the steps of a run.
 //!
 //! Everything runs in one task. The conductor waits for nodes by calling `Conductor::handle_next_message`, which
 //! handles incoming messages in the meantime.
@@ -137,8 +131,7 @@ pub struct Conductor<B> {
     pub(super) seed: u64,
     /// The name of the setting that the current cluster is for.
     pub(super) setting: String,
-    /// The connection to the reflector, which injects faults in the network. It is `None` if the plan has no such
-    /// faults.
+    /// The connection to the reflector. It is `None` if the plan has no faults in the network.
     pub(super) reflector: Option<ReflectorLink>,
     pub(super) options: Options,
     /// The TCP server to which the nodes connect.
@@ -171,7 +164,7 @@ pub struct Conductor<B> {
     pub(super) run: Option<Run>,
     /// The time at which all nodes were ordered to join, if the plan has them join all at once.
     pub(super) burst_ns: Option<u64>,
-    /// The run's faults that are still to come, ordered by time. A `Strike` is a fault with its time and its nodes.
+    /// The run's faults that are still to come, ordered by time.
     pub(super) pending_strikes: Vec<Strike>,
     /// All faults of the run, including those that applications have requested so far.
     pub(super) all_strikes: Vec<Strike>,

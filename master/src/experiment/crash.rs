@@ -1,7 +1,7 @@
-//! Crashes nodes. These are methods of the conductor, the part of the master that runs an experiment.
+//! Crashes nodes.
 //!
-//! A node that emulates delays holds datagrams which count as being *on the wire*, and which a crash must not destroy.
-//! So a node is ordered to crash, and is killed only if it does not take that order. It falls silent at once, and its
+//! A node that emulates delays holds datagrams which count as being on the wire, and which a crash must not destroy. So
+//! a node is ordered to crash, and is killed only if it does not take that order. It falls silent at once, and its
 //! process *lingers* until it has sent those datagrams.
 
 use std::time::Duration;

@@ -1,10 +1,5 @@
 //! Injects the faults of a run at their times. They come from the plan, or from a request of an application that runs
-//! beside a node. These are methods of the conductor, the part of the master that runs an experiment.
-//!
-//! A *strike* is one occurrence of a fault, with its time and its *victims*, the nodes that suffer it. The *place* of a
-//! fault says what carries it out: the node itself, or the reflector, through which all frames of the network pass.
-//! Its *model* is what it does to datagrams, and an *outage* is a sleep, a leave or a crash. The *fleet* is the
-//! master's list of the nodes with their states. `store.tell` writes a record of the master to the result folder.
+//! beside a node.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -237,7 +232,7 @@ impl<B: Backend> Conductor<B> {
 
     /// Collects the records of the victims before they exit, because the records would otherwise be lost.
     pub(super) async fn collect_victim_records(&mut self, strike: &Strike) -> Result<(), ExperimentError> {
-        // `life` is the id of the node's process, which the master learns when the node connects.
+        // The master learns `life` when the node connects.
         let has_connected = |name: &&String| self.fleet.get(name).is_some_and(|node| node.life.is_some());
         let connected: Vec<String> = strike.victims.iter().filter(has_connected).cloned().collect();
         self.collect_records(&connected).await

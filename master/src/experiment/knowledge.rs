@@ -1,7 +1,5 @@
-//! Tracks which nodes have received which event, and which members they have declared dead. The master, which conducts
-//! the experiment, feeds it the nodes' records, and uses it to decide when it can stop waiting in a run.
-//!
-//! A node may run a program that speaks Maelstrom's protocol. An *adapter* then carries that program's messages.
+//! Tracks which nodes have received which event, and which members they have declared dead. The master feeds it the
+//! nodes' records, and uses it to decide when it can stop waiting in a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

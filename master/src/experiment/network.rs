@@ -1,10 +1,4 @@
-//! Injects the faults that a plan places in the network. The *reflector*, through which all frames between the nodes
-//! pass, carries them out. These methods of the conductor (the part of the master that runs an experiment) instruct the
-//! reflector, and record what it did.
-//!
-//! A *strike* is one occurrence of a fault, and its *victims* are the nodes that suffer it. The *fleet* is the master's
-//! list of the nodes. To *judge* a packet is to apply the faults to it, and the plan's key `judge` says whether that
-//! happens only to UDP or to all IP packets.
+//! Injects the faults that a plan places in the network: instructs the reflector, and records what it did.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

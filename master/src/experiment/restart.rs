@@ -1,6 +1,5 @@
-//! Restarts crashed nodes during a run, and brings them back into the cluster. The conductor, the part of the master
-//! that runs an experiment, drives these steps while it waits for events and faults. Its *fleet* is the list of the
-//! nodes, each with its state and its `link`, the control connection to the master.
+//! Restarts crashed nodes during a run, and brings them back into the cluster. The conductor drives these steps while
+//! it waits for events and faults.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

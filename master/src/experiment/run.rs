@@ -1,14 +1,6 @@
-//! Conducts one *run*, the measurement of one setting (a named variant of the plan, with its faults) at one cluster
-//! size. It starts the events and the faults at their times, and then waits until their effects are complete.
+//! Conducts one run: starts the events and the faults at their times, and then waits until their effects are complete.
 //!
-//! An *event* is a message that one node, its *origin*, broadcasts to the cluster. A *strike* is one occurrence of a
-//! fault. A *program* is a Maelstrom node that runs instead of Hearsay. The nodes keep their records until the
-//! master *collects* them, which it avoids during the *quiet* time after the start of an event.
-//!
-//! The *fleet* is the master's list of the nodes with their states. A node is *living* if it has neither left nor
-//! crashed. The master's *knowledge* is what the collected records say about events and deaths. The *reflector*
-//! carries the frames between the nodes, and applies the faults that the plan places in the network. `store.tell`
-//! writes a record of the master to the result's log.
+//! The master avoids collecting records during the plan's `quiet` time after the start of an event.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -109,7 +101,7 @@ impl<B: Backend> Conductor<B> {
             self.send_order(name, Order::Heal);
         }
 
-        // `life` is the id of the node's process, which is known only if the node has connected.
+        // `life` is known only if the node has connected.
         let living = owned_names(&self.fleet.names(|node| node.is_living() && node.life.is_some()));
         self.collect_records(&living).await?;
         self.check_records_complete()?;

@@ -1,9 +1,5 @@
 //! Keeps the traffic of joins and of earlier runs out of the measurement of events. Before each run, the master waits
 //! until the nodes have stopped gossiping about those, and then measures the traffic of the idle cluster.
-//!
-//! A node's *backlog* is the number of membership updates and events that it still has to spread. The *fleet* is the
-//! master's list of the nodes, each with its `link`, the control connection to the master. The master conducts the
-//! experiment, and a *setting* is a named variant of that experiment.
 
 use std::time::Duration;
 

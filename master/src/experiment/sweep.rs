@@ -1,5 +1,4 @@
-//! Conducts the runs of a plan one after the other. A *run* measures one *setting* (a named set of faults, optionally
-//! with its own protocol or program) at one cluster size, and a *sweep* is the list of runs that one master conducts.
+//! Conducts the runs of a plan one after the other.
 //!
 //! Consecutive runs with the same repetition and protocol share a cluster, which grows as needed, unless one has a
 //! program or application traffic. Any other run gets a new cluster, so that it does not depend on what ran before.
@@ -28,7 +27,7 @@ pub struct Sweep {
     pub(crate) retries_failed_runs: bool,
     /// The secret with which the master and its nodes authenticate each other.
     pub(crate) token: Token,
-    /// The connection to the reflector, which injects faults in the network, if the plan has such faults.
+    /// The connection to the reflector, if the plan has faults in the network.
     pub(crate) reflector: Option<ReflectorLink>,
     pub(super) pace: SweepPace,
 }
@@ -209,7 +208,6 @@ impl<B: Backend> Conductor<B> {
         // cluster.
         while self.collector.try_next().is_some() {}
 
-        // The fleet is the list of nodes, and the knowledge is what they have reported about events and members.
         self.fleet = Fleet::default();
         self.knowledge = Knowledge::default();
         self.run = None;

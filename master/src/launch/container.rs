@@ -1,5 +1,5 @@
 //! The two halves of an experiment on Docker. The master on the host starts a second master in a container, and that
-//! second master runs the plan. A *master* is the program that conducts an experiment.
+//! second master runs the plan.
 
 use std::path::Path;
 
@@ -132,7 +132,7 @@ pub(super) async fn run_inside(job: &LaunchJob<'_>, signals: &mut Signals) -> Re
     result
 }
 
-/// Connects to the container engine, and to the reflector (which injects faults in the network) if the plan needs it.
+/// Connects to the container engine, and to the reflector if the plan needs it.
 async fn connect_backend(job: &LaunchJob<'_>, folder: &mut ResultFolder) -> Result<Containers, BackendError> {
     let request = job.request;
     if job.plan.uses_reflector() {

@@ -125,8 +125,7 @@ pub(super) fn prepare_resume(job: &mut LaunchJob<'_>, result: &Path) -> Result<C
         && stored.backend != BackendKind::Sim
         && [Choice::Auto, Choice::Fixed(stored.backend)].contains(&request.backend);
 
-    // Each result folder holds a copy of its plan. A plan may name an *application*, which runs beside each Hearsay
-    // node, or a *program*, a node for Maelstrom's broadcast workload that runs instead of Hearsay.
+    // Each result folder holds a copy of its plan. A plan may name an application or a program.
     let is_copy = request.plan.canonicalize().ok() == result.join(PLAN).canonicalize().ok();
     if is_copy && job.runs_in_plan_folder() {
         return Err(fail(

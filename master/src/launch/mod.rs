@@ -1,8 +1,5 @@
-//! Carries out `gossip-master run`: loads the *plan* that describes an experiment, chooses a *backend* (the place where
-//! the nodes run), and conducts the experiment into a result folder.
-//!
-//! Faults in the network need the *reflector*, through which all frames between the nodes pass. With `--await-nodes`
-//! the nodes are run by *standbys*, helper processes on other machines that connect to the master.
+//! Carries out `gossip-master run`: loads the plan, chooses a backend, and conducts the experiment into a result
+//! folder.
 
 mod container;
 mod folder;

@@ -1,8 +1,5 @@
 //! Finds out whether the executable that `--node-binary` names is Hearsay's own node or another implementation, such as
 //! the node for Serf. Another implementation is named in the result's manifest, and cannot run every plan.
-//!
-//! The *master* conducts the experiment. `request.inside` is true if it runs in its own Docker container. A *setting*
-//! is a named variant of the plan.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -68,7 +65,6 @@ pub(super) fn check_plan_supported(plan: &Plan, program: &NodeProgram) -> Result
     let refuse = |why: &str| Err(BackendError::new(format!("run this plan with {}", program.name), why));
     for setting in &plan.settings {
         let name = &setting.name;
-        // `program` is the command line of a program that the setting runs in place of Hearsay.
         if plan.program_of(name).is_some() || plan.traffic_of(name).is_some() {
             return refuse("program and traffic need hearsay-node: remove --node-binary");
         }

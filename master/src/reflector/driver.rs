@@ -1,10 +1,7 @@
-//! Runs the reflector, which injects faults by dropping or delaying the frames between the nodes of an experiment.
+//! Runs the reflector.
 //!
 //! A thread with real-time priority reads each frame from a packet socket, asks the `Switch` what to do with the frame,
-//! and sends it back at the right time. The socket puts a header of the kernel, the *prefix*, before each frame.
-//!
-//! To *judge* a frame is to apply the faults to it. A frame is *forwarded* if it has passed its sender's faults, and
-//! has to pass those of its receiver after a delay.
+//! and sends it back at the right time.
 
 use std::io;
 use std::net::IpAddr;
@@ -276,7 +273,6 @@ impl ReflectorDriver {
     fn handle_instruction(&mut self, instruction: Instruction) -> ReflectorResponse {
         let now = now();
         match instruction {
-            // `judge` says whether faults apply only to UDP, or also to the other IP packets between `nodes`.
             Instruction::Reset { seed, judge, nodes } => {
                 self.switch.reset(seed, judge, nodes);
                 self.lateness = LatenessHistogram::default();

@@ -1,5 +1,4 @@
-//! Parses and builds Ethernet frames for the reflector, which injects faults by dropping or delaying the frames between
-//! the nodes of an experiment.
+//! Parses and builds Ethernet frames for the reflector.
 
 use std::net::{IpAddr, SocketAddr};
 

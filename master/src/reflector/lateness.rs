@@ -1,5 +1,5 @@
-//! Computes quantiles of many durations in bounded memory. The reflector, which delays datagrams to inject faults, uses
-//! it to report how much later than intended it sent them.
+//! Computes quantiles of many durations in bounded memory. The reflector uses it to report how much later than intended
+//! it sent delayed datagrams.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! The *reflector* injects faults in the network, outside the nodes of an experiment. All frames between the nodes pass
-//! through it, and it drops, delays or returns each of them. The *master* is the program that conducts the experiment.
+//! through it, and it drops, delays or returns each of them.
 //!
 //! ```text
 //!  node ── macvlan (VEPA) ──┐
@@ -10,11 +10,6 @@
 //! In VEPA mode, macvlan interfaces do not reach each other directly: every frame leaves through the parent interface.
 //! The reflector reads the frame at the other end of the veth pair, asks the fault models whether to drop or delay it
 //! if it is an IP packet between nodes, and sends it back. The programs on the network need no support for this.
-//!
-//! `switch` makes the decisions, without IO. `driver` runs the switch on a packet socket, in a thread of its own.
-//! `remote` carries the master's instructions over a Unix socket, because on Docker the master is in a container.
-//! `protocol` defines these instructions. `lateness` measures how much later than intended the frames were sent.
-//! [`standalone`] runs the reflector without a master.
 
 mod driver;
 mod frame;

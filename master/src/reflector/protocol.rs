@@ -1,7 +1,6 @@
-//! The master's instructions to the reflector, and the reflector's responses. The reflector injects faults by dropping
-//! or delaying the frames between the nodes of an experiment. To *judge* a packet is to apply the faults to it.
+//! The master's instructions to the reflector, and the reflector's responses.
 //!
-//! The master, which conducts the experiment, is the same executable as the reflector, so the messages have no version.
+//! The master is the same executable as the reflector, so the messages have no version.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};

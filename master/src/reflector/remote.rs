@@ -1,6 +1,5 @@
-//! Carries the master's instructions to the reflector, which injects faults in the network. They travel over a Unix
-//! socket, one JSON object per line, because on Docker the master is in a container and the reflector is on the host.
-//! The *master* is the process that conducts the experiment.
+//! Carries the master's instructions to the reflector. They travel over a Unix socket, one JSON object per line,
+//! because on Docker the master is in a container and the reflector is on the host.
 
 use std::io;
 use std::path::Path;

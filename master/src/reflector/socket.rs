@@ -1,5 +1,5 @@
 //! The packet socket (see packet(7)) through which the reflector reads the frames of an experiment's nodes and sends
-//! them back. The reflector injects faults by dropping or delaying these frames.
+//! them back.
 
 use std::io::{self, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};

@@ -1,5 +1,5 @@
 //! Implements `gossip-master reflect`, which provides a faulty network for any program, without an experiment. Hosts
-//! attach to it with macvlan interfaces, and the *reflector* drops or delays the frames between them.
+//! attach to it with macvlan interfaces, and the reflector drops or delays the frames between them.
 
 use std::io::Write as _;
 
@@ -96,7 +96,7 @@ impl Options {
 pub async fn run(instance: &Instance, options: &Options) -> Result<(), BackendError> {
     let faults = options.faults()?;
     let mut signals = Signals::install().map_err(|why| BackendError::new("watch for signals", why))?;
-    // The instance is the name that keeps several masters on one machine apart. Only one may use it at a time.
+    // Only one master may use an instance at a time.
     let _lock = StateFolder::open(instance)?;
 
     let parent = instance.interface(PARENT);

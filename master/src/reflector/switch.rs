@@ -1,5 +1,5 @@
-//! Makes the decisions of the reflector, which injects faults in the network between the nodes of an experiment.
-//! To *judge* a frame is to decide whether it is dropped, delayed or sent back at once.
+//! Makes the decisions of the reflector. To *judge* a frame is to decide whether it is dropped, delayed or sent back at
+//! once.
 //!
 //! Each host has its own fault models (`Netem`), and a datagram passes first the sender's and then the receiver's. This
 //! module has no IO and no clock.

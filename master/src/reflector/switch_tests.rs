@@ -1,11 +1,4 @@
-//! Tests how the reflector, which injects network faults into an experiment, drops, delays or passes on frames.
-//!
-//! Its `Switch` *judges* each frame, and returns the verdict together with the host whose fault delays the frame.
-//! `Pass` means that faults do not apply, `Deliver` that the frame is sent after a delay, and `Forward` that it meets
-//! its receiver's faults after a delay. The number given to `Switch::new` and `Switch::reset` is the random seed.
-//!
-//! The *master* conducts the experiment. `Effect::Loss(_, None)` is loss without bursts, and `Effect::Block(None)`
-//! blocks both directions.
+//! Tests how the reflector drops, delays or passes on frames.
 
 use netem::Effect;
 use netem::spec::{Delay, Distribution, Loss, Probability, Span};
@@ -102,8 +95,8 @@ fn other_packets_between_nodes_are_counted_or_judged() {
     // unreachable".
     let frames = [packet(2, 6, 0), packet(9, 6, 0), packet(2, 1, 8), packet(2, 1, 3)];
 
-    // `Judge` selects the packets to which faults apply. `unjudged` counts the packets between nodes that pass because
-    // they are not UDP. The last argument of `reset` says which hosts are nodes.
+    // `unjudged` counts the packets between nodes that pass because they are not UDP. The last argument of `reset` says
+    // which hosts are nodes.
     for (judge, verdict, unjudged) in [(Judge::Udp, Verdict::Pass, 2), (Judge::Ip, Verdict::Drop, 0)] {
         let mut switch = Switch::new(OWN_MAC, 1);
         switch.reset(1, judge, Some([addr(1).ip(), addr(2).ip()].into()));

@@ -1,5 +1,4 @@
-//! The master's backend for `--await-nodes`. It starts no processes itself, but waits for *standbys*: processes,
-//! usually on other machines, that connect to the master and each run one node on its command.
+//! The master's backend for `--await-nodes`. It starts no processes itself, but waits for standbys.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,5 +1,5 @@
-//! Implements `gossip-master standby`. A *standby* connects to the master of an experiment on another machine, and
-//! starts, kills and restarts one node on that master's command.
+//! Implements `gossip-master standby`: connects to a master on another machine, and starts, kills and restarts one node
+//! on that master's command.
 
 use std::io::{self, Write as _};
 use std::net::SocketAddr;

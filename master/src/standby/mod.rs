@@ -1,12 +1,10 @@
 //! Runs the cluster of an experiment on several machines. A *standby* is a process that runs one node on behalf of a
-//! *master*, the program that conducts the experiment from another machine.
+//! master on another machine.
 //!
 //! An existing scheduler, such as Docker Swarm or Slurm, starts `gossip-master standby` once for each node. Every
 //! standby connects to a master that runs with `--await-nodes`, and both prove that they know a shared token. The
 //! master then has each standby start, kill and restart its node, so a plan runs as it does on one machine. The token
 //! never crosses the network, but the connections are not encrypted.
-//!
-//! `awaited` is the master's side, and `host` is the standby's side.
 
 mod awaited;
 mod host;

@@ -1,7 +1,4 @@
-//! The messages between the master of an experiment and a *standby*, a process that runs one node for the master on
-//! another machine. Each message is one line of JSON. Both sides are the same executable.
-//!
-//! The master conducts the experiment. The *token* is a secret that it shares with its standbys.
+//! The messages between the master and a standby. Each message is one line of JSON. Both sides are the same executable.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
-//! Tests applications, which are programs that the laboratory runs beside each node. They can work together, and can
-//! request outages (sleep, leave and crash) from their own agents, instead of the plan ordering them.
+//! Tests the applications that the laboratory runs beside each node. They can work together, and can request outages
+//! (sleep, leave and crash) from their own agents, instead of the plan ordering them.
 
 use gossip_records::record::APPLICATION_FAULTS;
 

@@ -1,8 +1,6 @@
-//! Tests the collector, the part of the master that accepts the nodes' control connections, with peers that violate the
-//! protocol. The master sends orders over these TCP connections, and the nodes send reports.
+//! Tests the collector with peers that violate the control protocol.
 //!
-//! The order `Heal`, which ends a node's faults, and the report `Collected`, which confirms that all its records have
-//! been sent, stand for any order and any report.
+//! The order `Heal` and the report `Collected` stand for any order and any report.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Tests what real nodes do to match the simulator: they emulate the plan's `[network]`, pause while their datagrams
-//! queue, and run *clocked* programs, which take their time and their timers from the laboratory.
+//! queue, and run clocked programs.
 //!
 //! A busy machine can only make a real node late, so the tests assert lower bounds for times.
 

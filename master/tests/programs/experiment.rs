@@ -1,9 +1,5 @@
 //! Runs whole experiments against the mock nodes of `support`, over real TCP. The tests check the orders that the
-//! master (which conducts the experiment) sends to the nodes, what it waits for, and the records in its log.
-//!
-//! `plan` takes the cluster sizes, the number of events in each run, and further TOML to append. `Quirks` are the ways
-//! in which the mock nodes misbehave. The number in a quirk `…_at_collect` says at which of the master's collections of
-//! its records a node does so. A *setting* is a named set of faults.
+//! master sends to the nodes, what it waits for, and the records in its log.
 
 use std::collections::BTreeSet;
 

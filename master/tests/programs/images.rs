@@ -1,6 +1,4 @@
 //! Creates Docker images for the tests, and removes them afterwards.
-//!
-//! The *master* conducts an experiment. A test's *instance* is a unique name, which serves as the tag of its images.
 
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};

@@ -1,9 +1,4 @@
-//! Tests experiments whose nodes are programs for Maelstrom's broadcast workload. Such a program reads and writes JSON
-//! lines, and an adapter beside it carries its messages over UDP and through the faults.
-//!
-//! `assert_complete(log, sizes, events)` checks that runs with these cluster sizes have each spread this number of
-//! events to all nodes. The *master* conducts the experiment, and the *reflector* injects faults in the network rather
-//! than in the nodes.
+//! Tests experiments whose nodes are programs for Maelstrom's broadcast workload.
 
 use super::*;
 

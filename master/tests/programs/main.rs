@@ -1,13 +1,9 @@
-//! Tests `gossip-master`, the program that conducts laboratory experiments, with real agents. The tests use each
-//! backend that this machine allows: local processes, network namespaces and Docker containers.
+//! Tests `gossip-master` with real agents. The tests use each backend that this machine allows: local processes,
+//! network namespaces and Docker containers.
 //!
 //! The tests mostly wait, so they run concurrently. Each has its own instance name (`--instance`), from which the
 //! master derives its addresses. This keeps the tests apart from each other, and from an experiment on the same
 //! machine.
-//!
-//! Among the modules, `collector` tests the master's side of the nodes' control connections, and `engines` the choice
-//! of a Docker engine. `standby` tests nodes that another tool starts, `sweeps` repeated, resumed and split runs, and
-//! `timelines` faults that end or repeat. `emulation` tests what real nodes do to match the simulator.
 
 mod application;
 mod collector;

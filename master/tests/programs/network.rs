@@ -1,8 +1,4 @@
-//! Tests faults that are injected in the network instead of in the nodes (`--place network`). All datagrams then pass
-//! the reflector, which drops or delays them.
-//!
-//! The *master* is the program that conducts an experiment. The first argument of `ExperimentFixture::new` is a tag for
-//! the name of the test's instance, and `clean` removes what that instance has left behind.
+//! Tests faults that are injected in the network instead of in the nodes (`--place network`).
 
 use gossip_records::record::{FaultCounts, MemberState};
 

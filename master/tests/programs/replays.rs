@@ -14,15 +14,14 @@ const LOSSY_PLAN: &str = "name = \"lossy\"\n[cluster]\nsizes = [8]\n[protocol]\n
                           [[setting.fault]]\ncrash = {}\nnodes = { named = [\"n004\"] }\nat = \"1s\"\n\
                           [[setting]]\nname = \"loss\"\n[[setting.fault]]\nloss = { probability = 0.2 }\n";
 
-/// Replays the recorded inputs of every life (one run of a node, from start to exit), and compares the datagrams with
-/// the recorded ones. Returns how each recording ends, by file name.
+/// Replays the recorded inputs of every life, and compares the datagrams with the recorded ones. Returns how each
+/// recording ends, by file name.
 pub(crate) fn replay_recordings(fixture: &ExperimentFixture) -> BTreeMap<String, End> {
     let files = recordings(&fixture.folder.path().join("out/latest")).expect("there are recordings");
     let play = |path: &PathBuf| {
         let bytes = fs::read(path).expect("it can be read");
         let (birth, recording) = Reader::new(&bytes).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        // `birth` has the parameters with which the recorded node was created. The replay needs no encryption keys,
-        // and nothing watches its steps.
+        // The replay needs no encryption keys, and nothing watches its steps.
         let played = play(&birth, recording, &[], &mut ()).expect("it is whole");
         assert!(
             played.datagrams > 5 && played.sent > 5 && played.events > 5,

@@ -1,6 +1,4 @@
-//! Tests clusters whose processes the master does not start itself (`--await-nodes`). Something else, such as Docker
-//! Swarm, starts *standbys*: processes that connect to the master and each run one node for it. The *master* is the
-//! program that conducts an experiment.
+//! Tests clusters whose processes the master does not start itself (`--await-nodes`).
 
 use std::net::TcpListener;
 

@@ -1,7 +1,5 @@
 //! A cluster of mock nodes in this process, for tests of the master, and helpers that run a plan and read its log.
 //!
-//! The master is the process that conducts an experiment.
-//!
 //! The nodes accept the agent's command line and speak the control protocol over real TCP: they obey the master's
 //! orders, and return their records when the master collects them. Their gossip is only a table in memory. [`Quirks`]
 //! makes them misbehave.
@@ -581,8 +579,7 @@ pub(crate) fn plan(sizes: &str, events: u32, extra: &str) -> Plan {
     Plan::parse("test plan", &text).expect("the plan is valid")
 }
 
-/// Creates a conductor, the part of the master that runs a plan, with the mock nodes of `cluster`. Returns it with its
-/// result folder, which is inside `out`.
+/// Creates a conductor with the mock nodes of `cluster`. Returns it with its result folder, which is inside `out`.
 pub(crate) async fn new_conductor(plan: &Plan, cluster: &MockCluster, out: &Path) -> (Conductor<MockBackend>, PathBuf) {
     let name = "result".to_owned();
     // The empty argument is the text of the plan file.

@@ -1,10 +1,5 @@
 //! Tests sweeps on real nodes: repeating runs, resuming an interrupted result, and running a plan in parts that are
 //! merged afterwards. Further tests cover the measurements that real and simulated runs have in common.
-//!
-//! A *sweep* is the series of runs of a plan. `PLAN` has the cluster sizes `3, 5`, which some tests replace, and three
-//! events in each run. `assert_complete(log, sizes, events)` checks that runs with these cluster sizes have each spread
-//! this number of events to all nodes. `fixture.master(backend)` returns the command of the *master*, the program that
-//! conducts the experiment.
 
 use gossip_plan::{Plan, origins};
 

@@ -1,8 +1,5 @@
 //! Tests timelines on real nodes: faults that end, repeat or affect single links, and crashes with a restart. One test
 //! spreads events on the application's traffic alone.
-//!
-//! The *master* conducts the experiment that a plan describes, and a *setting* is a named variant of that plan. The
-//! *reflector* forwards the frames between the nodes, and can drop or delay them.
 
 use gossip_records::record::Via;
 

@@ -1,5 +1,4 @@
-//! A minimal HTTP client for the API of the container engine (Docker), over its Unix socket. The Docker backend of the
-//! master, which conducts experiments, sends its requests through it.
+//! A minimal HTTP client for the API of the container engine (Docker), over its Unix socket.
 
 use std::io;
 use std::time::Duration;

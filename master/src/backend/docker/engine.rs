@@ -1,8 +1,7 @@
-//! Wraps the calls to the container engine's HTTP API (Docker) that the laboratory's master needs: it creates, starts,
-//! kills and removes containers and their network.
+//! Wraps the calls to the container engine's HTTP API (Docker) that the master needs: it creates, starts, kills and
+//! removes containers and their network.
 //!
-//! Everything that is created carries the label of its *instance*, the name that keeps the resources of one master
-//! apart from those of other masters on the same machine.
+//! Everything that is created carries the label of its instance.
 
 use std::collections::HashMap;
 use std::io::Write;

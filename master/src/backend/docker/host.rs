@@ -2,8 +2,7 @@
 //! laboratory's master runs in a container too. This module prepares everything for that container, runs it, and
 //! removes everything afterwards.
 //!
-//! If the plan (the description of the experiment) has faults in the network, this module also starts the *reflector*,
-//! which receives all frames of the nodes and drops, delays or returns them.
+//! If the plan has faults in the network, this module also starts the reflector.
 //!
 //! ```text
 //! preflight:  engine answers · room in the neighbour table · parent interface · reflector · network · images

@@ -74,7 +74,6 @@ async fn build_image(
     program: &Path,
     dockerfile: impl Fn(&[String]) -> String,
 ) -> Result<(), BackendError> {
-    // The instance is the name that keeps this master's images and containers apart from those of other masters.
     let tag = engine::image(&launch.instance, kind);
     let fail = |why: String| BackendError::new(format!("build image {tag}"), why);
 

@@ -1,8 +1,8 @@
 //! Runs the nodes of an experiment as Docker containers on a macvlan network.
 //!
 //! The host cannot reach macvlan containers through their parent interface. The master therefore runs in a container on
-//! the same network, which [`host`] starts. From there, `Containers` starts the nodes through the API of the
-//! container engine. Their names begin with the *instance*, the name that keeps the masters on one machine apart.
+//! the same network, which [`host`] starts. From there, `Containers` starts the nodes through the API of the container
+//! engine. Their names begin with the name of the instance.
 
 mod api;
 mod endpoint;
@@ -52,7 +52,7 @@ pub(crate) struct Containers {
     logs: PathBuf,
     /// A folder of the host that every node has under the same path.
     shared_folder: Option<PathBuf>,
-    /// The id of the user that the nodes run as, if they run an application (a program that the plan names).
+    /// The id of the user that the nodes run as, if they run an application.
     application_user: Option<u32>,
     /// The names of the nodes for which a container may exist.
     created: BTreeSet<String>,
