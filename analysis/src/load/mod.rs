@@ -1,8 +1,5 @@
 //! Turns the lines of an experiment's log into a model of what happened: which nodes were in the cluster, which events
-//! started where and reached which nodes, and which faults took effect. The module `metrics` evaluates this model.
-//!
-//! The *master* is the program that conducts the experiment. An *event* is a message that one node, its origin,
-//! broadcasts to the cluster. A *setting* is a named variant of the experiment's plan, with its own faults.
+//! started where and reached which nodes, and which faults took effect.
 //!
 //! Times are nanoseconds on the master's clock. A node's timestamp is corrected by the node's latest `ClockOffset`
 //! record before that line, or by its first such record if none comes before. Without any such record the offset is
@@ -56,8 +53,7 @@ pub struct Experiment {
     pub(crate) is_serf: bool,
     /// True if any node recorded the state of a member.
     pub(crate) has_member_changes: bool,
-    /// Each node's traffic counts at the beginning of the idle time before a run, by run and stay. A stay is a node's
-    /// time in the cluster from one start to its end.
+    /// Each node's traffic counts at the beginning of the idle time before a run, by run and stay.
     pub(crate) idle_traffic: BTreeMap<(u32, StayId), Snapshot<Traffic>>,
     /// The records of the reflector, by run.
     pub(crate) reflector_records: BTreeMap<u32, ReflectorRecords>,
@@ -94,7 +90,7 @@ pub struct Stay {
     pub stopped: Option<Nanos>,
     /// Traffic counts, oldest first.
     pub traffic: Vec<Snapshot<Traffic>>,
-    /// The counts of the fault shim (the layer that applies faults to the node's datagrams), oldest first.
+    /// The counts of the fault shim, oldest first.
     pub faults: Vec<Snapshot<FaultCounts>>,
     /// Counters of the protocol, oldest first.
     pub counters: Vec<Snapshot<BTreeMap<String, u64>>>,

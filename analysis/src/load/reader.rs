@@ -1,9 +1,4 @@
-//! Reads the lines of an experiment's log, and sorts them into the runs, stays and events of an `Experiment`. A stay is
-//! the time that a node spends in the cluster, from its start to its end.
-//!
-//! A line comes from a node, from the master that conducts the experiment, or from the reflector, which injects faults
-//! in the network. A *run* measures one *setting* (a named variant of the plan) at one cluster size. An *application*
-//! is a user's command that the plan starts beside each node, and that uses the node's API.
+//! Reads the lines of an experiment's log, and sorts them into the runs, stays and events of an `Experiment`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

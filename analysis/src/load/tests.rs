@@ -1,11 +1,4 @@
 //! Tests how the lines of an experiment's log are turned into a model of its nodes and events.
-//!
-//! The *master* is the program that conducts the experiment. A *stay* is a node's time in the cluster, from its start
-//! to its end. Each start of the node's process begins a new *life*, whose records are numbered from 0. If the master
-//! restarts the node, a new stay begins too.
-//!
-//! A *nap* is a period in which a fault silences a node. An event's `learnt` has the first receipt of each stay, by the
-//! stay's index. A run's `orphans` count the receipts of events whose start is not in the log.
 
 use std::io::Cursor;
 

@@ -1,7 +1,4 @@
-//! Sums the named counters that the nodes and the reflector recorded during one run of an experiment. The reflector is
-//! the component that injects faults in the network, outside the nodes.
-//!
-//! A *stay* is a node's time in the cluster, and a *life* is one start of its process.
+//! Sums the named counters that the nodes and the reflector recorded during one run of an experiment.
 
 use std::collections::BTreeMap;
 
@@ -89,7 +86,6 @@ pub(crate) fn had_events_while_idle(experiment: &Experiment, run: &Run) -> bool 
 }
 
 fn first_event_start(run: &Run) -> Nanos {
-    // `t0` is the time at which an event started.
     run.events.iter().map(|event| event.t0).min().unwrap_or(run.from)
 }
 

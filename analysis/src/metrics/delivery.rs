@@ -1,7 +1,5 @@
 //! Checks for one run of an experiment whether every event was delivered exactly once to every node that it had to
-//! reach. It also measures how nodes caught up after a *sleep*, a fault under which a node sends and receives nothing.
-//! The *master* is the program that conducts the experiment, and waits for each event to spread. An event is
-//! *settled* when that wait ends. A *stay* is a node's time in the cluster, and a *nap* is one sleep.
+//! reach. It also measures how nodes caught up after a sleep.
 
 use crate::curves::{audience, delivery_deadline};
 use crate::load::{Experiment, Run};

@@ -1,5 +1,5 @@
 //! Measures how the news of a node's leave or crash spread during a run of an experiment: when each surviving node
-//! learnt of it. A *stay* is a node's time in the cluster, from its start to its end.
+//! learnt of it.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;

@@ -1,7 +1,5 @@
 //! Evaluates failure detection in one run of an experiment: which crashes were detected, which graceful leaves
-//! (*goodbyes*) were noticed, and how many suspicions were false or refuted. A *sleeper* is a node that a fault keeps
-//! from sending and receiving for a while, and that period is a *nap*. A *stay* is a node's time in the cluster, from
-//! its start to its end.
+//! ("goodbyes") were noticed, and how many suspicions were false or refuted.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

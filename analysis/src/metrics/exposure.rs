@@ -2,8 +2,6 @@
 //!
 //! An event spreads from its start until all awake nodes know it, or until its deadline. It met a fault if the fault
 //! was in effect at any node at any moment of that time. A leave or crash is in effect while its node is away.
-//! A *stay* is a node's time in the cluster, from its start to its end. A run's *setting* includes its faults, and an
-//! *order* is the instruction to apply one of them, given by the master that conducts the experiment.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +39,6 @@ impl FaultExposure {
         timely: &TimelyDeliveries,
         departed: &[DepartedNode],
     ) -> Vec<Self> {
-        // `t0` is the time at which an event started, and `ms` the time until all nodes knew it.
         let spreads = run.events.iter().zip(timely.all_know_ms());
         let spreads: Vec<Period> = spreads
             .map(|(event, ms)| {

@@ -1,13 +1,9 @@
 //! Compares the faults that were ordered in a run of an experiment with the recorded counts, to show that each fault
-//! really happened. The counts come from the *fault shim*, which applies faults to the datagrams inside each node, and
-//! from the *reflector*, which applies faults in the network.
+//! really happened. The counts come from the fault shim of each node, and from the reflector.
 //!
 //! The shim's counts are cumulative since a node's process started. A run's share of them is the difference between the
 //! node's last snapshot in the run and its last snapshot before the run, if it has one. The last counts of a crashed
 //! node are lost, but the counts that it had reported before are included.
-//!
-//! A *setting* is a variant of the experiment with its own faults. A *stay* is a node's time in the cluster, and a
-//! *life* is one start of its process. The module `exposure` finds when and where each fault was in effect.
 
 use std::collections::BTreeSet;
 
@@ -400,7 +396,6 @@ fn combine_counts(a: FaultCounts, b: FaultCounts, sign: f64) -> FaultCounts {
     let sum = |a: f64, b: f64| sign.mul_add(b, a).max(0.0);
 
     FaultCounts {
-        // A datagram is *judged* when it is checked for faults.
         judged_out: count(a.judged_out, b.judged_out),
         judged_in: count(a.judged_in, b.judged_in),
         loss_trials: count(a.loss_trials, b.loss_trials),

@@ -1,10 +1,4 @@
-//! Computes the metrics of the runs in an experiment's log, for the reports. A run measures one setting (a named
-//! variant of the experiment) at one cluster size. Each submodule covers one aspect of a run.
-//!
-//! `cost` charges the traffic to the events, and `departures` measures how the news of a leave or crash spread.
-//! `exposure` counts the events that met each fault, and `timely` the deliveries within the plan's time limit.
-//! `overload` estimates how much time a busy machine added, and `quantities` measures what papers print.
-//! `stay_index` finds the node that had an address at a given time.
+//! Computes the metrics of the runs in an experiment's log, for the reports.
 
 pub mod cost;
 pub(crate) mod counters;

@@ -1,5 +1,4 @@
-//! Counts how the events of a run reached the nodes: by which kind of message, and over how many hops. A
-//! `learning` is a node's first receipt of an event, and a *stay* is a node's time in the cluster.
+//! Counts how the events of a run reached the nodes: by which kind of message, and over how many hops.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +34,6 @@ impl Paths {
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run) -> Self {
         let mut paths = Self::default();
-        // `learnt` is keyed by the index of a node's stay, and `t0` is the time at which the event started.
         for event in &run.events {
             for (_, learning) in event
                 .learnt

@@ -1,5 +1,5 @@
-//! Measures the quantities that papers on gossip print, for each cluster size and setting (a variant of the
-//! experiment): reliability, the time to detect a crash, idle traffic and redundancy.
+//! Measures the quantities that papers on gossip print, for each cluster size and setting: reliability, the time to
+//! detect a crash, idle traffic and redundancy.
 
 use std::collections::BTreeMap;
 

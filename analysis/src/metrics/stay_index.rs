@@ -1,5 +1,5 @@
 //! Finds the node that a change of a member state is about. A change names only an address, which a restarted node
-//! shares with its predecessors. A *stay* is a node's time in the cluster, from its start to its end.
+//! shares with its predecessors.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -38,7 +38,6 @@ impl<'a> StayIndex<'a> {
         // earlier cluster. Each simulated run has a cluster of its own.
         let is_simulated = self.experiment.manifest.backend == Backend::Sim;
         let starts_cluster = |run: &&Run| run.index <= self.run && (is_simulated || run.has_fresh_cluster());
-        // `Run::first` is the time of a run's first record.
         let cluster_start = self
             .experiment
             .runs

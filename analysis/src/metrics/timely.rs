@@ -56,7 +56,6 @@ impl TimelyDeliveries {
     /// Returns each event's time until all nodes knew it, in milliseconds. The time is infinite for an unfinished
     /// event.
     pub(crate) fn all_know_ms(&self) -> Vec<f64> {
-        // `time_to` takes the share of the nodes that must be informed.
         self.curves.iter().map(|curve| curve.time_to(1.0)).collect()
     }
 }

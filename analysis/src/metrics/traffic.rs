@@ -5,8 +5,7 @@
 //! counted from the last snapshot before the run, or from the node's start. All traffic is included, also that of
 //! failure detection and of idle gossip rounds.
 //!
-//! A *stay* is a node's time in the cluster. A restart by the master begins a new stay under the same name. Any other
-//! restart begins a new *life* within the stay, and only the last life in a run is counted.
+//! If a stay has several lives, only the last life in a run is counted.
 
 use std::collections::BTreeMap;
 
@@ -159,7 +158,6 @@ impl IdleTraffic {
             return None;
         }
 
-        // `idle_traffic` has each node's counts at the beginning of the idle time, by run and index of the stay.
         let begins = experiment.idle_traffic.range((run.index, 0)..=(run.index, usize::MAX));
         let usages: Vec<NodeUsage> = begins
             .filter_map(|((_, id), begin)| {

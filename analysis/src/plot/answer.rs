@@ -1,9 +1,7 @@
 //! Draws the figures of `experiments/FINDINGS.md`, which answers whether gossip can inform N nodes in O(log log N)
 //! rounds: informed containers against time, rounds against N, and time against datagrams.
 //!
-//! `gossip-analysis answer` writes these figures. A report shows a small version of the rounds against N at its top.
-//!
-//! `Figure::draw` takes a figure's name, its alternative text and its caption, which the full-size figures leave empty.
+//! `gossip-analysis answer` writes these figures.
 
 use std::collections::BTreeMap;
 

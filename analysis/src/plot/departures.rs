@@ -1,5 +1,4 @@
-//! Draws how many nodes know of another node's leave or crash, against time. The figure appears in the report's section
-//! on failure detection.
+//! Draws how many nodes know of another node's leave or crash, against time.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +7,8 @@ use crate::load::Gone;
 use crate::plot::style::{Mark, sequential};
 use crate::plot::{Figure, PlotError, sizes, small};
 
-/// Draws either the leaves or the crashes of one setting (a variant of the experiment), as `how` selects. `slug` is the
-/// setting's name in file names, and `label` its name for readers. `curves` has one curve per departure, by cluster
-/// size.
+/// Draws either the leaves or the crashes of one setting, as `how` selects. `slug` is the setting's name in file names,
+/// and `label` its name for readers. `curves` has one curve per departure, by cluster size.
 pub(crate) fn figure(
     how: Gone,
     slug: &str,

@@ -1,5 +1,4 @@
-//! Draws the distribution of the number of hops that events travelled from their origin to each node. The figure
-//! appears in the appendix of a report.
+//! Draws the distribution of the number of hops that events travelled from their origin to each node.
 
 use plotters::element::Circle;
 use plotters::prelude::LineSeries;
@@ -10,8 +9,7 @@ use crate::plot::style::{Area, Axis, Drawn, Mark, chart, legend, sequential, str
 use crate::plot::{Figure, PlotError};
 
 /// Draws the share of first deliveries at each number of hops, with one line per cluster size. `name` is the figure's
-/// file name, `setting` names the variant of the experiment's plan, and `runs` pairs each cluster size with its hop
-/// counts.
+/// file name, `setting` names the setting, and `runs` pairs each cluster size with its hop counts.
 ///
 /// # Errors
 /// Returns [`PlotError::Draw`] if the drawing library fails.
@@ -32,7 +30,7 @@ fn paint(area: &Area<'_>, setting: &str, runs: &[(u32, &Paths)]) -> Drawn {
         "Hops from the origin to each node",
         &format!("setting: {setting} · first deliveries"),
     )?;
-    // Each legend entry shows a line of width 5. `sequential` picks its colour from a palette for ordered series.
+    // Each legend entry shows a line of width 5.
     let entries: Vec<(String, RGBColor, Mark)> = runs
         .iter()
         .enumerate()

@@ -1,11 +1,6 @@
 //! Draws the figures of the reports. Each figure is drawn once as SVG, and its PNG is rendered from that SVG.
 //!
 //! A canvas is twice as large as the figure is shown, because the SVG backend rounds coordinates to whole pixels.
-//!
-//! `answer` draws the figures of `experiments/FINDINGS.md`, `departures` how the news of a leave or crash spreads, and
-//! `peers` a comparison of two gossip implementations. `sweep` draws lines against N or a swept value, `trend` sorts
-//! sizes and settings into such lines, and `quantity` draws reliability, detection times and published results on them.
-//! `sizes` is a shared chart of several cluster sizes, and `small` has the parts of figures that must fit a phone.
 
 pub(crate) mod answer;
 pub(crate) mod departures;

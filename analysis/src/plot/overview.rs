@@ -1,7 +1,5 @@
 //! Draws the two figures at the top of a report: informed nodes against time, and the time until all nodes know an
 //! event against N, on a log log N axis.
-//!
-//! Both figures can show a grey *band*, the range in which 95 % of simulated clusters with the same plan lie.
 
 use plotters::element::{Circle, PathElement};
 use plotters::prelude::{LineSeries, Polygon};
@@ -22,7 +20,7 @@ const EVENT_LINES_MAX: usize = 40;
 /// The maximum number of node counts at which a median curve is evaluated.
 const MEDIAN_POINTS_MAX: usize = 256;
 
-/// The data of one cluster size under one setting (a variant of the experiment).
+/// The data of one cluster size under one setting.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OverviewSeries<'a> {
     /// The measured clusters.
@@ -56,7 +54,6 @@ pub(crate) fn informed_figure(series: &[OverviewSeries<'_>], group_count: usize)
     let curves = || series.iter().flat_map(|series| &series.group.events.curves);
     let top = curves().map(|curve| curve.expected).max().unwrap_or(1) as f64;
 
-    // A sleeper is a node that a fault has put to sleep, and a leaver is one that has left the cluster.
     let mut caption =
         "Thin lines are single events, thick ones their median. Sleepers and leavers are not counted.".to_owned();
     if series.iter().any(|series| series.band.is_some()) {

@@ -1,5 +1,5 @@
 //! Draws the time until all nodes know an event against N, for two gossip implementations (agents) that ran the same
-//! experiment plans. `gossip-analysis peers` puts the figure into its report.
+//! experiment plans.
 
 use plotters::element::{Circle, PathElement};
 use plotters::prelude::LineSeries;
@@ -63,7 +63,6 @@ pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
             .iter()
             .map(|(_, summary)| y(summary.interval.low))
             .fold(f64::INFINITY, f64::min);
-        // `top` is the upper end of the interval, or the median if that end is infinite.
         let high = all_points
             .iter()
             .map(|(_, summary)| y(summary.top()))

@@ -1,11 +1,9 @@
 //! Draws the time to inform a share of the nodes against the cluster size N, for the appendix of a report.
 //!
-//! The figure of one setting (a variant of the experiment) shows the medians with their intervals, the fitted log N and
-//! log log N curves with their coefficients, and the model's prediction. A second figure compares the medians of
-//! several settings.
+//! The figure of one setting shows the medians with their intervals, the fitted log N and log log N curves with their
+//! coefficients, and the model's prediction. A second figure compares the medians of several settings.
 //!
-//! Positions on the canvas are in pixels, as are the widths given to `stroke` and `Mark::Line`. `Summary::top` is the
-//! upper end of a median's interval, or the median if that end is infinite.
+//! Positions on the canvas are in pixels.
 
 use plotters::element::{Circle, PathElement, Text};
 use plotters::prelude::{DashedLineSeries, LineSeries};

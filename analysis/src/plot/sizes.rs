@@ -1,5 +1,5 @@
 //! Draws informed nodes against time for several cluster sizes in one chart. Each event, leave or crash gets a thin
-//! line, and the median of each size a thick one. The figures of departures and of the findings share this chart.
+//! line, and the median of each size a thick one.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,6 @@ pub(crate) fn draw_curves(
     titles: [&str; 2],
     label: fn(u32) -> String,
 ) -> Drawn {
-    // `expected` is the number of nodes that an event had to reach.
     let top = sizes
         .values()
         .flatten()

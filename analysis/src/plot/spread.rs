@@ -1,6 +1,4 @@
-//! Draws how events spread, as informed nodes against time. `RunSpread` shows one cluster size under one setting (a
-//! variant of the experiment), with a thin curve for each event. `Overlay` compares the medians of several sizes,
-//! settings or results in one figure.
+//! Draws how events spread, as informed nodes against time.
 
 use plotters::prelude::{LineSeries, Polygon};
 use plotters::style::{Color, RGBColor};

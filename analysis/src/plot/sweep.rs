@@ -1,8 +1,5 @@
-//! Draws lines of measurements against the values of a sweep, an experiment that varies a key of its plan, or against
-//! the number of nodes. Dashed lines show values to compare them with.
-//!
-//! `small` has the parts of figures that stay readable on a phone. `qualitative` picks a colour from the palette for
-//! unordered series, and `plain` formats a number without trailing zeros.
+//! Draws lines of measurements against the values of a sweep, or against the number of nodes. Dashed lines show values
+//! to compare them with.
 
 use std::ops::Range;
 

@@ -1,6 +1,5 @@
 //! Provides the text and the figures with which a report answers the laboratory's research question: can gossip inform
-//! N nodes in O(log log N) rounds? The answer comes from models, not from the reported experiment. `fanouts` adds what
-//! the real protocol code does in large simulated clusters.
+//! N nodes in O(log log N) rounds? The answer comes from models, not from the reported experiment.
 
 pub(super) mod fanouts;
 
@@ -26,8 +25,7 @@ pub(super) fn text() -> String {
 
 /// Returns true if the report should include the answer. That is the case if the experiment measures how Hearsay's time
 /// grows with N: it ran no other program, is not about a published result, and at least one setting has several cluster
-/// sizes. `study.groups` has an entry for each size of each setting (a variant of the experiment), ordered by
-/// setting.
+/// sizes. `study.groups` has an entry for each size of each setting, ordered by setting.
 pub(super) fn is_relevant(study: &Study) -> bool {
     let has_several_sizes = study.groups.windows(2).any(|pair| pair[0].setting == pair[1].setting);
     has_several_sizes && !study.has_programs() && study.experiment.plan().published.is_empty()

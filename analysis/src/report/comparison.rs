@@ -1,7 +1,5 @@
-//! Writes the report of `gossip-analysis compare`, which compares two *sides*: a baseline A and a candidate B. Each
-//! side consists of one or more experiment results. The statistics are computed in `crate::compare`; this module
-//! presents them for each cluster size and setting (a variant of the experiment). `LEVEL` is the significance level of
-//! the tests.
+//! Writes the report of `gossip-analysis compare`, which compares two sides: a baseline A and a candidate B. Each side
+//! consists of one or more experiment results. The statistics are computed in `crate::compare`.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -176,7 +174,6 @@ pub fn verdict(comparison: &Comparison, run: &RunComparison) -> String {
         ms(run.area.by_chance_ms)
     );
 
-    // `t50` and `t100` are the times until half and all of the nodes know an event.
     for time in run
         .times
         .iter()

@@ -1,8 +1,5 @@
 //! Builds the report's section on the cost per node: datagrams, bytes, processor time and memory. If the nodes ran
 //! another program than Hearsay, the section also counts that program's messages.
-//!
-//! `SheetBuilder::add` adds a column to a table. It takes the heading on the page, and then the name in the CSV file.
-//! With `add_if_any`, the page has the column only if one of its cells has a value.
 
 use gossip_plan::Backend;
 

@@ -1,9 +1,5 @@
 //! Builds the report's section "Exactly once", which checks that every event was delivered exactly once to every node
-//! that had to receive it. It also shows how *sleepers* caught up: nodes that a fault kept from sending and receiving
-//! for a while. `reliability` builds the section on the shares of nodes reached and of complete events.
-//!
-//! The *master* is the program that conducts the experiment. An event is *unsettled* if the master stopped waiting for
-//! it before all nodes were informed.
+//! that had to receive it. It also shows how nodes caught up after a sleep.
 
 pub(super) mod reliability;
 

@@ -1,8 +1,7 @@
 //! Builds the report's section on failure detection: how fast the nodes learnt of crashes and of graceful leaves
 //! ("goodbyes"), and how often they suspected live nodes or declared them dead.
 //!
-//! A setting is a named variant of the experiment. A *false death* is a declaration
-//! that a living node is dead, which is unavoidable if that node was asleep.
+//! A false death is unavoidable if the node was asleep.
 
 mod crash_times;
 
@@ -110,7 +109,6 @@ pub(super) fn add_heading(experiment: &Experiment, page: &mut ReportPage) -> boo
 pub(super) fn add_tables(study: &Study, page: &mut ReportPage) {
     let detection_of = |run: usize| run_detection(&study.experiment, &study.experiment.runs[run], &study.metrics[run]);
 
-    // `add` takes a column's heading on the page, and the names of its CSV columns, separated by spaces.
     let crashes = SheetBuilder::for_runs(study, &|run| {
         detection_of(run)
             .into_iter()

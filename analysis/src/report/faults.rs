@@ -1,12 +1,7 @@
 //! Builds the report's section on faults, which sets the faults that the plan asked for beside the evidence that they
 //! happened.
 //!
-//! The counts come from the *fault shim*, which injects faults inside each node, and from the *reflector*, which
-//! injects them in the network between the nodes. A datagram is *judged* when either of them checks it for faults.
-//!
-//! `SheetBuilder::add` adds a column to a table. It takes the heading on the page, the names of the CSV columns
-//! (separated by spaces), and a function that makes a row's cell. `add_explained_table` takes a heading, a text and the
-//! table's name. It leaves out an empty heading or text, and adds nothing for a table without rows.
+//! The counts come from the fault shim of each node, and from the reflector.
 
 use gossip_records::record::APPLICATION_FAULTS;
 

@@ -1,12 +1,9 @@
-//! Builds the appendix section on how the time to spread an event grows with the number of nodes. For each setting (a
-//! variant of the experiment) it shows the times, fits of log N and log log N, whether the data can tell these laws
-//! apart, and the prediction of a model.
+//! Builds the appendix section on how the time to spread an event grows with the number of nodes. For each setting it
+//! shows the times, fits of log N and log log N, whether the data can tell these laws apart, and the prediction of a
+//! model.
 //!
 //! A `share` argument is an index into `SHARE_NAMES`: 0 to 3 select the time to inform 50, 90, 99 or 100 % of the
 //! nodes, called t50 to t100.
-//!
-//! A *sheet* is a table that goes both on the page and into a CSV file. `SheetBuilder::add` takes a column's heading on
-//! the page (empty for a column that is only in the file), and its names in the file.
 
 use gossip_core::protocol::FanoutLaw;
 

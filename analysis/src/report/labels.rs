@@ -1,4 +1,4 @@
-//! Chooses the labels under which a report shows settings (the named variants of a plan) and runs.
+//! Chooses the labels under which a report shows settings and runs.
 
 use crate::label;
 use crate::load::Run;

@@ -1,8 +1,5 @@
-//! Builds the last section of the report from the *manifest*, the first line of an experiment's log. The section shows
-//! where and how the experiment ran (machine, commit, seed), and what its plan asked for.
-//!
-//! A setting is a named variant of the plan. A *program* is a node implementation that a setting runs instead of
-//! Hearsay.
+//! Builds the last section of the report from the manifest. The section shows where and how the experiment ran
+//! (machine, commit, seed), and what its plan asked for.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,5 @@
 //! Builds the appendix section "Clock and method". It explains how the times were measured and summarised, how large
 //! the error of the clocks can be, and how long the nodes took to join each cluster.
-//!
-//! The *master* is the program that conducts the experiment, and a *setting* is a named variant of the experiment.
 
 use gossip_plan::Backend;
 

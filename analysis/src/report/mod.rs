@@ -5,9 +5,7 @@
 //!
 //! 1. `format` and `labels` turn numbers and runs into text, and `document` defines the blocks.
 //! 2. `sheet` builds tables, `html` and `markdown` render blocks, and `page` collects blocks and writes their files.
-//! 3. Most others add one section to the report of an experiment. At the top of that report, `headline` states the
-//!    result in words, `answer` says whether gossip can inform N nodes in O(log log N) rounds, and `sweep` shows the
-//!    results of a plan that varies one or two keys over several values.
+//! 3. Most others add one section to the report of an experiment.
 //! 4. `sections` puts these in order, and `terminal` prints a summary of them.
 
 mod answer;
@@ -47,9 +45,6 @@ use crate::study::Study;
 /// `times.csv`, `departures.csv`. Returns the path of the HTML page. Files of an earlier analysis are replaced, and its
 /// plots and tables are removed first.
 ///
-/// A `Study` is the log of an experiment with the measurements that are computed from it. A departure is a node's leave
-/// or crash.
-///
 /// # Errors
 /// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
 pub fn write(study: &Study, folder: &Path, options: Options) -> Result<PathBuf, ReportError> {
@@ -65,7 +60,6 @@ pub fn write(study: &Study, folder: &Path, options: Options) -> Result<PathBuf, 
         let path = folder.join(name);
         export(&path).map_err(|source| ReportError::Csv { path: path.display().to_string(), source })
     };
-    // `options.names` says whether to escape names that a spreadsheet would take for formulas.
     write_csv("curves.csv", &|path| export::curves(study, path, options.names))?;
     write_csv("times.csv", &|path| export::times(study, path, options.names))?;
     write_csv("departures.csv", &|path| export::departures(study, path, options.names))?;

@@ -1,12 +1,7 @@
-//! Builds the overview at the top of a report: two figures, and a table with a row for each cluster size and setting (a
-//! variant of the experiment).
+//! Builds the overview at the top of a report: two figures, and a table with a row for each cluster size and setting.
 //!
-//! The measured times are compared with the *band*, the range in which 95 % of simulated clusters with the same plan
-//! lie. A row is marked if it is beyond the *limits of chance*, which are at least as wide as the band.
-//!
-//! The data come from the `Study`, which has the bands, and a `ClusterGroup` for each size and setting.
-//! A *program* is other software that the nodes run instead of Hearsay. `published` sets the results of papers beside
-//! the measured ones.
+//! The measured times are compared with the band of the simulated clusters. A row is marked if it is beyond the *limits
+//! of chance*, which are at least as wide as the band.
 
 pub(super) mod published;
 

@@ -1,8 +1,7 @@
 //! Puts the sections of an experiment's report in order: the *first screen* with the result, then the evidence for it,
 //! and then the appendix.
 //!
-//! This module also builds the table with the headline numbers of each *run*, the measurement of one setting (a variant
-//! of the experiment) on one cluster.
+//! This module also builds the table with the headline numbers of each run.
 
 use crate::load::Experiment;
 use crate::metrics::RunMetrics;
@@ -127,8 +126,6 @@ pub(super) fn runs_sheet(study: &Study) -> Sheet {
         .map(|((run, metrics), timely)| (run, metrics, timely))
         .collect();
 
-    // `add` takes a column's heading on the page, and the names of its CSV columns, separated by spaces. A column with
-    // an empty heading appears only in the CSV file.
     let mut columns = SheetBuilder::new(runs)
         .add("", "run", |(run, ..)| Cell::integer(run.index as usize))
         .add("N", "size", |(run, ..)| Cell::integer(run.key.size as usize))

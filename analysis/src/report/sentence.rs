@@ -1,11 +1,6 @@
 //! States the result of an experiment in words, for the top of the report and for the terminal.
 //!
-//! A `ClusterGroup` holds all clusters of one size under one setting (a variant of the experiment). An event is
-//! *unfinished* if a node still lacked it at the plan's time limit. The `Study` lists these groups, ordered
-//! by setting and then by size.
-//!
-//! A group's `all_know_ms` is the median time until all nodes knew an event, averaged over its clusters. It is infinite
-//! if the median event of any cluster is unfinished.
+//! A group's `all_know_ms` is infinite if the median event of any cluster is unfinished.
 
 use crate::clusters::{ClusterGroup, largest_of_each_setting};
 use crate::label::DEFAULT_SETTING;

@@ -1,5 +1,5 @@
 //! Builds the tables of a report in two forms at once: rounded and worded for the HTML and Markdown page, and as plain
-//! values for a CSV file. A `Sheet` holds both forms, and `SheetBuilder` builds one column by column.
+//! values for a CSV file.
 
 use crate::export::Names;
 use crate::load::Run;
@@ -215,8 +215,7 @@ impl<T> SheetBuilder<T> {
     }
 }
 
-/// Returns the cell that names a run: its label on the page, and its index, cluster size and setting (a named variant
-/// of the plan) in the CSV file.
+/// Returns the cell that names a run: its label on the page, and its index, cluster size and setting in the CSV file.
 fn run_cell(study: &Study, run: &Run) -> Cell {
     Cell {
         shown: run_label(study, run),

@@ -1,9 +1,5 @@
 //! Builds three sections of the report on how events spread: the curves of informed nodes for each cluster size and
-//! setting (a variant of the experiment), the time until applications beside the nodes noted an event, and the paths
-//! that the events took.
-//!
-//! `SheetBuilder::for_runs` takes a function that returns the rows of a run, given its index. `add` takes a column's
-//! heading, its name in the CSV file, and a function that returns its cell for a row.
+//! setting, the time until applications beside the nodes noted an event, and the paths that the events took.
 
 use std::collections::BTreeSet;
 
@@ -230,7 +226,6 @@ pub(super) fn add_paths_section(study: &Study, page: &mut ReportPage) -> Result<
     .add("first deliveries", "first_deliveries", |run_paths| {
         Cell::count(run_paths.total())
     });
-    // A via is the kind of message that first brought an event to a node, such as a push or a pull.
     for (via, name) in VIAS {
         let csv_name = format!("{}_percent", slug(name).replace('-', "_"));
         columns = columns.add(name, &csv_name, |run_paths| {

@@ -1,8 +1,5 @@
-//! Builds the figures and the table at the top of the report of a *sweep*, a plan that varies one or two keys over
-//! several values. They show time and cost against the value of the first key.
-//!
-//! A *series* is a setting as the plan's file states it, with the value of the second key if there is one. The data
-//! come from the `Study`, which has the plan, and a `ClusterGroup` for each cluster size and setting.
+//! Builds the figures and the table at the top of the report of a plan with a `[sweep]`. They show time and cost
+//! against the value of the first swept key.
 
 use gossip_plan::RunKey;
 

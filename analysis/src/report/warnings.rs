@@ -1,7 +1,5 @@
 //! Collects the warnings that appear at the top of a report and on the terminal. They say that the log is incomplete,
 //! that a fault had little or no effect, or that something may have distorted the measurements.
-//!
-//! A run measures one setting (a variant of the experiment) on one cluster.
 
 use gossip_plan::{Action, Crash, Plan};
 
@@ -45,7 +43,7 @@ pub(super) fn collect_warnings(study: &Study) -> Vec<String> {
         ));
     }
 
-    // The band is the range in which 95 % of the simulated clusters lie. The report checks the real ones against it.
+    // The report checks the real clusters against the band of the simulated ones.
     if let Err(NoBandReason::Unusable(reason)) = &study.simulated {
         warnings.push(reason.clone());
     }
@@ -234,7 +232,7 @@ fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
 }
 
 /// Warns of a run's measurements that are complete but may mislead: a flood of suspicions, an unlikely number of
-/// losses, an overloaded machine, or problems of the reflector, which injects faults in the network.
+/// losses, an overloaded machine, or problems of the reflector.
 fn distortion_warnings(study: &Study, run_index: usize) -> Vec<String> {
     let run = &study.experiment.runs[run_index];
     let metrics = &study.metrics[run_index];
@@ -311,7 +309,7 @@ fn overload_warning(overload: Overload) -> String {
     )
 }
 
-/// Returns a warning if the reflector, which injects faults in the network, lost frames by itself.
+/// Returns a warning if the reflector lost frames by itself.
 fn reflector_warning(experiment: &Experiment, run: &Run) -> Option<String> {
     let counters = &experiment.reflector_records.get(&run.index)?.counters;
     let frames = count(*counters.get("frames_dropped").filter(|frames| **frames > 0)?);
