@@ -1,9 +1,8 @@
 //! The propagation gate, a regression check of the gossip protocol. It fails if the speed of spreading, the traffic or
 //! the failure detection is worse than the baseline in a stored table.
 //!
-//! The gate simulates a plan, which describes an experiment with several cluster sizes and settings, under several
-//! seeds. The runs use virtual time, so the same build measures the same numbers on every machine. A change that does
-//! not touch the protocol changes none of these numbers.
+//! The gate simulates a plan under several seeds. The runs use virtual time, so the same build measures the same
+//! numbers on every machine. A change that does not touch the protocol changes none of these numbers.
 
 mod metrics;
 mod records;

@@ -1,9 +1,7 @@
 //! Carries out the acts of a chaos plan on the simulated cluster, and undoes them when they end.
 //!
-//! An *act* is a fault or a command of an application. In the methods of `ChaosRun`, the parameter `index` is the
-//! position of an act in the plan. The nodes that an act disturbs are reported to the checkers (`suite`), which verify
-//! the protocol's properties and need to know which nodes are healthy. Their `world` is the true history of the hosts,
-//! in which `disturb` records the start of a fault and `relieve` its end. A *life* is one run of a node's process.
+//! In the methods of `ChaosRun`, the parameter `index` is the position of an act in the plan. The nodes that an act
+//! disturbs are reported to the checkers, which need to know which nodes are healthy.
 
 use core::time::Duration;
 use std::net::SocketAddr;
@@ -22,8 +20,7 @@ use crate::addresses::{Addresses as _, NodeId};
 use crate::checkers::Start;
 use crate::{Latency, Network, Restart};
 
-/// The number of host numbers that are reserved for twins, directly above those of the plan's nodes. A twin is a second
-/// process that uses the address of a node.
+/// The number of host numbers that are reserved for twins, directly above those of the plan's nodes.
 pub(super) const TWINS_MAX: NodeId = 64;
 
 /// The first host number of the made-up senders and members in forged datagrams.

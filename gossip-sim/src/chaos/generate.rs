@@ -1,17 +1,9 @@
-//! Generates the plan of a chaos test from a seed: the nodes, their configuration, and the acts. An act is a fault, or
-//! a command of an application.
+//! Generates the plan of a chaos test from a seed: the nodes, their configuration, and the acts.
 //!
 //! Each part of the plan has its own stream of random numbers, so that adding a kind of act does not change the size of
 //! the cluster. All values stay within the ranges for which the checked properties are promised: a protocol period is
 //! long enough for several round trips, a suspicion is long enough for a refutation, and a dead member is remembered
 //! for longer than the slowest suspicion lasts.
-//!
-//! A `Span` is a duration in a plan, and the plan's own `span` is the length of its fault phase. `chance` takes a
-//! percentage. A `Swizzle` cuts nodes off one after the other, and a `Twin` is a second process at a node's address. An
-//! event's priority goes from 0 (low) through 1 (normal) to 3 (urgent).
-//!
-//! In an act, `back` says whether or how the node returns, and `most` is the longest pause or delay. A `Slow` node
-//! needs the time `service` for each datagram, and queues up to `waiting` of them.
 
 use core::time::Duration;
 
@@ -339,8 +331,7 @@ impl ActGenerator<'_> {
     fn draw_fault(&mut self) -> ActKind {
         match self.draw.below(100) {
             0..14 => {
-                // `Fresh` and `Alone` restart without a snapshot, and only `Fresh` is told to join. An `OldSnapshot` is
-                // taken some time before the crash.
+                // An `OldSnapshot` is taken some time before the crash.
                 let back = self.draw.pick(&[
                     AfterCrash::Never,
                     AfterCrash::Fresh,

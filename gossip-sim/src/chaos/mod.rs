@@ -3,9 +3,6 @@
 //!
 //! The [`checkers`](crate::checkers) decide whether a run fails. `docs/chaos.md` lists the properties that they check,
 //! and explains how to replay a failing seed.
-//!
-//! `acts` carries out a plan's faults and commands. `tally` keeps the
-//! statistics of runs, and `trace` writes a line for each event, fault and datagram.
 
 mod acts;
 mod generate;

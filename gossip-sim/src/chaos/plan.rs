@@ -1,5 +1,4 @@
-//! The plan of a chaos test: its nodes, their configuration, and its acts with their times. An act is a fault, or a
-//! command of an application.
+//! The plan of a chaos test: its nodes, their configuration, and its acts with their times.
 //!
 //! A run depends only on its plan. The plan has a readable form in TOML, so that a failing plan can be stored, reduced
 //! and edited.

@@ -1,14 +1,9 @@
 //! Runs the plan of a chaos test on a simulated cluster, while the checkers watch it. A run has two phases: the fault
-//! phase, in which the plan's acts (faults and commands of applications) happen, and then the *calm*, in which the
-//! cluster must recover.
+//! phase, in which the plan's acts happen, and then the *calm*, in which the cluster must recover.
 //!
 //! In the calm all nodes must agree again. Then events and a query must reach all members, a burst must get around a
 //! broken link, a crash must be detected, and a new node must be able to join. Finally, without news, the cluster must
 //! be quiet.
-//!
-//! The `Suite` holds the checkers. Their `world` is the true history of the hosts, in which `disturb` records the start
-//! of a fault and `relieve` its end. It also has each node's time `bounds`, such as `spreading`, the time in which news
-//! must reach another member.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! Reduces the failing plan of a chaos test by delta debugging (Zeller, Hildebrandt, IEEE TSE 28, 2002), for
-//! `gossip-sim shrink`. It removes acts (faults and commands) and nodes, and simplifies times and the configuration,
-//! until every smaller plan passes.
+//! `gossip-sim shrink`. It removes acts and nodes, and simplifies times and the configuration, until every smaller plan
+//! passes.
 
 use core::time::Duration;
 
@@ -109,7 +109,6 @@ fn without_node(plan: &Plan, gone: NodeId) -> Plan {
 /// Returns candidates with a shorter fault phase, or in which one act is shorter or smaller.
 fn shorter_plans(plan: &Plan) -> Vec<Plan> {
     let mut candidates = Vec::new();
-    // The plan's `span` is the length of its fault phase. The function `span` converts a duration to that type.
     let half = plan.span.get() / 2;
     let last_start = plan.acts.iter().map(|act| act.at.get()).max().unwrap_or_default();
     for end in [half, last_start + Duration::from_secs(1)] {

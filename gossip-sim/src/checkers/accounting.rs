@@ -7,9 +7,6 @@
 //!
 //! *Not promised*: a report of events that were accepted around the receiver's start, because the origin knows that
 //! time only approximately. Nothing is promised for an address that two processes used.
-//!
-//! `World` is the true history of the simulated hosts. A node is *healthy* while it is a running member, and neither it
-//! nor the whole network has a fault. Two nodes are *connected* while both are healthy and consider each other live.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,8 +24,7 @@ use crate::addresses::{Addresses, NodeId};
 pub(super) struct Accounting {
     /// The time at which each node's current process started.
     start_times: BTreeMap<NodeId, Duration>,
-    /// For each accepted event, the time of acceptance and the origin's life (the number of its start), by origin and
-    /// sequence number.
+    /// For each accepted event, the time of acceptance and the origin's life, by origin and sequence number.
     accepted: BTreeMap<NodeId, BTreeMap<u64, (Duration, u32)>>,
     /// The accounts by receiver and origin. They cover only the receiver's current process.
     accounts: BTreeMap<(NodeId, NodeId), EventAccount>,

@@ -7,9 +7,6 @@
 //!
 //! *Not promised*: that there is never a false accusation. That holds only without loss and faults; see
 //! [`Convergence`](super::Convergence).
-//!
-//! `World` is the true history of the simulated hosts. A node is *healthy* while it is a running member, and neither it
-//! nor the whole network has a fault.
 
 use super::world::World;
 use super::{Checker, Nodes, Verdict};

@@ -7,9 +7,6 @@
 //! because the observer probes the node itself.
 //!
 //! *Not promised*: a minimum time, and anything about nodes that are paused or cut off.
-//!
-//! `World` is the true history of the simulated hosts. A node is *healthy* while it is a running member, and neither it
-//! nor the whole network has a fault.
 
 use super::world::World;
 use super::{Checker, Nodes, Verdict};
@@ -39,7 +36,6 @@ fn check_detected(world: &World, observer: NodeId, gone: NodeId) -> Verdict {
     let (Some(healthy_since), Some(bounds)) = (world.healthy_since(observer), world.bounds(observer)) else {
         return Ok(());
     };
-    // `observed` is the state that the observer last reported for the node, with the time of its last change.
     let (Some(observed), Some(host)) = (world.observed(observer, gone), world.node(gone)) else {
         return Ok(());
     };

@@ -7,9 +7,6 @@
 //! may be suspected only under permanent loss.
 //!
 //! *Not promised*: that two groups meet which know no address of each other. An application has to join them.
-//!
-//! `World` is the true history of the simulated hosts. It is *calm* once the faults, arrivals and departures are over,
-//! and *settled* once all nodes have agreed. `Nodes` is a function that returns the node with an id, if its host is up.
 
 use core::time::Duration;
 

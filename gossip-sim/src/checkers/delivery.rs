@@ -1,9 +1,9 @@
 //! Checks that an application receives each event at most once, and never an event that nobody started.
 //!
-//! *Promised* at all times: in one life of a node (from its start to its exit or crash), each event and query is
-//! delivered at most once, with its original bytes, and never to the life that started it. A life that is restored from
-//! a snapshot continues the previous life, so events that were delivered before the snapshot are not delivered again. A
-//! fresh process receives all unexpired events again, even its own former events.
+//! *Promised* at all times: in one life of a node, each event and query is delivered at most once, with its original
+//! bytes, and never to the life that started it. A life that is restored from a snapshot continues the previous life,
+//! so events that were delivered before the snapshot are not delivered again. A fresh process receives all unexpired
+//! events again, even its own former events.
 //!
 //! *Not promised*: that an event arrives (see [`Spread`](super::Spread)). If datagrams take longer than a gossip
 //! interval, nothing is promised about events that a node forgot because of `event_ids_max`.

@@ -3,9 +3,6 @@
 //! *Promised*: if two members have been healthy for longer than any suspicion lasts, neither declares the other dead. A
 //! third member that was cut off may accuse one of them when it returns, but the accused member hears of that and
 //! refutes it.
-//!
-//! `World` is the true history of the simulated hosts. A node is *healthy* while it is a running member, and neither it
-//! nor the whole network has a fault. Its *bounds* are the time limits that follow from its configuration.
 
 use gossip_core::{Event, MemberState};
 

@@ -1,5 +1,4 @@
-//! Checks that a node remembers the helper through which it reaches a member. A helper is a member that pings the
-//! target of an indirect probe on the node's behalf.
+//! Checks that a node remembers the helper through which it reaches a member.
 //!
 //! *Promised*: if the last probe of a member was answered only through helpers, the next indirect probe does not fail
 //! without having asked one of those helpers.

@@ -91,7 +91,6 @@ impl<A: Addresses> Checker<A> for Incarnations {
                     .ids()
                     .filter_map(|id| world.node(id))
                     .filter(|host| Some(host.address) == addr.id());
-                // A host's `life` is the number of times that its process has started.
                 let starts: u32 = processes.map(|host| host.life).sum();
                 if starts == 1 && !addr.id().is_some_and(|member| self.misled.contains(&member)) {
                     return Err(format!(

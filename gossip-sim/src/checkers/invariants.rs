@@ -1,9 +1,8 @@
 //! Checks that the state of each node is valid, and that the events it has reported agree with its member table.
 //!
 //! At each tick `Node::check_invariants` checks each node and panics if a table exceeds its bound, an index is wrong,
-//! or a suspect has no timer. The state of each member in the table must be the last one that the node reported to
-//! its application. So an application that follows the events knows the same as one that reads the table.
-//! `world.observed(observer, about)` is what the node `observer` last reported about the node `about`.
+//! or a suspect has no timer. The state of each member in the table must be the last one that the node reported to its
+//! application. So an application that follows the events knows the same as one that reads the table.
 
 use super::world::{ObservedState, World};
 use super::{Checker, Nodes, Verdict};

@@ -5,26 +5,6 @@
 //! [`Checker`]. The test itself reports what the suite cannot observe: faults, and commands of applications. The test
 //! also calls [`Suite::tick`] regularly, so that the checkers can inspect the nodes. The suite keeps the first
 //! violation.
-//!
-//! The properties are:
-//! - `accounting`: each accepted event is delivered or reported missing.
-//! - `accuracy`: no healthy member is considered dead, left or unknown for too long.
-//! - `completeness`: every healthy member learns of each crash and departure in time.
-//! - `convergence`: all nodes agree after the faults have ended.
-//! - `delivery`: an event arrives at most once, and only if somebody started it.
-//! - `evidence`: a member's own evidence counts more than the claims of others.
-//! - `helpers`: a node remembers the member through which it reaches another in an indirect probe.
-//! - `idle`: a cluster without news is quiet.
-//! - `incarnations`: incarnations never decrease.
-//! - `invariants`: each node's state is valid.
-//! - `limits`: datagrams are no longer and no more numerous than configured.
-//! - `names`: a name belongs only to the process that announced it.
-//! - `progress`: one broken link does not stop the events of a busy origin.
-//! - `queries`: each query is closed, with the right counts.
-//! - `refusals`: nodes accept each other's datagrams.
-//! - `spread`: an event reaches every healthy member.
-//!
-//! `bounds` computes the times within which the properties must hold.
 
 mod accounting;
 mod accuracy;

@@ -1,5 +1,4 @@
-//! Checks that a member's name is attached only to the lives of the process that announced the name. A life is one run
-//! of a node, and lives are numbered.
+//! Checks that a member's name is attached only to the lives of the process that announced the name.
 //!
 //! *Promised*: after a process with another name has taken over an address, no node holds the former name for a life
 //! that the former process did not have. This is checked at each tick.
@@ -33,7 +32,6 @@ impl<A: Addresses> Checker<A> for Names {
             }
 
             for observer in world.ids() {
-                // `nodes` finds a node only while its host is up, and `A::of` returns a host's address.
                 let Some(member) = nodes(observer).and_then(|node| node.member(&A::of(*host))) else {
                     continue;
                 };

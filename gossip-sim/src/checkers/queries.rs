@@ -6,9 +6,6 @@
 //! received. If there are no faults, no loss and no exhausted limits, all members receive and answer a query.
 //!
 //! *Not promised*: that answers arrive under faults, and anything to a process that has stopped.
-//!
-//! `World` is the true history of the simulated hosts. It is *calm* once the faults are over, and *settled* once all
-//! nodes have agreed. The bound `spreading` is the time in which news must reach another member.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

@@ -6,9 +6,6 @@
 //! *Not promised* under faults: that an encrypted datagram is accepted while keys are being replaced, if it arrives
 //! twice, or after its sender has restarted. Even without faults, an encrypted datagram may be refused if more than 192
 //! later datagrams of a burst have overtaken it.
-//!
-//! `World` is the true history of the simulated hosts, and is *calm* once the faults are over. A `Seal` is the header
-//! of an encrypted datagram, with the sender's session and a counter.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

@@ -14,9 +14,6 @@
 //!   snapshot of its previous process).
 //! - Events that the receiver has reported missing because their origin, with a smaller store or a shorter lifetime
 //!   than the holder, no longer held them.
-//!
-//! `World` is the true history of the simulated hosts. A node is *healthy* while it is a running member, and neither it
-//! nor the whole network has a fault.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,5 @@
-//! Tests the checkers, which watch a simulated cluster for violations of the protocol's properties. Each test feeds one
-//! checker a scripted history, and checks that it reports the violation, but not before the time that the property
-//! allows.
+//! Tests the checkers. Each test feeds one checker a scripted history, and checks that it reports the violation, but
+//! not before the time that the property allows.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -127,7 +126,6 @@ impl CheckerBench {
 
 /// Returns the time limits that the checkers allow in a cluster of this size.
 fn bounds(members: usize, config: &Config) -> Bounds<'_> {
-    // `health` is Lifeguard's local health score, which is 0 for a node without trouble.
     Bounds { config, members, health: 0 }
 }
 
@@ -408,7 +406,6 @@ fn too_long_and_too_many_datagrams_are_found() {
 fn an_idle_cluster_must_be_quiet() {
     for (datagrams, quiet) in [(140, true), (200, false)] {
         let mut bench = CheckerBench::new(Idle::default(), 2);
-        // A cluster is idle when it has no more news to spread.
         bench.suite.world_mut(S(10)).set_idle(true);
         for n in 0..datagrams {
             bench

@@ -1,9 +1,9 @@
-//! The true history of all simulated hosts: their lives (runs of a process), their faults, and what each node has
-//! observed of the others.
+//! The true history of all simulated hosts: their lives, their faults, and what each node has observed of the others.
 //!
-//! The checkers compare the nodes with this history. The test reports faults to it (`World::disturb`). A node
-//! is *healthy* while it is up, is supposed to be a member, and neither it nor the whole network has a fault. The
-//! checkers' properties apply to healthy nodes, whatever happens to the other nodes.
+//! The checkers compare the nodes with this history. The test reports faults to it (`World::disturb`). A node is
+//! *healthy* while it is up, is supposed to be a member, and neither it nor the whole network has a fault. The
+//! checkers' properties apply to healthy nodes, whatever happens to the other nodes. The world is *calm* once the
+//! faults, arrivals and departures are over, and *settled* once all nodes have agreed.
 
 use core::time::Duration;
 

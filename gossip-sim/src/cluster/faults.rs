@@ -163,7 +163,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Is called after a process has run. If the process is starved, pauses it again for a random time.
     pub(super) fn pause_if_starved(&mut self, id: NodeId) {
         if let Some((least, most)) = self.host(id).faults.as_ref().and_then(|faults| faults.starvation) {
-            // The pause depends only on the seed, the host and the time. `unit_from_bits` gives a number from 0 to 1.
+            // The pause depends only on the seed, the host and the time.
             let random_bits = DrawKey { from: id, to: id, at: self.now, number: 0 }.random_bits(self.starvation_seed);
             let pause = least + most.saturating_sub(least).mul_f64(unit_from_bits(random_bits));
             self.stop_process(id, pause);

@@ -47,10 +47,6 @@
 //! Starvation, application traffic, and each link and kind of random decision have their own seeds too (see
 //! [`network`](crate::network)). An additional random draw in one place therefore changes no draw elsewhere.
 //!
-//! # Modules
-//! `start` starts and crashes nodes, `run` is the main loop, `wire` carries datagrams, and `faults` injects faults.
-//! `traffic` and `requests` generate the messages of applications, and `expect` has helpers for scenario tests.
-//!
 //! # Not simulated
 //! Processor time: a node handles an input at once, unless it is [slowed down](Cluster::slow_down).
 

@@ -1,8 +1,5 @@
 //! The main loop of the simulated cluster. It takes the next event from the queue, advances virtual time to it, and
 //! carries it out. This file also schedules the timers of the nodes.
-//!
-//! A host's `timeout_at` is its node's next deadline, and `timer_at` is the time of its queued timer event. Both are
-//! virtual nanoseconds, and `u64::MAX` means never.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Starts, restarts and crashes the nodes of a simulated cluster, and gives them commands. A host outlives its
-//! processes: each start begins a new *life* of its node. A *twin* is a second host at the address of another one.
+//! processes: each start begins a new life of its node. A *twin* is a second host at the address of another one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -107,9 +107,6 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             is_up: false,
             has_left: false,
             address: options.twin_of.unwrap_or(id),
-            // `timer_at` is the time of the host's timer event in the simulation's queue, and `timeout_at` that of the
-            // node's next timeout. `last_sent` is a time and the datagram's number at that time. `u64::MAX` means
-            // never.
             timer_at: u64::MAX,
             timeout_at: u64::MAX,
             last_sent: (u64::MAX, 0),

@@ -1,6 +1,5 @@
 //! Tests the simulated cluster itself: that runs are reproducible, and that crashes, restarts, broken links, slow
-//! processes and drifting clocks behave as documented. A cluster is *complete* when each live node knows exactly the
-//! live nodes, and a *life* is one start of a node's process.
+//! processes and drifting clocks behave as documented.
 
 use std::time::Duration;
 
@@ -168,7 +167,6 @@ fn all_nodes_notice_a_crash_and_a_restart() {
         cluster.run_for(S(2));
         cluster.crash(3);
 
-        // `deaths` has pairs of the reporting node and the member that it declared dead.
         let took = cluster.run_until(S(60), |cluster| {
             (0..8).filter(|&by| cluster.deaths().contains(&(by, 3))).count() == 7
         });
@@ -348,7 +346,6 @@ fn a_starved_process_reads_everything_at_once_after_each_pause() {
 fn the_fault_models_act_at_both_ends_and_report_their_end() {
     let mut cluster = formed_cluster(3);
     let drop_next = |count, direction| Impairment::DropNext(DropNext { count, direction });
-    // `impair` takes the host, an id for the fault, and the fault.
     cluster.impair(0, 1, drop_next(1, Direction::Out));
     cluster.impair(2, 2, drop_next(1, Direction::In));
 
@@ -409,7 +406,7 @@ fn the_fault_models_act_at_both_ends_and_report_their_end() {
 #[test]
 fn twins_get_the_datagrams_for_their_address_in_turn() {
     let mut cluster = formed_cluster(3);
-    // A twin is a second host with the same address: here host 9 shares the address of host 1.
+    // Host 9 shares the address of host 1.
     cluster.start_at(
         9,
         &Config::lan(),

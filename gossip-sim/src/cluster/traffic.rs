@@ -84,7 +84,6 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             && !self.has_left(id)
         {
             let payload = running.payload.clone();
-            // `A::of` returns the address of the host with this id.
             let _ = self.command(id, Command::Send { to: A::of(target), payload });
         }
         self.push_event(next, SimEvent::Traffic { id, generation });

@@ -220,7 +220,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Handles a datagram that has crossed the network, and applies the receiver's faults to it.
     pub(super) fn on_arrival(&mut self, mut to: NodeId, datagram: Datagram) {
         if let Some((twin, is_twins_turn)) = self.twins.get_mut(&to) {
-            // A twin is a second process at this address. While both processes are up, they get the datagrams in turn.
+            // While a host and its twin are both up, they get the datagrams in turn.
             *is_twins_turn = !*is_twins_turn;
             let twin = *twin;
             let is_twins_turn = *is_twins_turn;

@@ -1,6 +1,5 @@
-//! The metrics of the propagation gate, which compares simulated gossip clusters with a stored baseline table, and the
-//! statistical test that distinguishes a regression from chance. A node is *awake* while it neither sleeps nor is cut
-//! off from the network. An event's *spread* holds the milliseconds until half, and until all, of the nodes knew it.
+//! The metrics of the propagation gate, and the statistical test that distinguishes a regression from chance. A node is
+//! *awake* while it neither sleeps nor is cut off from the network.
 
 use super::records::RunFacts;
 

@@ -1,5 +1,5 @@
-//! Extracts the spread of events, the traffic and the failure detection from the records of one simulated cluster. The
-//! propagation gate compares these figures with a stored baseline.
+//! Extracts the spread of events, the traffic and the failure detection from the records of one simulated cluster, for
+//! the propagation gate.
 //!
 //! Times are in nanoseconds unless stated otherwise, and a node's life is referred to by its index in
 //! `RunFacts::lives`.

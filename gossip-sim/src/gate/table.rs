@@ -1,8 +1,5 @@
-//! Reads and writes the CSV table of the propagation gate, the baseline with which simulated gossip clusters are
-//! compared. The reader also accepts a table that a spreadsheet program has saved again.
-//!
-//! A `Cell` is one row of the table: the values for one cluster size and setting (a variant of the experiment). A
-//! `Notation` is the way in which a sheet writes numbers, such as with a decimal comma.
+//! Reads and writes the baseline of the propagation gate, a CSV table. The reader also accepts a table that a
+//! spreadsheet program has saved again.
 
 use gossip_plan::RunKey;
 use gossip_plan::sheet::{self, Notation, Row, Sheet};

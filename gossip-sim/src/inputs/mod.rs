@@ -1,5 +1,4 @@
-//! Works with recordings, the files in which real nodes log all their inputs (`hearsay-node --record`). The submodules
-//! replay a recording, print a trace of the replay, and measure latencies. `version_1` reads the oldest format.
+//! Works with recordings, the files in which real nodes log all their inputs (`hearsay-node --record`).
 
 pub mod latency;
 pub mod replay;

@@ -1,5 +1,5 @@
 //! Replays the recording of a real node. A new node is given the recorded inputs, and its outputs are compared with the
-//! recorded checksums. A recording's `Birth` says when and with which configuration the node was created.
+//! recorded checksums.
 
 use std::fmt;
 use std::net::SocketAddr;

@@ -1,8 +1,8 @@
 //! Simulates the network between the hosts of a cluster: latency, loss, duplication, reordering, corruption and cut
 //! links.
 //!
-//! These properties apply to all hosts alike. The faults that an experiment applies to single nodes come from
-//! the *fault models* of the crate [`netem`] instead.
+//! These properties apply to all hosts alike. The faults that an experiment applies to single nodes come from the fault
+//! models of the crate [`netem`] instead.
 //!
 //! # Randomness
 //! Each random draw is a hash of the simulation's master seed, the purpose of the draw (such as loss or latency), the

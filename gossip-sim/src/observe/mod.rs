@@ -1,7 +1,4 @@
 //! Defines the `Observer` trait, through which tests and experiments watch a simulated cluster.
-//!
-//! Each simulated host runs one process, and that process runs a `gossip-core` node. The *fault models* are those of
-//! the crate `netem`, which lose or delay the datagrams of a single host.
 
 mod journal;
 

@@ -1,6 +1,5 @@
 //! Simulates an experiment's plan only to measure how fast its events spread and how much traffic the nodes send. No
-//! records are written. A *run* is one repetition of one setting of the plan at one cluster size, and has its own
-//! cluster.
+//! records are written.
 
 use std::time::Duration;
 

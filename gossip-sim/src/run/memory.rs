@@ -1,7 +1,5 @@
 //! Estimates how much memory the runs of a simulated experiment need, before they begin, and compares that with what
 //! this process may use. The caller then uses fewer threads, or refuses a plan whose largest run does not fit.
-//!
-//! A run's *setting* is one of the named variants, such as a set of faults, that the plan compares.
 
 mod room;
 

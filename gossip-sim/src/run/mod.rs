@@ -1,13 +1,8 @@
 //! The simulator's backend for experiments. It runs a plan in virtual time, and writes the same kind of result folder
 //! as `gossip-master` does with real nodes.
 //!
-//! A *plan* describes an experiment, and a *run* measures one of its settings at one cluster size. Runs share nothing,
-//! so they execute in parallel. The finished log lists them in the order of the plan, so it depends neither on the
-//! number of threads nor on interruptions.
-//!
-//! The `conductor` directs one run, and `pool` distributes the runs among threads. `measure` simulates a plan without
-//! writing records, and `memory` estimates how much memory its runs need. `program` runs a user's program in the place
-//! of Hearsay's nodes.
+//! Runs share nothing, so they execute in parallel. The finished log lists them in the order of the plan, so it depends
+//! neither on the number of threads nor on interruptions.
 //!
 //! # Time in the log
 //! Each run begins at virtual time zero. In the log, each run gets its own interval of time, as long as the longest

@@ -1,6 +1,4 @@
-//! Distributes the runs of a simulated experiment among threads, and shows their progress. A *run* is one repetition of
-//! one setting of the experiment's plan at one cluster size. A run's `Gauge` holds its progress: its phase, and the
-//! share of it that is done.
+//! Distributes the runs of a simulated experiment among threads, and shows their progress.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;

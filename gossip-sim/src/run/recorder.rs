@@ -1,6 +1,6 @@
 //! Observes one simulated run of an experiment. It writes the records that real nodes and their master
-//! (`gossip-master`) would write. It also keeps the facts that the *conductor*, which directs the run, waits for: which
-//! nodes have joined or left, have an event, or know of a death.
+//! (`gossip-master`) would write. It also keeps the facts that the conductor waits for: which nodes have joined or
+//! left, have an event, or know of a death.
 //!
 //! Each record is written when it happens, so a log is in the order of virtual time. In *measuring* mode the recorder
 //! writes nothing, and keeps the times at which nodes received events instead. An event's *place* is its position in

@@ -1,6 +1,5 @@
-//! Repeats a simulated experiment from its result folder alone, and compares the new records with the stored ones. This
-//! is the work of `gossip-sim rerun`. The plan comes from the *manifest*, the first line of the result's log. A
-//! `Sweep` carries out the runs of the plan.
+//! Implements `gossip-sim rerun`: repeats a simulated experiment from its result folder alone, and compares the new
+//! records with the stored ones. The plan comes from the manifest.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};

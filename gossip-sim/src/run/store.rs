@@ -1,10 +1,9 @@
 //! Stores the log of a simulated experiment while its runs execute, so that an interrupted experiment can be resumed.
-//! A *run* is one repetition of one setting of the plan at one cluster size.
 //!
 //! The records of each finished run are appended to the log at once, so the log is readable at any time. A line in a
 //! second file, the *journal*, then says where in the log those records are. When the experiment is resumed, everything
 //! that the journal does not confirm is dropped. At the end the log is replaced by a copy in the order of the plan, and
-//! the journal is removed. An `Assembly` writes a log, and computes its hash on the way.
+//! the journal is removed.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};

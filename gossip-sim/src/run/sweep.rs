@@ -1,6 +1,5 @@
-//! Executes a *sweep* in the simulator: all runs of an experiment's plan, or a selected part of them. A *run* is one
-//! repetition of one setting of the plan at one cluster size. Each run is saved as soon as it ends, so that an
-//! interrupted sweep can be resumed.
+//! Executes a sweep in the simulator: all runs of an experiment's plan, or a selected part of them. Each run is saved
+//! as soon as it ends, so that an interrupted sweep can be resumed.
 
 use std::fs::File;
 use std::io::{self, Seek as _};
@@ -137,7 +136,6 @@ impl<'a> Sweep<'a> {
 
         remove_report(&folder, REPORT_STEM).map_err(write_error_in(&folder))?;
 
-        // A build is dirty if its checkout differed from its commit.
         manifest.dirty |= self.build.dirty;
         let store = SweepStore::open(&folder).map_err(write_error_in(&folder))?;
         let slot_ns = self.run_slot_ns()?;

@@ -1,5 +1,5 @@
-//! Checks that the result of an experiment is complete and unmodified, without running it again. This is the work of
-//! `gossip-sim verify`. The log and the stored plan file are compared with the *manifest*, the first line of the log.
+//! Implements `gossip-sim verify`: checks that the result of an experiment is complete and unmodified, without running
+//! it again. The log and the stored plan file are compared with the manifest.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,7 +1,4 @@
 //! Tests in simulated clusters that the nodes' network coordinates predict the round-trip times between them.
-//!
-//! A cluster is *complete* if every live node sees exactly the live nodes. `deaths` lists the nodes' reports that a
-//! member is dead. The last argument of `start_newcomer` lists the nodes through which it joins.
 
 use std::time::Duration;
 

@@ -1,13 +1,5 @@
 //! Tests in simulated clusters that every event reaches every member exactly once, whatever the network does. Further
 //! tests cover the traffic, the lifetimes and the priorities of events.
-//!
-//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. `informed`
-//! counts the nodes that know an event, and `deaths` lists the nodes' reports that a member is dead. A host's *journal*
-//! has all that its node has reported.
-//!
-//! A *call* is the gossip message that a node sends to a peer in a round. With `idle_calls`, a node calls even if it
-//! has no news. The *fan-out* is the number of calls per round, and `Fanout::Growing` raises it with the size of the
-//! cluster. The counter `syncs_opened` counts the anti-entropy exchanges that a node has opened.
 
 use std::time::Duration;
 

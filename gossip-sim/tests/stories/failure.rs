@@ -1,13 +1,4 @@
 //! Tests failure detection in simulated clusters with crashes, pauses, partitions and damaged datagrams.
-//!
-//! In these tests a *death* is one node's report that a member is dead, and a *helper* is a member that probes another
-//! on a node's behalf.
-//!
-//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
-//! *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each of them sees. `deaths`
-//! returns pairs of the reporting node and the dead member.
-//!
-//! `pause` stops a node's process for a time, whereas `disconnect` lets it run and drops all its datagrams.
 
 use std::time::Duration;
 

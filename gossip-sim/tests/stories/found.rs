@@ -1,7 +1,5 @@
 //! Regression tests for bugs that simulations with random faults have found, reduced to their causes. The seed in each
 //! test's comment is the one with which `gossip-sim seeds` showed the bug before it was fixed.
-//!
-//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1.
 
 use std::time::Duration;
 

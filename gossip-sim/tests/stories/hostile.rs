@@ -1,16 +1,7 @@
 //! Tests how simulated nodes handle well-formed datagrams with false contents, as a faulty or hostile member could send
 //! them.
 //!
-//! Many tests wrap their false items in a `Nack`, which serves only as a carrier. `inject(to, from, bytes)` hands a
-//! datagram straight to a node.
-//!
-//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
-//! *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each of them sees. `deaths`
-//! lists the reports of dead members, as (reporting node, dead member).
-//!
-//! The `Sync…` messages belong to anti-entropy, which divides what a node knows into 2^`bits` buckets. `buckets` is a
-//! bit mask of them, so `bits: 0, buckets: 1` means everything. `want` asks the receiver for its own list. A *sketch*
-//! is a sequence of symbols from which the receiver decodes the items in which two nodes differ.
+//! Many tests wrap their false items in a `Nack`, which serves only as a carrier.
 
 use std::time::Duration;
 

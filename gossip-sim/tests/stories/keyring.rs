@@ -1,9 +1,5 @@
-//! Tests sealed, that is encrypted and authenticated, datagrams in simulated clusters: clusters with keys, changes of
-//! keys under traffic, and replays and forgeries from the network.
-//!
-//! A *life* is one start of a node's process, and a *session* is the random number that identifies a life in its
-//! datagrams. A cluster is *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each
-//! of them sees. `inject(to, from, bytes)` hands a datagram straight to a node, and `u16::of` returns a host's address.
+//! Tests sealed datagrams in simulated clusters: clusters with keys, changes of keys under traffic, and replays and
+//! forgeries from the network.
 
 use std::time::Duration;
 

@@ -1,8 +1,6 @@
 //! Compares simulated clusters with the preset `lab`, whose nodes all begin their rounds together, with the theory of
 //! synchronous push-pull. Also tests two things that experiments rely on: anti-entropy can be switched off, and the
 //! gossip about joins ends.
-//!
-//! `preloaded_cluster(seed, config, size)` returns nodes that know each other without having joined.
 
 use std::time::Duration;
 
@@ -15,7 +13,6 @@ use crate::preloaded_cluster;
 fn real_rounds(seed: u64, size: NodeId) -> u32 {
     let mut cluster = preloaded_cluster(seed, &Config::lab(), size);
     cluster.run_for(Duration::from_millis(500));
-    // `clock(1)` is the time on node 1's own clock.
     let next_round = cluster.clock(1) + Duration::from_millis(500);
     assert!(
         cluster

@@ -1,12 +1,5 @@
 //! Tests the limit on the datagrams that a node sends per second (`datagrams_per_second_max`). The limit must hold
 //! under load, and must not break failure detection or joining.
-//!
-//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
-//! *complete* if every live node sees exactly the live nodes. `deaths` lists the reports of dead members, as (reporting
-//! node, dead member).
-//!
-//! The nodes of a `preloaded_cluster` know each other without having joined. The last argument of `start_newcomer`
-//! lists the nodes through which it joins.
 
 use std::time::Duration;
 

@@ -2,11 +2,6 @@
 //! and checks a guarantee of the protocol or a bug that was found. This file has the helpers that they share.
 //!
 //! Hosts are numbered from 1, so "node 3" is the third. The behaviour of a single node is tested in `gossip-core`.
-//!
-//! `found` has the bugs that random faults have revealed, `lab` compares synchronous rounds with the theory, and `tail`
-//! bounds the worst cases. `limit` tests the rate limit, `narrow` networks that drop long datagrams,
-//! and `trouble` clusters with a single disturbed node. `swim` switches the gossip calls off, as in the SWIM paper.
-//! `cost` bounds the traffic and the times of events.
 
 mod coordinates;
 mod cost;

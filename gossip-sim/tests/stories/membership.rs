@@ -1,9 +1,4 @@
 //! Tests in simulated clusters how members join, leave, are removed and return, and how their metadata spread.
-//!
-//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
-//! *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each of them sees. `deaths`
-//! lists the reports of dead members, as (reporting node, dead member). `inject(to, from, bytes)` hands a datagram
-//! straight to a node. A *life* is one start of a node's process, and `Restart::Fresh` begins one without saved state.
 
 use std::time::Duration;
 

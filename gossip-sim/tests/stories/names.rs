@@ -1,5 +1,5 @@
 //! Tests that metadata, and so a member's name, belong to one life of an address. When another process takes over the
-//! address, the members must not confuse it with the former one. A *life* is one start of a process at an address.
+//! address, the members must not confuse it with the former one.
 
 use std::time::Duration;
 

@@ -1,9 +1,7 @@
 //! Tests clusters whose network silently drops all datagrams above a size (an MTU black hole). The nodes must fall back
 //! to shorter datagrams there, and only there.
 //!
-//! A cluster is *complete* if every live node sees exactly the live nodes. The counter `syncs_shortened` shows that
-//! anti-entropy has fallen back to shorter datagrams. The first argument of `Cluster::new` and `converged_cluster` is
-//! the random seed, and `sizes` returns how many live members each node sees.
+//! The counter `syncs_shortened` shows that anti-entropy has fallen back to shorter datagrams.
 
 use std::time::Duration;
 

@@ -1,9 +1,5 @@
 //! Tests that a member that was disconnected, paused or partitioned off does not cause healthy members to be declared
 //! dead or to seem to have left.
-//!
-//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
-//! *complete* if every live node sees exactly the live nodes. A journal's `changes` are the changes that one node has
-//! reported, as (time, member, new state). `hearsay_testing::size(small, full)` picks a value by the size of the test run.
 
 use std::time::Duration;
 

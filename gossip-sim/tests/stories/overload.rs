@@ -1,11 +1,7 @@
 //! Tests that at any load, every event that its origin has accepted is either delivered or reported as missed.
 //!
 //! An origin refuses new events while too many of its events are unconfirmed. It polls the members for confirmations,
-//! and resends the events that they lack (a *repair*). A *stamp* is a number, such as a Lamport time, that the origin
-//! attaches to its next event.
-//!
-//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A host's
-//! *journal* has all that its node has reported.
+//! and resends the events that they lack.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;

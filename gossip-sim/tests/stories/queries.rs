@@ -1,12 +1,5 @@
 //! Tests queries in simulated clusters. Every member must answer once, and the counts that the origin reports must be
 //! right, whatever the network and hostile members do.
-//!
-//! A query is an event to which members send answers. With *receipts*, each node also confirms that it has received the
-//! query, without involving its application.
-//!
-//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A host's journal
-//! has the queries that its node got (`asked`), and the `answers` to its own, as (time, query, member, payload).
-//! `inject(to, from, bytes)` hands a datagram straight to a node.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

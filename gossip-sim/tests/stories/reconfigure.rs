@@ -1,7 +1,4 @@
 //! Tests that the nodes of a simulated cluster can change their configuration while the cluster runs.
-//!
-//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
-//! *complete* if every live node sees exactly the live nodes.
 
 use std::time::Duration;
 

@@ -1,10 +1,6 @@
-//! Tests that traffic gets around a broken link through a third member, the *helper*. This covers resent events
-//! (*repairs*), queries, responses and calls between applications. Also tests that long events reach members whose
-//! datagrams are too small to pass them on.
-//!
-//! `converged_cluster` and `preloaded_cluster` take a seed, a configuration and the number of nodes.
-//! `flood(cluster, origins, count, len)` lets each origin start `count` events of `len` bytes as fast as it can, and
-//! `delivered_and_missed(cluster, node, origin)` counts what became of them at one node.
+//! Tests that traffic gets around a broken link through a third member. This covers resent events, queries, responses
+//! and calls between applications. Also tests that long events reach members whose datagrams are too small to pass them
+//! on.
 
 use std::time::Duration;
 

@@ -1,9 +1,5 @@
-//! Tests nodes that restart from a snapshot, their saved state. They must find the cluster again without seeds, and
-//! must not deliver an event twice.
-//!
-//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
-//! *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each of them sees. A host's
-//! *journal* has all that its node has reported.
+//! Tests nodes that restart from a snapshot. They must find the cluster again without seeds, and must not deliver an
+//! event twice.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +66,6 @@ fn a_node_restored_within_seconds_delivers_every_event_once() {
 
         cluster.assert_delivered_once(own_event);
         assert!(cluster.informed(other_event) == 32 && cluster.deaths().is_empty());
-        // A digest is a hash of the live members and the kept events that a node knows.
         let digests: Vec<_> = cluster.up().map(|(_, host)| host.node.digest()).collect();
         assert!(
             digests.windows(2).all(|pair| pair[0] == pair[1]),

@@ -1,14 +1,5 @@
 //! Tests members that come back after a leave, a crash or a partition. The others must find them again, even without
 //! seeds, and must report their restarts correctly.
-//!
-//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
-//! *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each of them sees. A
-//! journal's `changes` are the changes that one node has reported, as (time, member, new state). A *life* is one start
-//! of a node's process, and `Restart::Fresh` begins one without saved state. `hearsay_testing::size(small, full)` chooses
-//! between the cases of a small and of a full test run.
-//!
-//! The last argument of `start_newcomer` and of `join` lists the seeds. While a machine is *suspended*, it sends and
-//! receives nothing, and its monotonic clock stands still.
 
 use std::time::Duration;
 

@@ -1,8 +1,5 @@
 //! Tests how nodes measure round-trip times and adapt the timing of their probes to them, and what they report about
-//! failed probes. A *helper* is a member that is asked to probe another member indirectly.
-//!
-//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A host's
-//! `journal` holds what its node has reported, and `u16::of(id)` is the host's address.
+//! failed probes.
 
 use std::time::Duration;
 

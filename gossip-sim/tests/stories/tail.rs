@@ -1,8 +1,7 @@
 //! Bounds the worst cases of the protocol: the slowest events under loss, the slowest detections in small clusters, and
 //! false deaths.
 //!
-//! Many expected figures are exact, because the simulation is deterministic. A cluster is *complete* if every live node
-//! sees exactly the live nodes.
+//! Many expected figures are exact, because the simulation is deterministic.
 
 use std::time::Duration;
 

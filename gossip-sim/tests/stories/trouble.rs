@@ -1,10 +1,5 @@
 //! Tests simulated clusters in which a single node is in trouble: it is isolated, shares its address with a second
 //! process, is paused, is starved of processor time, or is overloaded.
-//!
-//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
-//! *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each of them sees. `deaths`
-//! lists the reports of dead members, as (reporting node, dead member). A journal's `changes` are the changes that one
-//! node has reported, as (time, member, new state).
 
 use std::time::Duration;
 

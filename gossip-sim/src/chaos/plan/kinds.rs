@@ -1,11 +1,5 @@
-//! Methods of `ActKind`, the kind of a fault or application command in a chaos plan. They name an act for reports, list
-//! the nodes that it concerns or disturbs, and remove or renumber nodes when a failing plan is reduced.
-//!
-//! A `Swizzle` cuts nodes off one after the other, and a `Twin` is a second process at a node's address. `Forge` sends
-//! a node forged datagrams, `Starve` denies it processor time, and `Impair` loses and delays its datagrams.
-//!
-//! The field `back` says whether and how a node returns when the act ends. `Fresh` and `Alone` both restart it without
-//! a snapshot, but only `Fresh` tells it to join.
+//! Methods of `ActKind`. They name an act for reports, list the nodes that it concerns or disturbs, and remove or
+//! renumber nodes when a failing plan is reduced.
 
 use super::{ActKind, AfterCrash, Disturbed, OVERLOAD_EVENTS_MIN};
 use crate::addresses::NodeId;

@@ -1,8 +1,7 @@
 //! Reads a real node's recording in format version 1, and collects the times at which the node sent and received
 //! datagrams. Such a recording is not replayed, so it does not show how late the node's timers were.
 //!
-//! The recording's addresses (`local`, `from` and `to`) each wrap a `SocketAddr`. A datagram is identified by its
-//! sender, its receiver and the hash of its bytes.
+//! A datagram is identified by its sender, its receiver and the hash of its bytes.
 
 use super::{Collected, datagram_hash};
 use crate::inputs::version_1::{Entry, Input, Recording};

@@ -1,6 +1,5 @@
 //! Advances the virtual time of a simulated run, and carries out the tasks on its *agenda*: the faults, restarts and
-//! wake-ups that are scheduled for given times. It also estimates the run's progress. The *conductor* directs the run,
-//! and *churn* is a fault under which nodes keep joining, leaving and crashing.
+//! wake-ups that are scheduled for given times. It also estimates the run's progress.
 
 use std::time::Duration;
 

@@ -1,9 +1,7 @@
 //! Ends a simulated run of an experiment. It waits until nodes that were unreachable have caught up and all leaves
 //! and crashes are known, and then records the final counters.
 //!
-//! The time limits match those of the *master*, the program that conducts experiments with real nodes. A *strike* is
-//! one occurrence of a fault, and the *agenda* holds the tasks that are scheduled for later. The *recorder* writes the
-//! run's log.
+//! The time limits match those of the master.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,11 +1,6 @@
 //! Lets nodes of a simulated run broadcast events, waits until all nodes have them, and measures how long that took.
 //!
-//! The *recorder* notes when each node gets an event. It identifies an event by its
-//! *place*, the position among the events that were actually started. The conductor's `key` identifies the run by its
-//! cluster size and its setting (a variant of the experiment).
-//!
 //! The plan gives two times per event: the run always waits for the `quiet` time, and at most for the `limit`.
-//! The *master* is the program that does the same job for real nodes. A *strike* is one occurrence of a fault.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,8 +1,7 @@
 //! Applies the faults of an experiment's plan to a simulated cluster: loss, delay, sleep, partitions, graceful leaves,
 //! crashes and churn.
 //!
-//! A *strike* is one occurrence of a fault, with its time and its victims. Strikes wait on the conductor's *agenda* of
-//! timed tasks. The parameters `fault` and `text` are a fault's index and description, which go into the records.
+//! The parameters `fault` and `text` are a fault's index and description, which go into the records.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -85,7 +84,7 @@ impl Conductor<'_> {
         Ok(())
     }
 
-    /// Records that a fault was ordered for node `id`, as the master, which conducts experiments on real nodes, would.
+    /// Records that a fault was ordered for node `id`, as the master would.
     fn record_fault_order(&mut self, fault: u32, text: &str, id: NodeId) {
         self.record(RecordBody::FaultOrdered {
             fault,

@@ -1,7 +1,6 @@
 //! Conducts one run of an experiment in virtual time: it forms the cluster, starts the faults at their times, lets
-//! nodes broadcast events, and waits for the outcome. A *run* measures one setting (a named set of faults) of the plan
-//! at one cluster size. The conductor waits for the same conditions as the *master*, the program that conducts
-//! experiments with real nodes (`master/src/experiment`).
+//! nodes broadcast events, and waits for the outcome. The conductor waits for the same conditions as the master
+//! (`master/src/experiment`).
 //!
 //! Each simulated run has its own cluster, so runs are independent and can execute in parallel. The master instead
 //! grows one cluster from size to size, because real nodes take long to start.

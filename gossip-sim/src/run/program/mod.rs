@@ -1,10 +1,6 @@
-//! Runs a user's *clocked* program in virtual time: one that takes its time, its seed and its timers from the
-//! laboratory. A single process hosts all nodes of a run.
+//! Runs a user's clocked program in virtual time. A single process hosts all nodes of a run.
 //!
-//! [`nodes`] decides what each node gets and when, without any IO, and [`links`] carries messages through the network.
-//! [`causes`] knows which events can have reached a node, and [`process`] handles the program's pipes. This file
-//! connects them: it writes all inputs of one virtual instant, and lets time advance only after the program has handled
-//! each of them.
+//! All inputs of one virtual instant are written, and time advances only after the program has handled each of them.
 
 mod causes;
 mod links;

@@ -2,7 +2,7 @@
 //! lines of input, and the program's lines of output into further messages and timers.
 //!
 //! A message passes the sender's faults, the network and the receiver's faults, like a datagram of a simulated Hearsay
-//! node. A *life* of a node lasts from one start to the next crash.
+//! node.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
