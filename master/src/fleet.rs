@@ -90,6 +90,11 @@ pub struct Fleet {
 }
 
 impl Fleet {
+    /// Returns the node that was added as number `index`, from 0.
+    pub(crate) fn at(&self, index: u32) -> &Node {
+        &self.nodes[index as usize]
+    }
+
     /// Adds a node that is about to be started.
     pub fn add(&mut self, name: String, addr: SocketAddr) {
         self.index.insert(name.clone(), self.nodes.len());
@@ -162,12 +167,6 @@ impl Fleet {
     #[must_use]
     pub fn living(&self) -> Vec<&str> {
         self.names(Node::is_living)
-    }
-
-    /// Returns the names of the nodes that may start an event: members that are awake and not cut off.
-    #[must_use]
-    pub(crate) fn awake(&self) -> Vec<&str> {
-        self.names(|node| node.state == State::Alive)
     }
 
     /// Returns the names of the nodes for which `wanted` is true, in order of their index.

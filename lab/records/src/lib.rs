@@ -19,6 +19,7 @@ pub mod program;
 pub mod read;
 pub mod record;
 pub mod sweep;
+pub mod timeline;
 pub mod token;
 pub mod trace;
 pub mod write;

@@ -12,6 +12,7 @@ use gossip_plan::{Action, Fault, Place, RunKey, Start, node_index, node_name, sc
 use gossip_records::clock;
 use gossip_records::control::{LINE_MAX, Order};
 use gossip_records::record::RecordBody;
+use gossip_records::timeline::list_names;
 use tokio::time::Instant;
 
 use super::conductor::{Conductor, ExperimentError, owned_names};
@@ -306,7 +307,7 @@ impl<B: Backend> Conductor<B> {
             self.display
                 .progress((names.len() - starting.len().min(names.len())) as u64);
             if Instant::now() >= deadline {
-                return Err(ExperimentError::Silent { limit, names: convergence::list(&starting) });
+                return Err(ExperimentError::Silent { limit, names: list_names(&starting) });
             }
 
             let next_check = (Instant::now() + Duration::from_millis(250)).min(deadline);

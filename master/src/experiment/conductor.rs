@@ -15,6 +15,7 @@ use gossip_plan::{Plan, Run};
 use gossip_records::clock;
 use gossip_records::control::{Order, Outage, Report};
 use gossip_records::record::RecordBody;
+use gossip_records::timeline::list_names;
 use thiserror::Error;
 use tokio::time::Instant;
 
@@ -387,7 +388,7 @@ impl<B: Backend> Conductor<B> {
         if !late.is_empty() {
             self.overdue.extend(late.iter().cloned());
             let late: Vec<&str> = late.iter().map(String::as_str).collect();
-            let names = super::convergence::list(&late);
+            let names = list_names(&late);
             self.warn(format!("these nodes did not send all their records in time: {names}"))?;
         }
         Ok(())
@@ -398,7 +399,7 @@ impl<B: Backend> Conductor<B> {
         if self.overdue.is_empty() {
             return Ok(());
         }
-        let names = super::convergence::list(&self.overdue.iter().map(String::as_str).collect::<Vec<_>>());
+        let names = list_names(&self.overdue.iter().map(String::as_str).collect::<Vec<_>>());
         Err(ExperimentError::LostRecords(format!(
             "{names} did not send all records within {COLLECT_TIMEOUT:?}: look for a stopped process or an overloaded \
              machine"

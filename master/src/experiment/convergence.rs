@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-/// The maximum number of names in one list of an error message, and of complaints in the whole message.
+use gossip_records::timeline::list_names;
+
+/// The most complaints in one error message.
 const LISTED_MAX: usize = 10;
 
 /// Returns the nodes that do not see exactly `size` live members. `alive` has the number that each node reported. A
@@ -46,14 +48,14 @@ pub(crate) fn explain(
             .map(|(name, _)| name.as_str())
             .collect();
         if !missing.is_empty() {
-            complaints.push(format!("{name} misses {}", list(&missing)));
+            complaints.push(format!("{name} misses {}", list_names(&missing)));
         }
 
         let foreign: Vec<String> = seen.difference(&everybody).map(ToString::to_string).collect();
         if !foreign.is_empty() {
             complaints.push(format!(
                 "{name} sees {}, which is no node of this cluster",
-                list(&foreign.iter().map(String::as_str).collect::<Vec<_>>())
+                list_names(&foreign.iter().map(String::as_str).collect::<Vec<_>>())
             ));
         }
     }
@@ -69,19 +71,6 @@ pub(crate) fn explain(
         text.push_str(&format!("; and {omitted} more"));
     }
     text
-}
-
-/// Formats names as `a, b, c`. If there are more than ten, the rest are replaced by their number.
-#[must_use]
-pub fn list(names: &[&str]) -> String {
-    if names.len() <= LISTED_MAX {
-        return names.join(", ");
-    }
-    format!(
-        "{} and {} more",
-        names[..LISTED_MAX].join(", "),
-        names.len() - LISTED_MAX
-    )
 }
 
 #[cfg(test)]

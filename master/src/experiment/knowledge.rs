@@ -102,38 +102,27 @@ impl Knowledge {
         nodes.into_iter().collect()
     }
 
-    /// Returns the nodes in `awaited` that have not received `event`.
-    #[must_use]
-    pub(crate) fn missing<'a>(&self, event: &EventKey, awaited: &[&'a str]) -> Vec<&'a str> {
-        let informed = self.informed.get(event);
-        awaited
-            .iter()
-            .filter(|name| informed.is_none_or(|set| !set.contains(**name)))
-            .copied()
-            .collect()
+    pub(super) fn has_event(&self, node: &str, event: &EventKey) -> bool {
+        self.informed.get(event).is_some_and(|nodes| nodes.contains(node))
     }
 
-    /// Returns the nodes in `observers` that still take `member` for a part of the cluster.
-    pub(super) fn unaware_of_leave<'a>(&self, member: SocketAddr, observers: &[&'a str]) -> Vec<&'a str> {
-        let is_unaware = |observer: &&str| {
-            let state = self.member_states.get(*observer).and_then(|states| states.get(&member));
-            matches!(state, Some(MemberState::Alive | MemberState::Suspect))
-        };
-        observers.iter().copied().filter(is_unaware).collect()
+    pub(super) fn takes_for_member(&self, observer: &str, member: SocketAddr) -> bool {
+        matches!(
+            self.state_at(observer, member),
+            Some(MemberState::Alive | MemberState::Suspect)
+        )
     }
 
-    /// Returns the nodes in `observers` that have not declared `member` dead, or have seen it alive since.
-    #[must_use]
-    pub(crate) fn not_declared_dead<'a>(&self, member: SocketAddr, observers: &[&'a str]) -> Vec<&'a str> {
-        let has_declared_dead = |observer: &str| {
-            let state = self.member_states.get(observer).and_then(|states| states.get(&member));
-            matches!(state, Some(MemberState::Dead | MemberState::Forgotten))
-        };
-        observers
-            .iter()
-            .filter(|observer| !has_declared_dead(observer))
-            .copied()
-            .collect()
+    /// Returns true if `observer` has declared `member` dead, and has not seen it alive since.
+    pub(super) fn has_declared_dead(&self, observer: &str, member: SocketAddr) -> bool {
+        matches!(
+            self.state_at(observer, member),
+            Some(MemberState::Dead | MemberState::Forgotten)
+        )
+    }
+
+    fn state_at(&self, observer: &str, member: SocketAddr) -> Option<MemberState> {
+        self.member_states.get(observer)?.get(&member).copied()
     }
 }
 
@@ -150,6 +139,10 @@ mod tests {
     /// Returns the key of an event, which consists of its origin's address and the origin's sequence number.
     fn event() -> EventKey {
         EventKey("10.77.0.1:7400#0".to_owned())
+    }
+
+    fn informed(knowledge: &Knowledge) -> [bool; 3] {
+        ["n001", "n002", "n003"].map(|node| knowledge.has_event(node, &event()))
     }
 
     fn started_record() -> Record {
@@ -179,10 +172,10 @@ mod tests {
         knowledge.learn("n002", &received_record());
         knowledge.learn("n001", &started_record());
         assert_eq!(knowledge.event(3), Some(&event()));
-        assert_eq!(knowledge.missing(&event(), &["n001", "n002", "n003"]), ["n003"]);
+        assert_eq!(informed(&knowledge), [true, true, false]);
 
         knowledge.learn("n003", &received_record());
-        assert!(knowledge.missing(&event(), &["n001", "n002", "n003"]).is_empty());
+        assert_eq!(informed(&knowledge), [true; 3]);
     }
 
     #[test]
@@ -192,7 +185,7 @@ mod tests {
         knowledge.learn("n002", &received_record());
 
         knowledge.forget_node("n002");
-        assert_eq!(knowledge.missing(&event(), &["n001", "n002"]), ["n002"]);
+        assert_eq!(informed(&knowledge), [true, false, false]);
     }
 
     #[test]
@@ -204,10 +197,10 @@ mod tests {
 
         knowledge.next_run();
         assert_eq!(knowledge.events().count(), 0);
-        assert!(knowledge.not_declared_dead(member, &["n001"]).is_empty());
+        assert!(knowledge.has_declared_dead("n001", member));
 
         knowledge.forget_member(member);
-        assert_eq!(knowledge.not_declared_dead(member, &["n001"]), ["n001"]);
+        assert!(!knowledge.has_declared_dead("n001", member));
     }
 
     #[test]
@@ -227,11 +220,7 @@ mod tests {
             for state in &states {
                 knowledge.learn("n001", &changed_record(member, *state));
             }
-            assert_eq!(
-                knowledge.not_declared_dead(member, &["n001"]).is_empty(),
-                dead,
-                "{states:?}"
-            );
+            assert_eq!(knowledge.has_declared_dead("n001", member), dead, "{states:?}");
         }
     }
 }

@@ -16,3 +16,4 @@ mod restart;
 pub mod run;
 mod settle;
 pub mod sweep;
+mod view;

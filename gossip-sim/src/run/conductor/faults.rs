@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use gossip_core::raw::Command;
 use gossip_plan::schedule::{self, Arrival, Strike, Turn, below, stream};
-use gossip_plan::{Action, Crash, node_name};
+use gossip_plan::{Action, Crash, node_index, node_name};
 use gossip_records::record::RecordBody;
+use gossip_records::timeline::Departure;
 use netem::Endpoint;
 
 use super::agenda::AgendaTask;
@@ -20,10 +21,10 @@ use crate::{NodeId, Restart};
 impl Conductor<'_> {
     /// Puts all faults on the agenda, and carries out those that begin with the first event.
     pub(super) fn begin_faults(&mut self) -> Result<(), RunError> {
-        self.run_start = self.now();
+        let run_start = self.now();
 
         for strike in self.strikes.clone() {
-            let at = self.run_start + strike.at;
+            let at = run_start + strike.at;
             if let Action::Churn(churn) = &strike.action {
                 let arrivals = schedule::arrivals(self.run.seed, self.key, self.churn_number(strike.fault), churn);
                 for (number, arrival) in arrivals.into_iter().enumerate() {
@@ -36,7 +37,7 @@ impl Conductor<'_> {
             }
         }
 
-        self.wait_until(self.run_start)
+        self.wait_until(run_start)
     }
 
     /// Returns the number of a fault among the churns of its setting.
@@ -47,7 +48,7 @@ impl Conductor<'_> {
 
     /// Applies one occurrence of a fault to those of its victims that are still running.
     pub(super) fn apply_strike(&mut self, strike: &Strike) -> Result<(), RunError> {
-        let ids = strike.victims.iter().map(|name| self.node_id(name));
+        let ids = strike.victims.iter().filter_map(|name| node_index(name));
         let victims: Vec<NodeId> = ids.filter(|&id| self.hosts[id as usize].is_living()).collect();
         let now = self.now();
 
@@ -128,7 +129,7 @@ impl Conductor<'_> {
         self.nodes.record_counters(id);
         self.record_fault_order(fault, text, id);
         self.set_state(id, HostState::Left);
-        self.left.push((id, self.now()));
+        self.left.push(Departure { node: id, since: self.now() });
 
         // Leaving takes several gossip rounds. With exclusive traffic, news travels only on the application's messages
         // and the rounds are slowed to one a day, so the node needs its original configuration back.
@@ -155,7 +156,7 @@ impl Conductor<'_> {
         match crash.restart {
             Some(after) => self.schedule_task(now + after.get(), AgendaTask::Restart { id, snapshot: crash.snapshot }),
             None => {
-                self.crashed.push((id, now));
+                self.crashed.push(Departure { node: id, since: now });
                 self.nodes.remove(id);
             }
         }

@@ -1,6 +1,4 @@
-//! Conducts one run of an experiment in virtual time: it forms the cluster, starts the faults at their times, lets
-//! nodes broadcast events, and waits for the outcome. The conductor waits for the same conditions as the master
-//! (`master/src/experiment`).
+//! Conducts one run of an experiment in virtual time: forms the cluster, and drives the [`Timeline`].
 //!
 //! Each simulated run has its own cluster, so runs are independent and can execute in parallel. The master instead
 //! grows one cluster from size to size, because real nodes take long to start.
@@ -11,8 +9,9 @@ mod events;
 mod faults;
 mod formation;
 mod nodes;
+mod view;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -22,6 +21,7 @@ use gossip_plan::schedule::{Strike, seed_for};
 use gossip_plan::{Plan, Run, RunKey, node_name};
 use gossip_records::program::NODE_VERSION;
 use gossip_records::record::RecordBody;
+use gossip_records::timeline::{Departure, Phase, Step, Timeline};
 use thiserror::Error;
 
 use self::agenda::{AgendaTask, RunStage};
@@ -31,10 +31,7 @@ use super::network::network;
 use super::program::ProgramCluster;
 use super::progress::Gauge;
 use super::recorder::Recorder;
-use crate::{Cluster, NodeId};
-
-/// The interval at which the conductor checks which nodes still lack an event. The master uses the same interval.
-const COLLECT_INTERVAL: Duration = Duration::from_millis(500);
+use crate::Cluster;
 
 /// Reason why a run failed.
 #[derive(Debug, Error)]
@@ -102,8 +99,6 @@ pub(super) struct Conductor<'a> {
     /// The cluster size and the name of the setting, which identify the run.
     key: &'a RunKey,
     config: Config,
-    /// The upper limit of the random wait before each event.
-    phase_span: Duration,
     /// The seed for the random choices that only the simulator makes. Choices that real nodes share, such as the
     /// victims of faults, use the seed of `run`.
     seed: u64,
@@ -118,13 +113,14 @@ pub(super) struct Conductor<'a> {
     agenda: BTreeMap<(Duration, u64), AgendaTask>,
     /// The number of tasks scheduled so far, which is the next sequence number.
     next_task_number: u64,
-    /// The time from which the times of faults count. The first event is due at this time or, if the plan starts one
-    /// event per interval, within the first interval.
-    run_start: Duration,
-    /// The nodes that crashed and will not restart, each with the time of its crash.
-    crashed: Vec<(NodeId, Duration)>,
-    /// The nodes that were told to leave, each with the time of that order.
-    left: Vec<(NodeId, Duration)>,
+    /// The nodes that crashed and will not restart.
+    crashed: Vec<Departure>,
+    /// The nodes that were told to leave.
+    left: Vec<Departure>,
+    /// The recorder's place of each event that was started, by the event's index.
+    event_places: BTreeMap<u32, usize>,
+    /// The place and the start time of each event whose times have not been taken yet.
+    unmeasured: VecDeque<(usize, Duration)>,
     /// The progress of this run, for the display.
     progress_gauge: &'a Gauge,
     measured: Measured,
@@ -161,7 +157,6 @@ impl<'a> Conductor<'a> {
             run,
             key,
             config: plan.protocol_of(&key.setting).config().map_err(RunError::Plan)?,
-            phase_span: plan.phase_span(&key.setting),
             seed,
             nodes,
             hosts: Vec::new(),
@@ -169,9 +164,10 @@ impl<'a> Conductor<'a> {
             strikes: Vec::new(),
             agenda: BTreeMap::new(),
             next_task_number: 0,
-            run_start: Duration::ZERO,
             crashed: Vec::new(),
             left: Vec::new(),
+            event_places: BTreeMap::new(),
+            unmeasured: VecDeque::new(),
             progress_gauge: gauge,
             measured: Measured::default(),
         })
@@ -179,10 +175,7 @@ impl<'a> Conductor<'a> {
 
     /// Conducts the whole run. If it fails, the records up to the error are still written.
     pub(super) fn run(mut self) -> Result<RunDone, RunError> {
-        let result = self
-            .conduct()
-            .and_then(|()| self.await_recovery())
-            .and_then(|()| self.end_run());
+        let result = self.conduct();
         if let Err(error) = &result {
             let now = self.now();
             self.nodes.recorder_mut().record_failure(now, error);
@@ -200,12 +193,20 @@ impl<'a> Conductor<'a> {
 
     /// Conducts the run only until its last event is complete, and returns the measured times and traffic.
     pub(super) fn measure(mut self) -> Result<Measured, RunError> {
-        self.conduct()?;
+        self.conduct_events()?;
         Ok(self.measured)
     }
 
-    /// Forms the cluster, goes through the warm-up, schedules the faults, and broadcasts all events.
     fn conduct(&mut self) -> Result<(), RunError> {
+        let mut timeline = self.conduct_events()?;
+        while let Some(step) = timeline.next(self.now(), self) {
+            self.take_step(step)?;
+        }
+        self.end_run()
+    }
+
+    /// Forms the cluster, and conducts the run until its last event is over. Returns the rest of the timeline.
+    fn conduct_events(&mut self) -> Result<Timeline<'a>, RunError> {
         self.strikes = self
             .plan
             .strikes(self.run, &self.names)
@@ -228,28 +229,36 @@ impl<'a> Conductor<'a> {
         self.record(RecordBody::RunStarted { key: self.key.clone(), faults });
         self.record_all_counters();
 
-        // The random wait before the first event must come before the faults are scheduled, because their times count
-        // from that event.
-        let first_event = 0;
-        self.wait_random_phase(first_event)?;
-        self.begin_faults()?;
-
-        let count = self.plan.events.count;
-        if let Some(every) = self.plan.events.every {
-            // One event starts in each interval, without waiting for the earlier ones.
-            self.run_stream(every.get())?;
-        } else {
-            for index in 0..count {
-                self.progress_gauge.phase(&format!("event {} of {count}", index + 1));
-                if index > 0 {
-                    self.wait_random_phase(index)?;
-                }
-                self.run_event(index)?;
-                self.report_progress(RunStage::Events, f64::from(index + 1) / f64::from(count));
-            }
+        let mut timeline = Timeline::new(self.plan, self.run);
+        while let Some(step) = timeline
+            .next(self.now(), self)
+            .filter(|step| *step != Step::BeginRecovery)
+        {
+            self.take_step(step)?;
         }
 
         self.measured.busy = self.nodes.recorder().traffic_reading(self.now()).rates_since(&before);
+        Ok(timeline)
+    }
+
+    fn take_step(&mut self, step: Step) -> Result<(), RunError> {
+        match step {
+            Step::WaitUntil(until) => self.measure_until(until)?,
+            Step::BeginFaults => self.begin_faults()?,
+            Step::UpdateStates => self.mark_joined_alive(),
+            Step::StartEvent { index, origin } => self.start_event(index, origin)?,
+            Step::EndEvents(outcomes) => self.end_events(outcomes),
+            Step::Warn(text) => self.warn(text),
+            Step::Show(Phase::Events(done)) => {
+                let count = self.plan.events.count;
+                self.progress_gauge
+                    .phase(&format!("event {} of {count}", (done + 1).min(count)));
+                self.report_progress(RunStage::Events, f64::from(done) / f64::from(count.max(1)));
+            }
+            Step::Show(Phase::Waiting(text)) => self.progress_gauge.phase(text),
+            // The recorder sees everything at once, and simulated nodes ask for no faults of their own.
+            Step::CollectFromAll | Step::CollectFromLagging | Step::BeginRecovery => {}
+        }
         Ok(())
     }
 
