@@ -1,12 +1,17 @@
-//! A minimal HTTP client for the API of the container engine (Docker), over its Unix socket.
+//! A client for the API of the container engine (Docker), over its Unix socket.
+//!
+//! It uses hyper, which the live page needs anyway. reqwest would lengthen the build of the first experiment.
 
 use std::io;
 use std::time::Duration;
 
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use hyper::header::{CONTENT_TYPE, HOST};
+use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use thiserror::Error;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 /// The path of the engine's socket, unless `DOCKER_HOST` or a Docker context names another.
@@ -56,11 +61,7 @@ impl Engine {
     /// Sends a request and returns the JSON of the answer, or `Null` if the answer has no body.
     pub(super) async fn call(&self, method: &str, path: &str, body: &Value) -> Result<Value, ApiError> {
         let answer = async {
-            let mut text = Vec::new();
-            self.open_stream(method, path, body)
-                .await?
-                .read_to_end(&mut text)
-                .await?;
+            let text = read_whole(self.open_stream(method, path, body).await?).await?;
             Ok(if text.is_empty() {
                 Value::Null
             } else {
@@ -74,87 +75,85 @@ impl Engine {
             .unwrap_or_else(timed_out)
     }
 
-    /// Sends a request and returns the connection, from which the body of the answer can be read.
-    pub(super) async fn open_stream(
-        &self,
-        method: &str,
-        path: &str,
-        body: &Value,
-    ) -> Result<BufReader<UnixStream>, ApiError> {
-        let mut stream = BufReader::new(UnixStream::connect(&self.socket).await?);
+    /// Sends a request, and returns the body of the answer as it arrives.
+    pub(super) async fn open_stream(&self, method: &str, path: &str, body: &Value) -> Result<Incoming, ApiError> {
+        let request = hyper::Request::builder()
+            .method(method)
+            .uri(format!("{}{path}", self.version_prefix))
+            .header(HOST, "docker")
+            .header(CONTENT_TYPE, "application/json")
+            .body(if body.is_null() {
+                String::new()
+            } else {
+                body.to_string()
+            })
+            .map_err(io::Error::other)?;
 
-        let body = if body.is_null() {
-            String::new()
-        } else {
-            body.to_string()
-        };
-        // HTTP/1.0 is used because its responses end with the connection. In HTTP/1.1 the body could come in chunks.
-        let request = format!(
-            "{method} {}{path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\n\
-             Content-Length: {}\r\n\r\n{body}",
-            self.version_prefix,
-            body.len()
-        );
-        stream.write_all(request.as_bytes()).await?;
+        let stream = TokioIo::new(UnixStream::connect(&self.socket).await?);
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream)
+            .await
+            .map_err(io::Error::other)?;
+        tokio::spawn(connection);
+        let response = sender.send_request(request).await.map_err(io::Error::other)?;
 
-        let mut line = String::new();
-        stream.read_line(&mut line).await?;
-        let status = line.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap_or(0);
-        // The headers are not needed. They end with an empty line.
-        while !line.trim_end().is_empty() {
-            line.clear();
-            stream.read_line(&mut line).await?;
+        let status = response.status().as_u16();
+        if status < 400 {
+            return Ok(response.into_body());
         }
 
-        if (200..400).contains(&status) {
-            return Ok(stream);
-        }
-
-        let mut text = String::new();
-        stream.read_to_string(&mut text).await?;
-        let reason = serde_json::from_str::<Value>(&text).ok();
+        let text = read_whole(response.into_body()).await?;
+        let reason = serde_json::from_slice::<Value>(&text).ok();
         let message = reason
             .and_then(|reason| Some(reason["message"].as_str()?.to_owned()))
-            .unwrap_or(text);
+            .unwrap_or_else(|| String::from_utf8_lossy(&text).into_owned());
         Err(ApiError::Refused { status, message })
     }
+}
+
+async fn read_whole(body: Incoming) -> io::Result<hyper::body::Bytes> {
+    Ok(body.collect().await.map_err(io::Error::other)?.to_bytes())
 }
 
 /// A reader of a container's output, as the engine streams it.
 #[derive(Debug)]
 pub(super) struct ContainerOutput {
-    stream: BufReader<UnixStream>,
+    body: Incoming,
+    /// The bytes that have arrived, but were not returned yet.
+    pending: Vec<u8>,
     /// True if the container has a terminal. Its output is then a raw stream without frames.
     tty: bool,
 }
 
 impl ContainerOutput {
-    pub(super) fn new(stream: BufReader<UnixStream>, tty: bool) -> Self {
-        Self { stream, tty }
+    pub(super) fn new(body: Incoming, tty: bool) -> Self {
+        Self { body, pending: Vec::new(), tty }
     }
 
     /// Returns whether the next chunk of output was written to standard output, and that chunk. With a terminal, the
-    /// flag is always false. An empty chunk marks the end.
+    /// flag is always false. An empty chunk marks the end. This method is cancel safe.
     pub(super) async fn next_chunk(&mut self) -> io::Result<(bool, Vec<u8>)> {
-        let mut chunk = Vec::new();
+        loop {
+            if let Some(chunk) = self.take_chunk() {
+                return Ok(chunk);
+            }
+            let Some(frame) = self.body.frame().await else {
+                return Ok((false, Vec::new()));
+            };
+            self.pending
+                .extend(frame.map_err(io::Error::other)?.into_data().unwrap_or_default());
+        }
+    }
+
+    fn take_chunk(&mut self) -> Option<(bool, Vec<u8>)> {
         if self.tty {
-            self.stream.fill_buf().await?;
-            chunk.extend_from_slice(self.stream.buffer());
-            self.stream.consume(chunk.len());
-            return Ok((false, chunk));
+            return (!self.pending.is_empty()).then(|| (false, std::mem::take(&mut self.pending)));
         }
 
         // Each frame begins with the number of the file descriptor, three zeros, and the length.
-        let mut frame_header = [0; 8];
-        match self.stream.read_exact(&mut frame_header).await {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok((false, chunk)),
-            result => result?,
-        };
-
-        let length = u32::from_be_bytes([frame_header[4], frame_header[5], frame_header[6], frame_header[7]]);
-        (&mut self.stream).take(length.into()).read_to_end(&mut chunk).await?;
-        let is_stdout = frame_header[0] == 1;
-        Ok((is_stdout, chunk))
+        let (header @ &[descriptor, _, _, _, length @ ..], rest) = self.pending.split_first_chunk::<8>()?;
+        let chunk = rest.get(..u32::from_be_bytes(length) as usize)?.to_vec();
+        self.pending.drain(..header.len() + chunk.len());
+        Some((descriptor == 1, chunk))
     }
 }
 
@@ -166,8 +165,10 @@ pub(super) fn escape_query_value(value: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::UnixListener;
+
+    use super::*;
 
     /// Starts a fake engine that answers one request with `answer`, and returns a client for it.
     fn fake_engine(folder: &tempfile::TempDir, answer: &'static str) -> Engine {
@@ -178,7 +179,7 @@ mod tests {
             let (mut stream, _) = listener.accept().await.expect("a request comes");
             let mut request = [0; 1000];
             let length = stream.read(&mut request).await.expect("it can be read");
-            assert!(request[..length].starts_with(b"GET /v1.44/x HTTP/1.0\r\n"));
+            assert!(request[..length].starts_with(b"GET /v1.44/x HTTP/1.1\r\n"));
             stream.write_all(answer.as_bytes()).await.expect("the other side reads");
         });
 
@@ -198,6 +199,31 @@ mod tests {
         let engine = fake_engine(&folder, "HTTP/1.0 404 Not Found\r\n\r\n{\"message\":\"no x\"}");
         let error = engine.call("GET", "/x", &Value::Null).await.expect_err("it is refused");
         assert_eq!(error.to_string(), "no x (status 404)");
+    }
+
+    #[tokio::test]
+    async fn an_answer_that_is_cut_short_is_an_error() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let engine = fake_engine(&folder, "HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\n1");
+        assert!(engine.call("GET", "/x", &Value::Null).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn the_frames_of_a_container_need_not_match_the_chunks_of_http() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let answer = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n\
+                      3\r\n\x01\0\0\r\n10\r\n\0\0\0\0\x02ab\x02\0\0\0\0\0\0\x01c\r\n0\r\n\r\n";
+        let body = fake_engine(&folder, answer)
+            .open_stream("GET", "/x", &Value::Null)
+            .await;
+
+        let mut output = ContainerOutput::new(body.expect("it is accepted"), false);
+        for (is_stdout, text) in [(true, "ab"), (false, "c"), (false, "")] {
+            assert_eq!(
+                output.next_chunk().await.expect("it is whole"),
+                (is_stdout, text.into())
+            );
+        }
     }
 
     #[test]
