@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context as _, anyhow, bail};
+
 use crate::curves::Curve;
 use crate::input::{self, CsvRow};
 use crate::plot::Titles;
@@ -16,7 +18,7 @@ use crate::stats::Interval;
 ///
 /// # Errors
 /// Returns a message that describes the problem, with its file and line.
-pub fn write(folder: &Path, out: &Path, titles: Titles) -> Result<Vec<PathBuf>, String> {
+pub fn write(folder: &Path, out: &Path, titles: Titles) -> anyhow::Result<Vec<PathBuf>> {
     let containers = read_container_curves(&folder.join("containers.csv"))?;
     let path = folder.join("rounds.csv");
     let rounds = parse_rounds(&path.display().to_string(), &input::read_file(&path)?)?;
@@ -25,16 +27,16 @@ pub fn write(folder: &Path, out: &Path, titles: Titles) -> Result<Vec<PathBuf>, 
         parse_point(row, ["datagrams", "all_know_ms", "low_ms", "high_ms"])
     })?;
 
-    fs::create_dir_all(out).map_err(|error| format!("{}: {error}", out.display()))?;
+    fs::create_dir_all(out).with_context(|| out.display().to_string())?;
     let mut paths = Vec::new();
     for figure in [
         answer::informed_figure(&containers),
         answer::rounds_figure(&rounds),
         answer::cost_figure(&cost),
     ] {
-        let figure = figure.map_err(|error| error.to_string())?;
+        let figure = figure?;
         let path = out.join(format!("{}.svg", figure.name));
-        fs::write(&path, &figure.with_titles(titles).svg).map_err(|error| format!("{}: {error}", path.display()))?;
+        fs::write(&path, &figure.with_titles(titles).svg).with_context(|| path.display().to_string())?;
         paths.push(path);
     }
 
@@ -42,7 +44,7 @@ pub fn write(folder: &Path, out: &Path, titles: Titles) -> Result<Vec<PathBuf>, 
 }
 
 /// Parses `contents` as the table of rounds against the number of nodes. `file` names the table in error messages.
-pub(crate) fn parse_rounds(file: &str, contents: &[u8]) -> Result<Vec<StrategyPoint>, String> {
+pub(crate) fn parse_rounds(file: &str, contents: &[u8]) -> anyhow::Result<Vec<StrategyPoint>> {
     input::parse_table(
         file,
         contents,
@@ -50,7 +52,7 @@ pub(crate) fn parse_rounds(file: &str, contents: &[u8]) -> Result<Vec<StrategyPo
         |row| {
             let point = parse_point(row, ["nodes", "rounds", "low", "high"])?;
             if point.x < 2.0 {
-                Err(format!("nodes = {}: a cluster has at least 2", point.x))
+                Err(anyhow!("nodes = {}: a cluster has at least 2", point.x))
             } else {
                 Ok(point)
             }
@@ -60,10 +62,10 @@ pub(crate) fn parse_rounds(file: &str, contents: &[u8]) -> Result<Vec<StrategyPo
 
 /// Reads one point of a figure from `row`. The array names the columns that hold its coordinates and the two ends of
 /// its interval.
-fn parse_point(row: &CsvRow<'_>, [x, y, low, high]: [&str; 4]) -> Result<StrategyPoint, String> {
+fn parse_point(row: &CsvRow<'_>, [x, y, low, high]: [&str; 4]) -> anyhow::Result<StrategyPoint> {
     let loss = row.parse_finite("loss")?;
     if loss > 1.0 {
-        return Err(format!("loss = {loss} is not a probability (0 to 1)"));
+        bail!("loss = {loss} is not a probability (0 to 1)");
     }
 
     let interval = Interval {
@@ -81,7 +83,7 @@ fn parse_point(row: &CsvRow<'_>, [x, y, low, high]: [&str; 4]) -> Result<Strateg
 
 /// Reads a table in the format of a result's `curves.csv`. Returns the spread curves of the table's first setting (a
 /// named variant of the experiment), by cluster size.
-fn read_container_curves(path: &Path) -> Result<BTreeMap<u32, Vec<Curve>>, String> {
+fn read_container_curves(path: &Path) -> anyhow::Result<BTreeMap<u32, Vec<Curve>>> {
     // The times of receipt in milliseconds, by cluster size, run and event.
     let mut events: BTreeMap<(u32, u32, u32), Vec<f64>> = BTreeMap::new();
     let mut first_setting = None;

@@ -77,7 +77,7 @@ pub struct MergeArguments {
 impl MergeArguments {
     /// Joins the parts, and writes the report of the whole.
     pub fn run(&self) -> anyhow::Result<()> {
-        let merged = crate::parts::merge(&self.parts, &self.out).map_err(anyhow::Error::msg)?;
+        let merged = crate::parts::merge(&self.parts, &self.out)?;
         write_report(&merged, None, self.csv_files.report_options(Titles::Shown))
     }
 }
@@ -258,7 +258,7 @@ fn write_report(result: &Path, out: Option<&Path>, options: Options) -> anyhow::
 
 /// Draws the figures of `FINDINGS.md`, and prints their paths.
 fn run_answer(tables: &Path, out: &Path, titles: Titles) -> anyhow::Result<()> {
-    for path in crate::answer::write(tables, out, titles).map_err(anyhow::Error::msg)? {
+    for path in crate::answer::write(tables, out, titles)? {
         let _ = writeln!(std::io::stdout(), "{}", path.display());
     }
     Ok(())
@@ -290,13 +290,12 @@ fn run_compare(arguments: &CompareArguments) -> anyhow::Result<Vec<String>> {
     let read = |paths: &[PathBuf]| Side::read(paths);
     let first = read(&[std::slice::from_ref(&arguments.a), &arguments.beside].concat())?;
     let second = read(&arguments.b)?;
-    first.check().map_err(anyhow::Error::msg)?;
-    second.check().map_err(anyhow::Error::msg)?;
+    first.check()?;
+    second.check()?;
 
     let verdicts = arguments
         .fail_if_slower
-        .map_or(Ok(Vec::new()), |tolerance| judge(&first, &second, tolerance))
-        .map_err(anyhow::Error::msg)?;
+        .map_or(Ok(Vec::new()), |tolerance| judge(&first, &second, tolerance))?;
     let unfinished = Unfinished::all(&first, &second);
     let compared = Comparison::of([first.experiments(), second.experiments()]);
 
@@ -330,7 +329,7 @@ fn run_compare(arguments: &CompareArguments) -> anyhow::Result<Vec<String>> {
     }
     // The candidate is the second side.
     let unfinished_count = if arguments.fail_if_unfinished {
-        unfinished::in_candidate(&unfinished).map_err(anyhow::Error::msg)?
+        unfinished::in_candidate(&unfinished)?
     } else {
         0
     };

@@ -3,6 +3,8 @@
 
 use std::path::Path;
 
+use anyhow::{anyhow, bail};
+
 use crate::estimate::Estimate;
 use crate::input;
 
@@ -35,7 +37,7 @@ impl SimulatedFanout {
 ///
 /// # Errors
 /// Returns a warning for the report, with the problem and its remedy.
-pub(crate) fn read(folder: &Path) -> Result<Vec<SimulatedFanout>, String> {
+pub(crate) fn read(folder: &Path) -> anyhow::Result<Vec<SimulatedFanout>> {
     let path = folder.join(FILE_NAME);
     if !path.exists() {
         return Ok(Vec::new());
@@ -44,7 +46,7 @@ pub(crate) fn read(folder: &Path) -> Result<Vec<SimulatedFanout>, String> {
     let rows = input::read_table(&path, &["fanout", "size", "calls", "all_know_ms"], |row| {
         let size = row.parse_integer("size")?;
         if size < 2 {
-            return Err(format!("size = {size}: a cluster has at least 2 nodes"));
+            bail!("size = {size}: a cluster has at least 2 nodes");
         }
 
         Ok(SimulatedFanout {
@@ -54,7 +56,7 @@ pub(crate) fn read(folder: &Path) -> Result<Vec<SimulatedFanout>, String> {
             clusters: vec![row.parse_non_negative("all_know_ms")?],
         })
     });
-    let rows = rows.map_err(|error| format!("{error}. Write the file again with gossip-sim fanouts."))?;
+    let rows = rows.map_err(|error| anyhow!("{error:#}. Write the file again with gossip-sim fanouts."))?;
 
     let mut merged: Vec<SimulatedFanout> = Vec::new();
     for row in rows {

@@ -1,66 +1,67 @@
-//! Reads the CSV files that the analysis takes as input, and finds their cells by column name. Error messages name the
-//! file and the line.
+//! Reads the tables that the analysis takes as input, and finds their cells by column name.
 
 use std::path::Path;
 use std::str::FromStr;
 
-use csv::{ReaderBuilder, StringRecord, Trim};
+use anyhow::{Context as _, anyhow, bail, ensure};
+use gossip_plan::sheet::{self, Notation, Sheet, name_key};
 
 /// One line of a table.
 pub(crate) struct CsvRow<'a> {
-    /// The table's header, with the names of the columns.
-    header: &'a StringRecord,
-    cells: StringRecord,
+    /// The names of the columns, in lower case.
+    header: &'a [String],
+    cells: &'a [String],
+    notation: Notation,
 }
 
 impl CsvRow<'_> {
     /// Returns the cell of `column`, which should be one of the columns given to [`read_table`]. An unknown column
     /// gives empty text.
     pub(crate) fn text(&self, column: &str) -> &str {
-        self.header
-            .iter()
-            .position(|name| name == column)
-            .and_then(|index| self.cells.get(index))
-            .unwrap_or_default()
+        let index = self.header.iter().position(|name| name == column);
+        index.map_or_default(|index| self.cells[index].as_str())
     }
 
     /// Parses the cell of `column` as a whole number.
-    pub(crate) fn parse_integer<T: FromStr>(&self, column: &str) -> Result<T, String> {
-        self.text(column)
-            .parse()
-            .map_err(|_| format!("{column} = {:?} is not a whole number", self.text(column)))
+    pub(crate) fn parse_integer<T: FromStr>(&self, column: &str) -> anyhow::Result<T> {
+        let text = self.text(column);
+        text.parse()
+            .ok()
+            .with_context(|| format!("{column} = {text:?} is not a whole number"))
     }
 
     /// Parses the cell of `column` as a number that is not negative. It may be infinite.
-    pub(crate) fn parse_non_negative(&self, column: &str) -> Result<f64, String> {
-        let value = self.text(column).parse::<f64>().ok().filter(|value| *value >= 0.0);
-        value.ok_or_else(|| format!("{column} = {:?} is not a number from 0 on", self.text(column)))
+    pub(crate) fn parse_non_negative(&self, column: &str) -> anyhow::Result<f64> {
+        match self.text(column) {
+            text if text.eq_ignore_ascii_case("inf") => Ok(f64::INFINITY),
+            text => self
+                .notation
+                .read(text)
+                .map_err(|problem| anyhow!("{column} = {problem}")),
+        }
     }
 
     /// Parses the cell of `column` as a finite number that is not negative.
-    pub(crate) fn parse_finite(&self, column: &str) -> Result<f64, String> {
+    pub(crate) fn parse_finite(&self, column: &str) -> anyhow::Result<f64> {
         let value = self.parse_non_negative(column)?;
-        if value.is_finite() {
-            Ok(value)
-        } else {
-            Err(format!("{column} is infinite"))
-        }
+        ensure!(value.is_finite(), "{column} is infinite");
+        Ok(value)
     }
 }
 
 /// Reads the table at `path`, and turns each row into a value with `convert`. The table must have at least one row and
-/// all of `columns`. It may have further columns.
+/// all of `columns`. It may have further columns, and a title.
 pub(crate) fn read_table<T>(
     path: &Path,
     columns: &[&str],
-    convert: impl FnMut(&CsvRow<'_>) -> Result<T, String>,
-) -> Result<Vec<T>, String> {
+    convert: impl FnMut(&CsvRow<'_>) -> anyhow::Result<T>,
+) -> anyhow::Result<Vec<T>> {
     parse_table(&path.display().to_string(), &read_file(path)?, columns, convert)
 }
 
 /// Returns the contents of a file.
-pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
-    std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))
+pub(crate) fn read_file(path: &Path) -> anyhow::Result<Vec<u8>> {
+    gossip_plan::file::read(path).with_context(|| path.display().to_string())
 }
 
 /// Parses a table from `contents`, as [`read_table`] does from a file. `file` names the table in error messages.
@@ -68,33 +69,51 @@ pub(crate) fn parse_table<T>(
     file: &str,
     contents: &[u8],
     columns: &[&str],
-    mut convert: impl FnMut(&CsvRow<'_>) -> Result<T, String>,
-) -> Result<Vec<T>, String> {
-    let describe_error = |error: csv::Error| format!("{file}: {error}");
-    let mut reader = ReaderBuilder::new().trim(Trim::Headers).from_reader(contents);
-    let header = reader.headers().map_err(describe_error)?.clone();
-    if let Some(missing) = columns
+    mut convert: impl FnMut(&CsvRow<'_>) -> anyhow::Result<T>,
+) -> anyhow::Result<Vec<T>> {
+    let sheet = Sheet::parse(&sheet::decode(contents).map_err(|problem| anyhow!("{file}: {problem}"))?);
+
+    let is_column = |cell: &String| columns.contains(&name_key(cell).as_str());
+    let mut rows = sheet.rows.iter().skip_while(|row| !row.cells.iter().any(is_column));
+    let heading = rows.next();
+    let header: Vec<String> = heading
         .iter()
-        .find(|column| !header.iter().any(|name| name == **column))
-    {
-        return Err(format!(
-            "{file}:1: there is no column {missing}; the columns must be {}",
+        .flat_map(|row| &row.cells)
+        .map(|cell| name_key(cell))
+        .collect();
+    if let Some(missing) = columns.iter().find(|column| !header.iter().any(|name| name == *column)) {
+        let line = heading.map_or(1, |row| row.line);
+        bail!(
+            "{file}:{line}: there is no column {missing}; the columns must be {}",
             columns.join(",")
-        ));
+        );
     }
+    ensure!(rows.clone().next().is_some(), "{file}: the table has no rows");
 
-    let mut values = Vec::new();
-    for cells in reader.records() {
-        let cells = cells.map_err(describe_error)?;
-        let line = cells.position().map_or(0, csv::Position::line);
-        let row = CsvRow { header: &header, cells };
-        let value = convert(&row).map_err(|problem| format!("{file}:{line}: {problem}"))?;
-        values.push(value);
-    }
+    // The name of a setting, such as "loss 0,5 %", says nothing about the decimal mark.
+    let cells = rows.clone().flat_map(|row| &row.cells).map(String::as_str);
+    let notation = sheet.notation(cells.filter(|cell| cell.chars().all(|c| c.is_ascii_digit() || ".,".contains(c))));
 
-    if values.is_empty() {
-        Err(format!("{file}: the table has no rows"))
-    } else {
-        Ok(values)
+    rows.map(|row| {
+        let converted = convert(&CsvRow { header: &header, cells: &row.cells, notation });
+        converted.with_context(|| format!("{file}:{}", row.line))
+    })
+    .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_means_the_same_after_a_spreadsheet_has_saved_it() {
+        for text in [
+            "size,ms\n8,1.25\n16,inf\n",
+            "\u{feff}Times;\r\n;\r\nSize;MS\r\n8;1,25\r\n16;inf\r\n",
+        ] {
+            let convert = |row: &CsvRow<'_>| Ok((row.parse_integer::<u32>("size")?, row.parse_non_negative("ms")?));
+            let rows = parse_table("t", text.as_bytes(), &["size", "ms"], convert);
+            assert_eq!(rows.unwrap(), [(8, 1.25), (16, f64::INFINITY)], "{text}");
+        }
     }
 }

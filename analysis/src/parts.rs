@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context as _, bail};
 use gossip_records::folder::RECORDS;
 use gossip_records::read::manifest_of;
 
@@ -17,13 +18,13 @@ use crate::simulated;
 ///
 /// # Errors
 /// Returns a message that describes the problem, such as the parts that are missing.
-pub fn merge(given: &[PathBuf], out: &Path) -> Result<PathBuf, String> {
+pub fn merge(given: &[PathBuf], out: &Path) -> anyhow::Result<PathBuf> {
     let parts = given
         .iter()
         .map(|path| find_parts(path))
         .collect::<Result<Vec<_>, _>>()?
         .concat();
-    let merged = gossip_records::sweep::merge(&parts, out).map_err(|error| error.to_string())?;
+    let merged = gossip_records::sweep::merge(&parts, out)?;
 
     if let Some(simulated_csv) = parts
         .iter()
@@ -31,22 +32,22 @@ pub fn merge(given: &[PathBuf], out: &Path) -> Result<PathBuf, String> {
         .find(|simulated_csv| simulated_csv.is_file())
     {
         fs::copy(&simulated_csv, merged.join(simulated::FILE_NAME))
-            .map_err(|error| format!("{}: {error}", simulated_csv.display()))?;
+            .with_context(|| simulated_csv.display().to_string())?;
     }
 
     Ok(merged)
 }
 
 /// Returns the parts in the folder `path`, sorted. Returns `path` itself if it is a single result or a file.
-fn find_parts(path: &Path) -> Result<Vec<PathBuf>, String> {
+fn find_parts(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     if !path.is_dir() || path.join(RECORDS).exists() {
         return Ok(vec![path.to_owned()]);
     }
 
-    let describe_error = |error: std::io::Error| format!("{}: {error}", path.display());
+    let name = || path.display().to_string();
     let mut parts = Vec::new();
-    for entry in fs::read_dir(path).map_err(describe_error)? {
-        let folder = entry.map_err(describe_error)?.path();
+    for entry in fs::read_dir(path).with_context(name)? {
+        let folder = entry.with_context(name)?.path();
         // A part whose log has no manifest yet is skipped here, and the merge then reports it as missing.
         let is_part = manifest_of(&folder.join(RECORDS)).is_ok_and(|manifest| manifest.part.is_some());
         // `latest` is a link to the newest result, which would otherwise be counted twice.
@@ -56,10 +57,10 @@ fn find_parts(path: &Path) -> Result<Vec<PathBuf>, String> {
     }
 
     if parts.is_empty() {
-        return Err(format!(
+        bail!(
             "{} is no result and contains no part: name the results of --part",
             path.display()
-        ));
+        );
     }
     parts.sort();
     Ok(parts)

@@ -100,10 +100,10 @@ pub(crate) fn read_bands(folder: &Path, experiment: &Experiment) -> Result<Simul
     }
 
     parse_bands(&path)
-        .map_err(|error| NoBandReason::Unusable(format!("{error}. Write the file again with gossip-sim times.")))
+        .map_err(|error| NoBandReason::Unusable(format!("{error:#}. Write the file again with gossip-sim times.")))
 }
 
-fn parse_bands(path: &Path) -> Result<SimulatedBands, String> {
+fn parse_bands(path: &Path) -> anyhow::Result<SimulatedBands> {
     // The times in milliseconds, by size and setting, then by cluster, then by the number of informed nodes.
     let mut groups: BTreeMap<RunKey, BTreeMap<u64, BTreeMap<u32, f64>>> = BTreeMap::new();
     input::read_table(path, &["size", "setting", "cluster", "informed", "ms"], |row| {

@@ -10,6 +10,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use anyhow::{Context as _, bail};
 use gossip_plan::RunKey;
 use gossip_records::read::ReadError;
 
@@ -24,9 +25,9 @@ use crate::unfinished::Unfinished;
 pub struct Tolerance(f64);
 
 impl FromStr for Tolerance {
-    type Err = String;
+    type Err = anyhow::Error;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> anyhow::Result<Self> {
         let percent = text
             .trim()
             .strip_suffix('%')
@@ -34,7 +35,7 @@ impl FromStr for Tolerance {
         let percent = percent.filter(|percent| percent.is_finite() && *percent >= 0.0);
         percent
             .map(|percent| Self(percent / 100.0))
-            .ok_or_else(|| "expected a percentage from 0 on, such as 10%".to_owned())
+            .context("expected a percentage from 0 on, such as 10%")
     }
 }
 
@@ -71,18 +72,18 @@ impl Side {
     ///
     /// # Errors
     /// Names the result that is not, and the remedy.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> anyhow::Result<()> {
         for experiment in &self.experiments {
             let name = &experiment.manifest.name;
             if let Some(reason) = experiment.incompleteness() {
-                return Err(format!("{name} is incomplete, finish it with --resume: {reason}"));
+                bail!("{name} is incomplete, finish it with --resume: {reason}");
             }
             if !experiment.manifest.is_paired() && self.experiments.iter().any(|other| other.manifest.is_paired()) {
-                return Err(format!(
+                bail!(
                     "{name} is of release {}, whose runs are drawn differently from the others of its side: leave it \
                      out, or run its plan again",
                     experiment.manifest.version
-                ));
+                );
             }
         }
         Ok(())
@@ -175,7 +176,7 @@ impl fmt::Display for Verdict {
 ///
 /// # Errors
 /// Returns a message with the reason and the remedy if a size and setting cannot be judged.
-pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> Result<Vec<Verdict>, String> {
+pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> anyhow::Result<Vec<Verdict>> {
     let candidates = candidate.cluster_medians();
     let unfinished = Unfinished::all(baseline, candidate);
 
@@ -187,22 +188,19 @@ pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> Result<
             .find(|counts| counts.key == *key)
             .expect("every size and setting is counted")
             .clone();
-        let with_title = |reason: String| format!("{}: {reason}", unfinished.title);
+        let title = &unfinished.title;
 
         let missing = "the candidate's plan lacks this size or setting: run the same plan on both sides";
-        let candidate = candidates.get(key).ok_or_else(|| with_title(missing.to_owned()))?;
-        check_independent("baseline", &baseline).map_err(with_title)?;
-        check_independent("candidate", candidate).map_err(with_title)?;
+        let candidate = candidates.get(key).with_context(|| format!("{title}: {missing}"))?;
+        check_independent("baseline", &baseline).with_context(|| title.clone())?;
+        check_independent("candidate", candidate).with_context(|| title.clone())?;
         if baseline.iter().any(|(_, ms)| ms.is_infinite()) {
-            let reason = "a median event of the baseline did not reach all nodes in time: raise the plan's limit";
-            return Err(with_title(reason.to_owned()));
+            bail!("{title}: a median event of the baseline did not reach all nodes in time: raise the plan's limit");
         }
 
         let ratio = geometric_mean_ratio(&baseline, candidate, can_pair);
         if ratio.is_none() && candidate.iter().all(|(_, ms)| ms.is_finite()) {
-            return Err(with_title(
-                "a cluster took no time, so there is no ratio: remove this size".to_owned(),
-            ));
+            bail!("{title}: a cluster took no time, so there is no ratio: remove this size");
         }
 
         Ok(Verdict {
@@ -218,23 +216,23 @@ pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> Result<
 
 /// Fails if two of `clusters`, which are pairs of seed and time, have the same seed, or if there are too few for an
 /// interval. `side` names the side in the error message.
-fn check_independent(side: &str, clusters: &[(u64, f64)]) -> Result<(), String> {
+fn check_independent(side: &str, clusters: &[(u64, f64)]) -> anyhow::Result<()> {
     let remedy = "write repeat = 5 in the plan, or give more results with other seeds";
 
     let repeated =
         (1..clusters.len()).find(|index| clusters[..*index].iter().any(|(seed, _)| *seed == clusters[*index].0));
     if let Some(index) = repeated {
-        return Err(format!(
+        bail!(
             "two clusters of the {side} have the seed {}, so they are not independent: {remedy}",
             clusters[index].0
-        ));
+        );
     }
 
     if clusters.len() < CLUSTERS_MIN {
-        return Err(format!(
+        bail!(
             "an interval needs {CLUSTERS_MIN} complete clusters, and the {side} has {}: {remedy}",
             clusters.len()
-        ));
+        );
     }
 
     Ok(())

@@ -113,7 +113,7 @@ impl Study {
         let folder = folder_of(path);
         Ok(Self {
             simulated: simulated::read_bands(&folder, &experiment),
-            fanouts: fanouts::read(&folder),
+            fanouts: fanouts::read(&folder).map_err(|error| format!("{error:#}")),
             ..Self::of(experiment)
         })
     }

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use anyhow::bail;
 use gossip_plan::RunKey;
 
 use crate::clusters::difference_interval;
@@ -115,7 +116,7 @@ impl Unfinished {
 /// # Errors
 /// Returns a message with the reason and the remedy if the candidate has no unfinished events but lacks some runs or
 /// events, since the missing ones might have been unfinished.
-pub fn in_candidate(all: &[Unfinished]) -> Result<usize, String> {
+pub fn in_candidate(all: &[Unfinished]) -> anyhow::Result<usize> {
     let unfinished: usize = all.iter().map(|row| row.counts[CANDIDATE].unfinished).sum();
     if unfinished > 0 {
         return Ok(unfinished);
@@ -124,14 +125,12 @@ pub fn in_candidate(all: &[Unfinished]) -> Result<usize, String> {
     for Unfinished { title, counts, .. } in all {
         let EventCounts { events, planned, .. } = counts[CANDIDATE];
         if planned == 0 {
-            return Err(format!(
-                "{title}: the candidate has no such run: give both sides the same sizes and settings"
-            ));
+            bail!("{title}: the candidate has no such run: give both sides the same sizes and settings");
         } else if events < planned {
-            return Err(format!(
+            bail!(
                 "{title}: the candidate's complete runs have {events} of {planned} events: finish it with --resume, or \
                  merge its parts"
-            ));
+            );
         }
     }
 

@@ -1,6 +1,5 @@
 //! The command line of `gossip-sim`.
 
-use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
@@ -42,7 +41,7 @@ enum CliCommand {
 
 /// Runs the command in the arguments of this process.
 pub fn main() -> ExitCode {
-    let result: Result<ExitCode, String> = match Cli::parse().command {
+    let result = match Cli::parse().command {
         CliCommand::Kernel(task) => commands::kernel::run(task),
         CliCommand::Rounds(arguments) => commands::rounds::run(&arguments),
         CliCommand::Times(arguments) => commands::times::run(&arguments),
@@ -62,9 +61,8 @@ pub fn main() -> ExitCode {
         CliCommand::Control(command) => Ok(command.run()),
     };
 
-    result.unwrap_or_else(|message| {
-        // `eprintln!` would panic if the terminal has been closed.
-        let _ = writeln!(std::io::stderr(), "gossip-sim: {message}");
+    result.unwrap_or_else(|error| {
+        hearsay_base::terminal::print_error(&error);
         ExitCode::FAILURE
     })
 }

@@ -10,6 +10,7 @@ mod table;
 
 use std::path::Path;
 
+use anyhow::bail;
 use gossip_plan::{Plan, RunKey};
 use gossip_records::circumstances::Build;
 use gossip_records::folder::RECORDS;
@@ -79,7 +80,7 @@ pub enum GateError {
     #[error(transparent)]
     Read(#[from] ReadError),
     /// A temporary folder cannot be created.
-    #[error("no temporary folder: {0}")]
+    #[error("no temporary folder")]
     Io(#[from] std::io::Error),
     /// No event was started in the cluster of this size.
     #[error("the plan starts no event at {0} nodes")]
@@ -174,7 +175,7 @@ impl Measurement {
     ///
     /// # Errors
     /// Fails if only one of the two tables has a time for the detection of crashes.
-    pub fn judge(&self, stored: &Table) -> Result<Verdict, String> {
+    pub fn judge(&self, stored: &Table) -> anyhow::Result<Verdict> {
         if stored.columns.len() == REQUIRED_METRICS {
             return Ok(Verdict {
                 worse: compare(&stored.cells, &self.table.cells),
@@ -202,10 +203,10 @@ impl Measurement {
                             ("is empty", "a node")
                         };
                         let column = METRICS[DETECTION_INDEX].column;
-                        return Err(format!(
+                        bail!(
                             "{name}: {column} {stored_state}, but {crashes} crashes. Restore the table, or store a \
                              new one if the plan's faults have changed"
-                        ));
+                        );
                     }
                 };
 

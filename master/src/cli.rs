@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::Context as _;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use gossip_plan::{Backend as BackendKind, Part, Place, Plan};
 use gossip_records::program::mistakes::find_mistakes;
@@ -157,11 +158,11 @@ impl From<BackendName> for Choice {
 }
 
 /// Parses the numeric `user:group` of `--owner`.
-fn parse_owner(text: &str) -> Result<(u32, u32), String> {
+fn parse_owner(text: &str) -> anyhow::Result<(u32, u32)> {
     let parsed = text
         .split_once(':')
         .and_then(|(user, group)| Some((user.parse().ok()?, group.parse().ok()?)));
-    parsed.ok_or_else(|| format!("{text:?} is not user:group in numbers"))
+    parsed.with_context(|| format!("{text:?} is not user:group in numbers"))
 }
 
 /// Runs the subcommand on a single thread. The master mostly waits for sockets, and should leave the other processors

@@ -243,7 +243,7 @@ mod tests {
         let fleet = fleet(&states);
 
         assert_eq!(fleet.living(), ["n001", "n002", "n003", "n006"]);
-        assert_eq!(fleet.awake(), ["n001"]);
+        assert_eq!(fleet.names(|node| node.state == State::Alive), ["n001"]);
         assert_eq!(fleet.table().map(|names| names.len()), [0, 1, 1, 1, 1, 1, 1]);
     }
 
@@ -258,11 +258,11 @@ mod tests {
         assert!(!fleet.wake(now + Duration::from_millis(9)));
 
         assert!(fleet.wake(soon));
-        assert_eq!(fleet.awake(), ["n002"]);
+        assert_eq!(fleet.names(|node| node.state == State::Alive), ["n002"]);
 
         assert!(fleet.wake(later));
         assert_eq!(fleet.next_wake(), None);
-        assert_eq!(fleet.awake(), ["n001", "n002"]);
+        assert_eq!(fleet.names(|node| node.state == State::Alive), ["n001", "n002"]);
     }
 
     #[test]

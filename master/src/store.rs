@@ -34,7 +34,7 @@ const DISCARDED_FILE: &str = "discarded.jsonl";
 pub fn create_folder(out: &Path, name: &str, plan_text: &str) -> Result<PathBuf, StoreError> {
     let folder = folder::create(out, name, plan_text)?;
     let nodes = folder.join("nodes");
-    std::fs::create_dir(&nodes).map_err(|source| StoreError { path: nodes, source })?;
+    std::fs::create_dir(&nodes).map_err(|cause| StoreError { path: nodes, cause })?;
     Ok(folder)
 }
 
@@ -56,7 +56,7 @@ impl Store {
     /// [`StoreError`] if the file cannot be created.
     pub fn create(folder: &Path, manifest: &Manifest) -> Result<Self, StoreError> {
         let path = folder.join(RECORDS);
-        let writer = Writer::create(&path, manifest).map_err(|source| StoreError { path: path.clone(), source })?;
+        let writer = Writer::create(&path, manifest).map_err(|cause| StoreError { path: path.clone(), cause })?;
         Ok(Self { path, writer, run: 0, next_number: 0 })
     }
 
@@ -71,7 +71,7 @@ impl Store {
             discard_from(&path, kept.len)?;
             Ok((Writer::append(&path)?, kept))
         };
-        let (writer, kept) = open().map_err(|source| StoreError { path: path.clone(), source })?;
+        let (writer, kept) = open().map_err(|cause| StoreError { path: path.clone(), cause })?;
         Ok((
             Self {
                 path,
@@ -95,7 +95,7 @@ impl Store {
     pub(crate) fn sync(&mut self) -> Result<(), StoreError> {
         self.flush()?;
         let synced = File::open(&self.path).and_then(|file| file.sync_data());
-        synced.map_err(|source| StoreError { path: self.path.clone(), source })
+        synced.map_err(|cause| StoreError { path: self.path.clone(), cause })
     }
 
     /// Sets the index of the run that the following records belong to.
@@ -148,13 +148,13 @@ impl Store {
     pub fn flush(&mut self) -> Result<(), StoreError> {
         self.writer
             .flush()
-            .map_err(|source| StoreError { path: self.path.clone(), source })
+            .map_err(|cause| StoreError { path: self.path.clone(), cause })
     }
 
     fn write_line(&mut self, line: &Line) -> Result<bool, StoreError> {
         self.writer
             .write(line)
-            .map_err(|source| StoreError { path: self.path.clone(), source })
+            .map_err(|cause| StoreError { path: self.path.clone(), cause })
     }
 }
 

@@ -50,7 +50,7 @@ pub(super) fn load(path: &Path) -> Result<Experiment, ReadError> {
         match gossip_records::trace::hash_of(path) {
             Ok((hash, _)) if hash == *stated => {}
             Ok(_) => return Err(ReadError::Damaged { file }),
-            Err(source) => return Err(ReadError::Io { file, source }),
+            Err(cause) => return Err(ReadError::Io { file, cause }),
         }
     }
 

@@ -39,20 +39,20 @@ pub enum PlotError {
         message: String,
     },
     /// The SVG could not be turned into pixels.
-    #[error("figure {name}: cannot be rasterised: {message}")]
+    #[error("figure {name}: cannot be rasterised: {cause:#}")]
     Raster {
         /// The name of the figure.
         name: String,
-        /// Message of the library.
-        message: String,
+        /// What is wrong with the SVG.
+        cause: anyhow::Error,
     },
     /// The files could not be written.
-    #[error("{path}: {source}")]
+    #[error("{path}: {cause}")]
     Io {
         /// The file.
         path: String,
         /// Cause.
-        source: io::Error,
+        cause: io::Error,
     },
 }
 
@@ -101,10 +101,10 @@ impl Figure {
     /// # Errors
     /// [`PlotError::Raster`], [`PlotError::Io`].
     pub fn write(&self, folder: &Path) -> Result<(), PlotError> {
-        let png = raster::png(&self.svg).map_err(|message| PlotError::Raster { name: self.name.clone(), message })?;
+        let png = raster::png(&self.svg).map_err(|cause| PlotError::Raster { name: self.name.clone(), cause })?;
         let write_file = |extension: &str, bytes: &[u8]| {
             let path = folder.join(format!("{}.{extension}", self.name));
-            fs::write(&path, bytes).map_err(|source| PlotError::Io { path: path.display().to_string(), source })
+            fs::write(&path, bytes).map_err(|cause| PlotError::Io { path: path.display().to_string(), cause })
         };
         write_file("svg", self.svg.as_bytes())?;
         write_file("png", &png)

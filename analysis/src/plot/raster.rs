@@ -4,6 +4,7 @@
 
 use std::str::FromStr;
 
+use anyhow::{Context as _, bail};
 use roxmltree::{Document, Node};
 use tiny_skia::{FillRule, Paint, Path, PathBuilder, Pixmap, Rect, Stroke, Transform};
 
@@ -13,13 +14,13 @@ use super::font::Font;
 ///
 /// # Errors
 /// Returns a message if `svg` is not a figure of this crate, or if the image does not fit into memory.
-pub fn png(svg: &str) -> Result<Vec<u8>, String> {
-    let document = Document::parse(svg).map_err(|error| error.to_string())?;
+pub fn png(svg: &str) -> anyhow::Result<Vec<u8>> {
+    let document = Document::parse(svg)?;
     let root = document.root_element();
     let width: u32 = number_attribute(root, "width")?;
     let height: u32 = number_attribute(root, "height")?;
     let mut pixels =
-        Pixmap::new(width, height).ok_or_else(|| format!("{width} × {height} pixels do not fit into memory"))?;
+        Pixmap::new(width, height).with_context(|| format!("{width} × {height} pixels do not fit into memory"))?;
 
     // If the title was removed from a figure, its `viewBox` starts below the top of the canvas.
     let top = root
@@ -45,25 +46,25 @@ pub fn png(svg: &str) -> Result<Vec<u8>, String> {
         }
     }
 
-    pixels.encode_png().map_err(|error| error.to_string())
+    pixels.encode_png().map_err(anyhow::Error::from)
 }
 
 /// Parses the attribute `name` of `element` as a number.
-fn number_attribute<T: FromStr>(element: Node<'_, '_>, name: &str) -> Result<T, String> {
+fn number_attribute<T: FromStr>(element: Node<'_, '_>, name: &str) -> anyhow::Result<T> {
     let value = element.attribute(name).and_then(|value| value.parse().ok());
-    value.ok_or_else(|| format!("<{}> has no number {name}", element.tag_name().name()))
+    value.with_context(|| format!("<{}> has no number {name}", element.tag_name().name()))
 }
 
 /// Returns the paint for an element's lines or for its area, where `part` is `stroke` or `fill`. Returns `None` if that
 /// part has no colour.
-fn parse_paint(element: Node<'_, '_>, part: &str) -> Result<Option<Paint<'static>>, String> {
+fn parse_paint(element: Node<'_, '_>, part: &str) -> anyhow::Result<Option<Paint<'static>>> {
     let Some(color) = element.attribute(part).filter(|color| *color != "none") else {
         return Ok(None);
     };
     let rgb = color
         .strip_prefix('#')
         .and_then(|digits| u32::from_str_radix(digits, 16).ok());
-    let [_, red, green, blue] = rgb.ok_or_else(|| format!("{color} is not a colour"))?.to_be_bytes();
+    let [_, red, green, blue] = rgb.with_context(|| format!("{color} is not a colour"))?.to_be_bytes();
 
     let opacity = format!("{part}-opacity");
     let opacity: f32 = if element.has_attribute(&*opacity) {
@@ -78,7 +79,7 @@ fn parse_paint(element: Node<'_, '_>, part: &str) -> Result<Option<Paint<'static
 }
 
 /// Returns the shape of an element, or `None` if there is nothing to draw.
-fn element_outline(element: Node<'_, '_>) -> Result<Option<Path>, String> {
+fn element_outline(element: Node<'_, '_>) -> anyhow::Result<Option<Path>> {
     let coordinate = |name| number_attribute::<f32>(element, name);
     let mut path = PathBuilder::new();
     match element.tag_name().name() {
@@ -89,7 +90,7 @@ fn element_outline(element: Node<'_, '_>) -> Result<Option<Path>, String> {
                 coordinate("width")?,
                 coordinate("height")?,
             )
-            .ok_or("a rectangle has no area")?,
+            .context("a rectangle has no area")?,
         ),
         "circle" => path.push_circle(coordinate("cx")?, coordinate("cy")?, coordinate("r")?),
         "line" => {
@@ -99,9 +100,9 @@ fn element_outline(element: Node<'_, '_>) -> Result<Option<Path>, String> {
         kind @ ("polyline" | "polygon") => {
             let corners = element.attribute("points").unwrap_or_default().split_whitespace();
             for (index, corner) in corners.enumerate() {
-                let (x, y) = corner.split_once(',').ok_or("a corner is not x,y")?;
-                let x = x.parse().map_err(|_| "x is not a number")?;
-                let y = y.parse().map_err(|_| "y is not a number")?;
+                let (x, y) = corner.split_once(',').context("a corner is not x,y")?;
+                let x = x.parse().context("x is not a number")?;
+                let y = y.parse().context("y is not a number")?;
                 if index == 0 {
                     path.move_to(x, y);
                 } else {
@@ -113,14 +114,14 @@ fn element_outline(element: Node<'_, '_>) -> Result<Option<Path>, String> {
             }
         }
         "text" => return text_outline(element),
-        other => return Err(format!("<{other}> is not drawn")),
+        other => bail!("<{other}> is not drawn"),
     }
 
     Ok(path.finish())
 }
 
 /// Returns the outlines of a line of text.
-fn text_outline(element: Node<'_, '_>) -> Result<Option<Path>, String> {
+fn text_outline(element: Node<'_, '_>) -> anyhow::Result<Option<Path>> {
     let font = if element.attribute("font-weight") == Some("bold") {
         Font::BOLD
     } else {
@@ -141,7 +142,7 @@ fn text_outline(element: Node<'_, '_>) -> Result<Option<Path>, String> {
         // An `ex` counts as half of the font's size.
         Some("0.5ex") => 0.25,
         Some("-0.5ex") => -0.25,
-        other => return Err(format!("dy = {other:?} is not known")),
+        other => bail!("dy = {other:?} is not known"),
     };
 
     let x = number_attribute::<f32>(element, "x")? - anchor_offset;

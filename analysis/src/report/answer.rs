@@ -33,8 +33,10 @@ pub(super) fn is_relevant(study: &Study) -> bool {
 
 /// Draws the models' rounds against N.
 pub(super) fn figure() -> Result<Figure, PlotError> {
-    let points = crate::answer::parse_rounds("rounds.csv", ROUNDS_CSV.as_bytes())
-        .map_err(|message| PlotError::Draw { name: "rounds".to_owned(), message })?;
+    let points = crate::answer::parse_rounds("rounds.csv", ROUNDS_CSV.as_bytes()).map_err(|error| PlotError::Draw {
+        name: "rounds".to_owned(),
+        message: format!("{error:#}"),
+    })?;
     answer::model_rounds_figure(&points)
 }
 

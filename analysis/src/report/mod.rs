@@ -58,7 +58,7 @@ pub fn write(study: &Study, folder: &Path, options: Options) -> Result<PathBuf, 
 
     let write_csv = |name: &str, export: &dyn Fn(&Path) -> Result<(), csv::Error>| {
         let path = folder.join(name);
-        export(&path).map_err(|source| ReportError::Csv { path: path.display().to_string(), source })
+        export(&path).map_err(|cause| ReportError::Csv { path: path.display().to_string(), cause })
     };
     write_csv("curves.csv", &|path| export::curves(study, path, options.names))?;
     write_csv("times.csv", &|path| export::times(study, path, options.names))?;

@@ -30,20 +30,20 @@ pub enum ReportError {
     #[error(transparent)]
     Plot(#[from] PlotError),
     /// A file or folder could not be written.
-    #[error("{path}: {source}")]
+    #[error("{path}: {cause}")]
     Io {
         /// The path of the file or folder.
         path: String,
         /// The underlying error.
-        source: io::Error,
+        cause: io::Error,
     },
     /// A CSV file could not be written.
-    #[error("{path}: {source}")]
+    #[error("{path}: {cause}")]
     Csv {
         /// The path of the file.
         path: String,
         /// The underlying error.
-        source: csv::Error,
+        cause: csv::Error,
     },
 }
 
@@ -138,10 +138,10 @@ impl ReportPage {
     ) -> Result<PathBuf, ReportError> {
         let report = Report { title, blocks: self.blocks };
         let plots = folder.join("plots");
-        let io_error = |path: &Path, source| ReportError::Io { path: path.display().to_string(), source };
+        let io_error = |path: &Path, cause| ReportError::Io { path: path.display().to_string(), cause };
 
-        fs::create_dir_all(&plots).map_err(|source| io_error(&plots, source))?;
-        gossip_records::folder::remove_report(folder, stem).map_err(|source| io_error(folder, source))?;
+        fs::create_dir_all(&plots).map_err(|cause| io_error(&plots, cause))?;
+        gossip_records::folder::remove_report(folder, stem).map_err(|cause| io_error(folder, cause))?;
 
         for block in &report.blocks {
             if let Block::Figure(figure) = block {
@@ -151,8 +151,8 @@ impl ReportPage {
 
         let write_file = |name: &str, text: String| -> Result<PathBuf, ReportError> {
             let path = folder.join(name);
-            fs::create_dir_all(path.parent().unwrap_or(folder)).map_err(|source| io_error(&path, source))?;
-            fs::write(&path, text).map_err(|source| io_error(&path, source))?;
+            fs::create_dir_all(path.parent().unwrap_or(folder)).map_err(|cause| io_error(&path, cause))?;
+            fs::write(&path, text).map_err(|cause| io_error(&path, cause))?;
             Ok(path)
         };
 

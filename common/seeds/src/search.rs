@@ -8,6 +8,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use anyhow::Context as _;
 use hearsay_base::terminal::program_name;
 
 /// Runs random plans of faults, and stops at the first one that breaks a promise.
@@ -28,13 +29,13 @@ pub struct SeedsArguments {
 }
 
 /// Parses a non-empty range of the form `A..B`.
-fn parse_range(text: &str) -> Result<Range<u64>, String> {
+fn parse_range(text: &str) -> anyhow::Result<Range<u64>> {
     let parsed = text
         .split_once("..")
         .and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?));
     parsed
         .filter(|range: &Range<u64>| !range.is_empty())
-        .ok_or_else(|| "seeds are given as 0..200".to_owned())
+        .context("seeds are given as 0..200")
 }
 
 /// Statistics that can be summed over many runs.
@@ -195,7 +196,7 @@ mod tests {
 
     #[test]
     fn a_range_of_seeds_is_read_or_refused() {
-        assert_eq!(parse_range("5..9"), Ok(5..9));
+        assert_eq!(parse_range("5..9").unwrap(), 5..9);
         assert!(
             ["5", "9..5", "a..b", "3..3"]
                 .iter()

@@ -566,8 +566,8 @@ mod tests {
         // The first number is for a small test run, and the second for a full one.
         for seed in 0..hearsay_testing::size(300, 2_000) {
             let plan = plan(seed);
-            assert_eq!(plan.check(), Ok(()), "{seed}");
-            assert_eq!(Plan::parse(&plan.to_text()), Ok(plan), "{seed}");
+            plan.check().unwrap_or_else(|error| panic!("{seed}: {error:#}"));
+            assert_eq!(Plan::parse(&plan.to_text()).unwrap(), plan, "{seed}");
         }
     }
 

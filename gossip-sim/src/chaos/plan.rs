@@ -8,6 +8,7 @@ mod kinds;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use anyhow::{anyhow, bail};
 use gossip_core::protocol::Protocol;
 use gossip_plan::retired;
 use netem::spec::Span;
@@ -284,12 +285,12 @@ impl Plan {
     ///
     /// # Errors
     /// Returns the first problem and where it is.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> anyhow::Result<Self> {
         if let Some((line, key)) = retired::find(text).first() {
-            return Err(format!("line {line}: {}", key.message()));
+            bail!("line {line}: {}", key.message());
         }
 
-        let plan: Self = toml::from_str(text).map_err(|error| error.to_string())?;
+        let plan: Self = toml::from_str(text)?;
         plan.check()?;
         Ok(plan)
     }
@@ -307,19 +308,16 @@ impl Plan {
     ///
     /// # Errors
     /// Returns a description of the first problem.
-    pub fn check(&self) -> Result<(), String> {
-        let config = self.protocol.config()?;
+    pub fn check(&self) -> anyhow::Result<()> {
+        let config = self.protocol.config().map_err(anyhow::Error::msg)?;
         let [latency_min, latency_max] = self.latency.map(Span::get);
         if !(1..=10_000).contains(&self.nodes) || latency_min > latency_max || self.loss_per_mille > 1000 {
-            return Err(
-                "needs 1 to 10,000 nodes, a least latency below the greatest, and a loss of at most 1,000 per mille"
-                    .into(),
-            );
+            bail!("needs 1 to 10,000 nodes, a least latency below the greatest, and a loss of at most 1,000 per mille");
         }
 
         let hosts = self.hosts();
         for (index, act) in self.acts.iter().enumerate() {
-            let refuse = |reason: &str| Err(format!("act {index} ({}): {reason}", act.what.name()));
+            let refuse = |reason: &str| Err(anyhow!("act {index} ({}): {reason}", act.what.name()));
             if act.what.nodes().iter().any(|node| !hosts.contains(node)) {
                 return refuse("this node does not exist");
             }
@@ -327,7 +325,7 @@ impl Plan {
                 return refuse("it begins after the time of faults");
             }
             if let ActKind::Reconfigure { protocol, .. } = &act.what
-                && protocol.config()?.cluster != config.cluster
+                && protocol.config().map_err(anyhow::Error::msg)?.cluster != config.cluster
             {
                 return refuse("another cluster");
             }
@@ -425,7 +423,7 @@ mod tests {
         ]);
 
         let text = plan.to_text();
-        assert_eq!(Plan::parse(&text), Ok(plan), "{text}");
+        assert_eq!(Plan::parse(&text).unwrap(), plan, "{text}");
         assert!(
             text.contains("what = \"crash\"\nnode = 1\nback = \"snapshot\""),
             "{text}"
@@ -435,15 +433,13 @@ mod tests {
     #[test]
     fn an_act_on_a_node_that_does_not_exist_is_refused() {
         let error = plan(vec![act(1, ActKind::Pause { node: 4 })]).check().unwrap_err();
-        assert_eq!(error, "act 0 (pause): this node does not exist");
-        assert_eq!(
-            plan(vec![
-                act(1, ActKind::Pause { node: 4 }),
-                act(0, ActKind::Arrive { node: 4 })
-            ])
-            .check(),
-            Ok(())
-        );
+        assert_eq!(format!("{error:#}"), "act 0 (pause): this node does not exist");
+        plan(vec![
+            act(1, ActKind::Pause { node: 4 }),
+            act(0, ActKind::Arrive { node: 4 }),
+        ])
+        .check()
+        .unwrap();
         assert!(plan(vec![act(60_001, ActKind::Loss { per_mille: 1 })]).check().is_err());
     }
 

@@ -255,7 +255,9 @@ mod tests {
         let plan = plan_of(11);
         for &gone in plan.hosts().iter().skip(1) {
             let fewer = without_node(&plan, gone);
-            assert_eq!(fewer.check(), Ok(()), "without {gone}");
+            fewer
+                .check()
+                .unwrap_or_else(|error| panic!("without {gone}: {error:#}"));
             assert_eq!(fewer.hosts().len() + 1, plan.hosts().len());
         }
     }

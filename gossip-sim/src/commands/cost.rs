@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::{Context as _, bail};
 use clap::Args;
 use gossip_plan::{Plan, RunKey};
 
@@ -43,23 +44,23 @@ struct ClusterCost {
     busy: Rates,
 }
 
-pub(crate) fn run(arguments: &CostArguments) -> Result<ExitCode, String> {
+pub(crate) fn run(arguments: &CostArguments) -> anyhow::Result<ExitCode> {
     // All plans are checked first, so that a mistake in a later plan does not show only after a long simulation.
     let mut checked = Vec::new();
     for path in &arguments.plans {
         let plan = plans::load(path)?;
         if plan.repeat < 3 {
-            return Err(format!(
+            bail!(
                 "{}: an interval needs three clusters or more: write repeat = 5",
                 path.display()
-            ));
+            );
         }
         // `idle` is the time before a run's first event, in which the idle traffic is measured.
         if plan.events.idle.get().is_zero() {
-            return Err(format!(
+            bail!(
                 "{}: idle traffic cannot be measured in no time: remove `idle`",
                 path.display()
-            ));
+            );
         }
         let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
         checked.push((threads, plan));
@@ -74,7 +75,7 @@ pub(crate) fn run(arguments: &CostArguments) -> Result<ExitCode, String> {
             busy: measured.busy,
         };
         let progress = Show::Yes;
-        let runs = measure(plan, *threads, progress, reduce).map_err(|error| format!("{}: {error}", plan.name))?;
+        let runs = measure(plan, *threads, progress, reduce).with_context(|| plan.name.to_string())?;
 
         for (first, _) in runs.iter().filter(|(run, _)| run.repetition == 0) {
             let clusters: Vec<&ClusterCost> = runs

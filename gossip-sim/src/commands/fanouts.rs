@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::bail;
 use clap::Args;
 use gossip_core::protocol::{Fanout, FanoutLaw};
 use gossip_plan::Plan;
@@ -57,7 +58,7 @@ pub(crate) struct FanoutsArguments {
     threads: Option<usize>,
 }
 
-pub(crate) fn run(arguments: &FanoutsArguments) -> Result<ExitCode, String> {
+pub(crate) fn run(arguments: &FanoutsArguments) -> anyhow::Result<ExitCode> {
     let is_result = arguments.plan.is_dir();
     let source = if is_result {
         plans::load_from_result(&arguments.plan)?
@@ -85,8 +86,7 @@ pub(crate) fn run(arguments: &FanoutsArguments) -> Result<ExitCode, String> {
         for &size in &sizes {
             let plan = variant_plan(&source, fanout, size)?;
             let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
-            let clusters = measure(&plan, threads, Show::No, |cluster| median(cluster.all_know_ms()))
-                .map_err(|error| error.to_string())?;
+            let clusters = measure(&plan, threads, Show::No, |cluster| median(cluster.all_know_ms()))?;
 
             rows.extend(clusters.into_iter().map(|(run, all_know_ms)| {
                 vec![
@@ -112,15 +112,15 @@ pub(crate) fn run(arguments: &FanoutsArguments) -> Result<ExitCode, String> {
 }
 
 /// Returns the fan-out of the first setting of `source`, followed by its rivals, without repetitions.
-fn compared_fanouts(source: &Plan, largest: u32) -> Result<Vec<Fanout>, String> {
+fn compared_fanouts(source: &Plan, largest: u32) -> anyhow::Result<Vec<Fanout>> {
     let setting = &source.settings[0].name;
     if source.program_of(setting).is_some() {
-        return Err(format!(
+        bail!(
             "the first setting, {setting:?}, runs a program, whose fan-out is unknown: give a plan that runs Hearsay"
-        ));
+        );
     }
 
-    let own = source.protocol_of(setting).config()?.fanout;
+    let own = source.protocol_of(setting).config().map_err(anyhow::Error::msg)?.fanout;
     let equal_constant = Fanout::Fixed(Fanout::Growing.calls_max(largest).try_into().unwrap_or(u8::MAX));
 
     let mut fanouts = vec![own];
@@ -134,9 +134,9 @@ fn compared_fanouts(source: &Plan, largest: u32) -> Result<Vec<Fanout>, String> 
 
 /// Returns a plan that runs the protocol and the network of the first setting of `source` with `fanout` on `size`
 /// nodes. The seeds do not depend on the fan-out, so that less of a difference between fan-outs is chance.
-fn variant_plan(source: &Plan, fanout: Fanout, size: u32) -> Result<Plan, String> {
+fn variant_plan(source: &Plan, fanout: Fanout, size: u32) -> anyhow::Result<Plan> {
     let text = format!("cluster.sizes = [{size}]{COMMON_KEYS}");
-    let mut variant = Plan::parse("fanouts", &text).map_err(|error| error.to_string())?;
+    let mut variant = Plan::parse("fanouts", &text)?;
 
     let setting = &source.settings[0];
     variant.protocol = source.protocol_of(&setting.name).clone();

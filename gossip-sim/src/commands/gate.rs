@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
 use gossip_plan::Plan;
 
@@ -41,7 +42,7 @@ pub(crate) fn run(arguments: &GateArguments) -> ExitCode {
             ExitCode::from(1)
         }
         Err(error) => {
-            let _ = writeln!(std::io::stderr(), "gossip-sim gate: {error}");
+            let _ = writeln!(std::io::stderr(), "gossip-sim gate: {error:#}");
             ExitCode::from(2)
         }
     }
@@ -49,33 +50,34 @@ pub(crate) fn run(arguments: &GateArguments) -> ExitCode {
 
 /// Measures the plan, and returns a description of each value that is worse than in the stored table. With `--store`,
 /// replaces the table instead and returns an empty list.
-fn find_regressions(arguments: &GateArguments) -> Result<Vec<String>, String> {
+fn find_regressions(arguments: &GateArguments) -> anyhow::Result<Vec<String>> {
     let plan = plans::load(&arguments.plan)?;
     let path = arguments.table.clone().unwrap_or_else(|| table_of(&arguments.plan));
     output::check_not_input(&path, &Plan::inputs(&arguments.plan)?, "--table")?;
-    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+    let name = || path.display().to_string();
 
     // The table is checked first, so that a problem with it shows before the simulation runs.
     let stored = if arguments.store {
         if path.metadata().is_ok_and(|file| !file.is_file()) {
-            return Err(with_path(&"this is not a regular file: name another one with --table"));
+            bail!("{}: this is not a regular file: name another one with --table", name());
         }
         output::check_writable(&path)?;
         None
     } else {
         let bytes = gossip_plan::file::read(&path).map_err(|error| match error.kind() {
-            std::io::ErrorKind::NotFound => format!("{} (make the first table with --store)", with_path(&error)),
-            _ => with_path(&error),
+            std::io::ErrorKind::NotFound => anyhow!("{}: {error} (make the first table with --store)", name()),
+            _ => anyhow::Error::from(error).context(name()),
         })?;
-        let stored = Table::read(&bytes).map_err(|error| with_path(&error))?;
+        let stored = Table::read(&bytes).with_context(name)?;
         // The table must have a row for each size and setting of the plan, and no other rows.
-        check_rows(&stored.cells, &keys_of(&plan)).map_err(|error| with_path(&error))?;
+        check_rows(&stored.cells, &keys_of(&plan)).with_context(name)?;
         let missing_columns = stored.lacks();
         if !missing_columns.is_empty() {
             let columns = missing_columns.join(", ");
-            output::note(&with_path(&format!(
-                "not judged, because the table lacks them: {columns}. --store writes all"
-            )));
+            output::note(&format!(
+                "{}: not judged, because the table lacks them: {columns}. --store writes all",
+                name()
+            ));
         }
         Some(stored)
     };
@@ -83,12 +85,12 @@ fn find_regressions(arguments: &GateArguments) -> Result<Vec<String>, String> {
     let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
     let show_progress = Show::Yes;
     // The plan is run `SEEDS` times, with consecutive seeds.
-    let measured = Measurement::of(&plan, SEEDS, threads, show_progress).map_err(|error| error.to_string())?;
+    let measured = Measurement::of(&plan, SEEDS, threads, show_progress)?;
     let table = measured.table.to_csv();
     let _ = write!(std::io::stdout(), "{table}");
 
     if let Some(stored) = stored {
-        let verdict = measured.judge(&stored).map_err(|error| with_path(&error))?;
+        let verdict = measured.judge(&stored).with_context(name)?;
         // These values look worse, but not by enough to rule out chance.
         for text in &verdict.chance {
             output::warn(&format!(
@@ -99,12 +101,12 @@ fn find_regressions(arguments: &GateArguments) -> Result<Vec<String>, String> {
     }
 
     if path.exists() && !gossip_plan::file::read(&path).is_ok_and(|bytes| Table::read(&bytes).is_ok()) {
-        let backup = gossip_node::set_aside(&path).map_err(|error| with_path(&error))?;
+        let backup = gossip_node::set_aside(&path).with_context(name)?;
         output::warn(&format!(
             "the old table is unreadable: set aside as {}",
             backup.display()
         ));
     }
-    std::fs::write(&path, table).map_err(|error| with_path(&error))?;
+    std::fs::write(&path, table).with_context(name)?;
     Ok(Vec::new())
 }

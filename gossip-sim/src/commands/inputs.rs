@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::{Context as _, bail};
 use clap::Args;
 use gossip_core::Key;
 use gossip_core::recording::Reader;
@@ -44,14 +45,14 @@ pub(crate) struct InputsArguments {
     keyring: Option<PathBuf>,
 }
 
-pub(crate) fn run(arguments: &InputsArguments) -> Result<ExitCode, String> {
+pub(crate) fn run(arguments: &InputsArguments) -> anyhow::Result<ExitCode> {
     let keys = arguments
         .keyring
         .as_deref()
         .map(read_keys)
         .transpose()?
         .unwrap_or_default();
-    let paths = recordings(&arguments.path).map_err(|error| format!("{}: {error}", arguments.path.display()))?;
+    let paths = recordings(&arguments.path).with_context(|| arguments.path.display().to_string())?;
 
     let mut out = BufWriter::new(io::stdout().lock());
     let mut all_equal = true;
@@ -61,14 +62,14 @@ pub(crate) fn run(arguments: &InputsArguments) -> Result<ExitCode, String> {
         if let Err(error) = replayed {
             // The error is printed and the loop continues, so that one damaged file does not hide the results of the
             // others.
-            let _ = writeln!(out, "{}: {error}", path.display());
+            let _ = writeln!(out, "{}: {error:#}", path.display());
         }
     }
 
     if let Err(error) = out.flush()
         && error.kind() != io::ErrorKind::BrokenPipe
     {
-        return Err(format!("cannot write the output: {error}"));
+        bail!("cannot write the output: {error}");
     }
     Ok(if all_equal {
         ExitCode::SUCCESS
@@ -84,19 +85,19 @@ fn replay_recording(
     path: &Path,
     keys: &[Key],
     out: &mut impl Write,
-) -> Result<Option<End>, String> {
-    let bytes = gossip_plan::file::read(path).map_err(|error| error.to_string())?;
+) -> anyhow::Result<Option<End>> {
+    let bytes = gossip_plan::file::read(path)?;
     let between = (arguments.from.get(), arguments.to.map_or(Duration::MAX, Span::get));
     let members_at = arguments.members.map(Span::get);
 
     if version_1::is_version_1(&bytes) {
         let name = path.display().to_string();
         let trace = arguments.trace.then_some(between);
-        version_1::list(&name, &bytes, trace, members_at, out).map_err(|error| error.to_string())?;
+        version_1::list(&name, &bytes, trace, members_at, out)?;
         return Ok(None);
     }
 
-    let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| error.to_string())?;
+    let (birth, recording) = Reader::new::<SocketAddr>(&bytes)?;
     let labels: Vec<String> = birth
         .labels
         .iter()
@@ -110,7 +111,7 @@ fn replay_recording(
         birth.seed
     );
     if let Some(time) = members_at {
-        members::print_members(&birth, recording.clone(), keys, time, out).map_err(|error| error.to_string())?;
+        members::print_members(&birth, recording.clone(), keys, time, out)?;
     }
 
     let is_from_earlier_release = recording.is_older();
@@ -125,7 +126,7 @@ fn replay_recording(
         // `()` is the observer that prints nothing.
         play(&birth, recording, keys, &mut ())
     };
-    let played = played.map_err(|error| error.to_string())?;
+    let played = played?;
 
     let is_irreproducible = is_from_earlier_release && matches!(played.end, End::Different { .. });
     let end = (!is_irreproducible).then_some(played.end);
@@ -145,8 +146,8 @@ fn replay_recording(
 }
 
 /// Reads all keys of a keyring file.
-pub(super) fn read_keys(path: &Path) -> Result<Vec<Key>, String> {
+pub(super) fn read_keys(path: &Path) -> anyhow::Result<Vec<Key>> {
     gossip_node::keyring_file::read(path)
         .map(|keyring| keyring.keys().to_vec())
-        .map_err(|error| error.to_string())
+        .map_err(anyhow::Error::from)
 }

@@ -6,6 +6,7 @@ use std::io::Write as _;
 use std::num::NonZeroUsize;
 use std::process::ExitCode;
 
+use anyhow::{Context as _, anyhow, bail};
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::kernel::{Cap, Detail, HeavyTail, Options, Outcome, Spec, Strategy, simulate_chain, simulate_nodes};
@@ -111,16 +112,16 @@ pub(crate) struct KernelRunArguments {
     curve: bool,
 }
 
-pub(crate) fn run(command: KernelCommand) -> Result<ExitCode, String> {
+pub(crate) fn run(command: KernelCommand) -> anyhow::Result<ExitCode> {
     match command {
         KernelCommand::Run(run) => run.run(),
     }
 }
 
 impl KernelRunArguments {
-    fn run(&self) -> Result<ExitCode, String> {
+    fn run(&self) -> anyhow::Result<ExitCode> {
         if self.method == MethodName::Exact && (self.threads.is_some() || self.detail.is_some()) {
-            return Err("--threads and --detail are for --method nodes: the exact chain needs neither".to_owned());
+            bail!("--threads and --detail are for --method nodes: the exact chain needs neither");
         }
 
         let spec = Spec {
@@ -137,7 +138,7 @@ impl KernelRunArguments {
                     simulate_nodes(&spec, run, &self.node_options(), &mut progress_printer(&spec, run))
                 }
             };
-            let outcome = outcome.map_err(|error| error.to_string())?;
+            let outcome = outcome?;
 
             let line = if self.json {
                 self.json_line(outcome_json(&spec, run, &outcome), &outcome)
@@ -167,10 +168,10 @@ impl KernelRunArguments {
 
     /// Returns the chosen strategy with its parameters. Fails if a parameter was given that this strategy does not
     /// have.
-    fn build_strategy(&self) -> Result<Strategy, String> {
+    fn build_strategy(&self) -> anyhow::Result<Strategy> {
         let check_flag = |is_given: bool, flag: &str, applies: bool, strategies: &str| {
             if is_given && !applies {
-                Err(format!("{flag} is a parameter of {strategies} alone"))
+                Err(anyhow!("{flag} is a parameter of {strategies} alone"))
             } else {
                 Ok(())
             }
@@ -283,13 +284,13 @@ fn progress_printer(spec: &Spec, run: u64) -> impl FnMut(u64, u64) + use<> {
 }
 
 /// Parses a count, written as 1000000, 1_000_000 or 1e6.
-fn parse_count(text: &str) -> Result<u64, String> {
+fn parse_count(text: &str) -> anyhow::Result<u64> {
     let plain: String = text.chars().filter(|&c| c != '_').collect();
     if let Ok(count) = plain.parse() {
         return Ok(count);
     }
 
-    let invalid = || format!("\"{text}\" is not a whole number such as 1000, 1_000 or 1e3");
+    let invalid = || anyhow!("\"{text}\" is not a whole number such as 1000, 1_000 or 1e3");
     let (digits, exponent) = plain.split_once(['e', 'E']).ok_or_else(invalid)?;
     let exponent: u32 = exponent.parse().map_err(|_| invalid())?;
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
@@ -301,17 +302,17 @@ fn parse_count(text: &str) -> Result<u64, String> {
     10_u64
         .checked_pow(zeros)
         .and_then(|power| mantissa.checked_mul(power))
-        .ok_or_else(|| format!("{text} is too large"))
+        .with_context(|| format!("{text} is too large"))
 }
 
 /// Parses the value of `--cap`, the limit on the fan-out of the strategy `heavy-tail`.
-fn parse_cap(text: &str) -> Result<Cap, String> {
+fn parse_cap(text: &str) -> anyhow::Result<Cap> {
     match text {
         "none" => Ok(Cap::None),
         "natural" => Ok(Cap::Natural),
         _ => parse_count(text)
             .map(Cap::At)
-            .map_err(|_| format!("\"{text}\" is neither a number nor \"natural\" nor \"none\"")),
+            .map_err(|_| anyhow!("\"{text}\" is neither a number nor \"natural\" nor \"none\"")),
     }
 }
 
@@ -329,7 +330,7 @@ mod tests {
             ("1E18", 1_000_000_000_000_000_000),
         ];
         for (text, value) in read {
-            assert_eq!(parse_count(text), Ok(value));
+            assert_eq!(parse_count(text).unwrap(), value);
         }
 
         for text in ["", "1.5", "1e-3", "2.55e1", "x", "1e99", "-1"] {

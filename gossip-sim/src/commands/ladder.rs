@@ -79,14 +79,14 @@ pub(crate) fn run(arguments: &LadderArguments) -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(1),
         Err(error) => {
-            let _ = writeln!(std::io::stderr(), "gossip-sim ladder: {error}");
+            let _ = writeln!(std::io::stderr(), "gossip-sim ladder: {error:#}");
             ExitCode::from(2)
         }
     }
 }
 
 /// Runs the chosen step and prints its table. Returns true if all rows are within the tolerance.
-fn run_step(arguments: &LadderArguments) -> Result<bool, String> {
+fn run_step(arguments: &LadderArguments) -> anyhow::Result<bool> {
     // `Show::Yes` prints the progress on standard error, and `noun` names what it counts.
     let batch = Batch {
         noun: "batches of clusters",

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::{Context as _, bail};
 use clap::Args;
 use gossip_records::folder::RECORDS;
 use gossip_records::read::manifest_of;
@@ -34,7 +35,7 @@ pub(crate) struct LatencyArguments {
     keyring: Option<PathBuf>,
 }
 
-pub(crate) fn run(arguments: &LatencyArguments) -> Result<ExitCode, String> {
+pub(crate) fn run(arguments: &LatencyArguments) -> anyhow::Result<ExitCode> {
     refuse_drifting_clocks(&arguments.path)?;
 
     let keys = arguments
@@ -44,7 +45,7 @@ pub(crate) fn run(arguments: &LatencyArguments) -> Result<ExitCode, String> {
         .transpose()?
         .unwrap_or_default();
     let mut collected = Collected::default();
-    let paths = recordings(&arguments.path).map_err(|error| format!("{}: {error}", arguments.path.display()))?;
+    let paths = recordings(&arguments.path).with_context(|| arguments.path.display().to_string())?;
     if let Some(out) = &arguments.out {
         let inputs = [&paths, arguments.keyring.as_slice()].concat();
         super::output::check_not_input(out, &inputs, "--out")?;
@@ -60,7 +61,7 @@ pub(crate) fn run(arguments: &LatencyArguments) -> Result<ExitCode, String> {
     let measured = collected.measure(after_events_ns);
     let summary = format_summary(&measured, collected.recordings);
     if measured.one_way.is_empty() {
-        return Err("no datagram was both sent and received by recorded nodes".to_owned());
+        bail!("no datagram was both sent and received by recorded nodes");
     }
 
     print!("{summary}");
@@ -69,13 +70,13 @@ pub(crate) fn run(arguments: &LatencyArguments) -> Result<ExitCode, String> {
             path,
             network_section(&measured, &summary, usize::from(arguments.quantiles)),
         )
-        .map_err(|error| format!("{}: {error}", path.display()))?;
+        .with_context(|| path.display().to_string())?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Refuses a result whose nodes had drifting clocks, because a one-way time is the difference of two nodes' clocks.
-fn refuse_drifting_clocks(path: &Path) -> Result<(), String> {
+fn refuse_drifting_clocks(path: &Path) -> anyhow::Result<()> {
     // The path is a result, its folder of recordings, or one of these recordings.
     let mut logs = path.ancestors().take(3).map(|folder| folder.join(RECORDS));
     let Some(manifest) = logs.find_map(|log| manifest_of(&log).ok()) else {
@@ -88,10 +89,10 @@ fn refuse_drifting_clocks(path: &Path) -> Result<(), String> {
         .iter()
         .any(|setting| plan.network_of(&setting.name).drift_ppm > 0)
     {
-        return Err(format!(
+        bail!(
             "{}: the clocks of its nodes drifted, so their times cannot be compared: record without drift_ppm",
             path.display()
-        ));
+        );
     }
     Ok(())
 }

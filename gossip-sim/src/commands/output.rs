@@ -4,6 +4,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context as _, anyhow, bail};
+
 /// Formats rows as CSV. The first row is the header.
 pub(crate) fn format_csv(rows: &[Vec<String>]) -> String {
     gossip_plan::sheet::write(rows)
@@ -37,10 +39,10 @@ pub(crate) fn header_row(names: &str) -> Vec<String> {
 }
 
 /// Writes to standard output. A broken pipe is not an error.
-pub(crate) fn print(text: &str) -> Result<(), String> {
+pub(crate) fn print(text: &str) -> anyhow::Result<()> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(format!("cannot write the output: {error}")),
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(anyhow!("cannot write the output: {error}")),
         _ => Ok(()),
     }
 }
@@ -57,7 +59,7 @@ pub(crate) fn note(text: &str) {
 
 /// Checks that a file can be written, so that a command can fail before its long computation. An existing file is not
 /// changed.
-pub(crate) fn check_writable(path: &Path) -> Result<(), String> {
+pub(crate) fn check_writable(path: &Path) -> anyhow::Result<()> {
     let folder = path
         .parent()
         .filter(|folder| !folder.as_os_str().is_empty())
@@ -69,23 +71,23 @@ pub(crate) fn check_writable(path: &Path) -> Result<(), String> {
         Ok(_) => Ok(()),
         Err(_) => tempfile::tempfile_in(folder).map(drop),
     };
-    checked.map_err(|error| format!("cannot write {}: {error}", path.display()))
+    checked.with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Fails if `path` is the same file as one of the command's inputs, even under another name. The error suggests `flag`,
 /// the option that chooses another output file.
-pub(crate) fn check_not_input(path: &Path, inputs: &[PathBuf], flag: &str) -> Result<(), String> {
+pub(crate) fn check_not_input(path: &Path, inputs: &[PathBuf], flag: &str) -> anyhow::Result<()> {
     let identity = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
     if identity(path).is_some_and(|output| inputs.iter().any(|input| identity(input) == Some(output))) {
-        return Err(format!(
+        bail!(
             "{} is an input of this command: name another file with {flag}",
             path.display()
-        ));
+        );
     }
     Ok(())
 }
 
 /// Writes a file.
-pub(crate) fn save(path: &Path, text: &str) -> Result<(), String> {
-    std::fs::write(path, text).map_err(|error| format!("cannot write {}: {error}", path.display()))
+pub(crate) fn save(path: &Path, text: &str) -> anyhow::Result<()> {
+    std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }

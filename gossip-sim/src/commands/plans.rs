@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use gossip_plan::network::Latency;
 use gossip_plan::{Backend, Plan, Run, Setting};
 use gossip_records::folder::RECORDS;
@@ -16,12 +17,11 @@ use super::output;
 const SAME_MACHINE_LATENCY: Duration = Duration::from_micros(100);
 
 /// Reads a plan file, checks that the simulator can run it, and prints its warnings.
-pub(crate) fn load(path: &Path) -> Result<Plan, String> {
-    let plan = Plan::load(path).map_err(|error| error.to_string())?;
+pub(crate) fn load(path: &Path) -> anyhow::Result<Plan> {
+    let plan = Plan::load(path)?;
     // Warn of names that a spreadsheet would take for formulas.
     plan.warn_of_formula_names(path);
-    plan.check_backend(path, Backend::Sim)
-        .map_err(|error| error.to_string())?;
+    plan.check_backend(path, Backend::Sim)?;
 
     gossip_plan::network::describe_files(path)
         .into_iter()
@@ -33,11 +33,11 @@ pub(crate) fn load(path: &Path) -> Result<Plan, String> {
 /// Returns the plan of a result folder, with the seed that the result used. If the result is from real nodes that
 /// emulated no network, the plan gets the latency within one machine. Fails if the simulator cannot run the result's
 /// nodes.
-pub(crate) fn load_from_result(folder: &Path) -> Result<Plan, String> {
+pub(crate) fn load_from_result(folder: &Path) -> anyhow::Result<Plan> {
     let log = folder.join(RECORDS);
-    let manifest = manifest_of(&log).map_err(|error| error.to_string())?;
+    let manifest = manifest_of(&log)?;
 
-    let refuse = |reason: String| Err(format!("{}: {reason}", folder.display()));
+    let refuse = |reason: String| Err(anyhow!("{}: {reason}", folder.display()));
     let mut plan = manifest.plan;
     if !plan.application.is_empty() {
         let application = plan.application.join(" ");
@@ -111,9 +111,9 @@ pub(crate) fn comparison_plan(mut plan: Plan, clusters: u32) -> Plan {
 
 /// Returns the number of threads to use: `wanted` (by default one per processor), or fewer if that many runs do not fit
 /// into memory together.
-pub(crate) fn threads_for(plan: &Plan, runs: &[Run], wanted: Option<usize>) -> Result<usize, String> {
+pub(crate) fn threads_for(plan: &Plan, runs: &[Run], wanted: Option<usize>) -> anyhow::Result<usize> {
     let wanted = super::run::thread_count(wanted);
-    let fit = crate::run::memory::fit(plan, runs, wanted).map_err(|error| error.to_string())?;
+    let fit = crate::run::memory::fit(plan, runs, wanted)?;
     if let Some(note) = &fit.note {
         output::note(note);
     }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use gossip_plan::retired;
 use hearsay_seeds::print_line;
 use serde::Deserialize as _;
@@ -34,14 +35,14 @@ pub(crate) struct ReplayArguments {
     print: bool,
 }
 
-pub(crate) fn run(args: &ReplayArguments) -> Result<ExitCode, String> {
+pub(crate) fn run(args: &ReplayArguments) -> anyhow::Result<ExitCode> {
     if args.print {
         print_line(&plan_text(&args.plan)?);
         return Ok(ExitCode::SUCCESS);
     }
 
     let plan = load_plan(&args.plan)?;
-    let seconds = |value: f64| Duration::try_from_secs_f64(value).map_err(|error| error.to_string());
+    let seconds = |value: f64| Duration::try_from_secs_f64(value).map_err(anyhow::Error::from);
     let from = seconds(args.from)?;
     let to = seconds(args.to)?;
     let trace = (!args.quiet).then(|| {
@@ -69,18 +70,18 @@ pub(crate) fn run(args: &ReplayArguments) -> Result<ExitCode, String> {
 }
 
 /// Returns the plan that `source` names: a number is a seed, and anything else is the path of a plan file.
-pub(super) fn load_plan(source: &str) -> Result<Plan, String> {
+pub(super) fn load_plan(source: &str) -> anyhow::Result<Plan> {
     if let Ok(seed) = source.parse() {
         return Ok(plan_of(seed));
     }
 
-    let text = gossip_plan::file::read_text(Path::new(source)).map_err(|error| format!("{source}: {error}"))?;
-    Plan::parse(&text).map_err(|error| format!("{source}: {error}"))
+    let text = gossip_plan::file::read_text(Path::new(source)).with_context(|| source.to_owned())?;
+    Plan::parse(&text).with_context(|| source.to_owned())
 }
 
 /// Checks the plan that `source` names, and returns its text. A file with retired keys cannot run, and is returned as
 /// written, with a warning for each of them.
-fn plan_text(source: &str) -> Result<String, String> {
+fn plan_text(source: &str) -> anyhow::Result<String> {
     let text = gossip_plan::file::read_text(Path::new(source)).unwrap_or_default();
     let retired_keys = retired::find(&text);
     if source.parse::<u64>().is_ok() || retired_keys.is_empty() {
@@ -88,8 +89,8 @@ fn plan_text(source: &str) -> Result<String, String> {
     }
 
     let plan = retired::parse_without(&text).and_then(|rest| Plan::deserialize(toml::de::Deserializer::from(rest)));
-    let plan = plan.map_err(|error| format!("{source}: {error}"))?;
-    plan.check().map_err(|error| format!("{source}: {error}"))?;
+    let plan = plan.with_context(|| source.to_owned())?;
+    plan.check().with_context(|| source.to_owned())?;
 
     for (line, key) in retired_keys {
         output::warn(&format!("{source}:{line}: {}", key.message()));

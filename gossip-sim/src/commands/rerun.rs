@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::bail;
 use clap::Args;
 use gossip_records::folder::RECORDS;
 use gossip_records::read::manifest_of;
@@ -28,8 +29,8 @@ pub(crate) struct RerunArguments {
     programs: Option<PathBuf>,
 }
 
-pub(crate) fn run(arguments: &RerunArguments) -> Result<ExitCode, String> {
-    let scratch = tempfile::tempdir().map_err(|error| error.to_string())?;
+pub(crate) fn run(arguments: &RerunArguments) -> anyhow::Result<ExitCode> {
+    let scratch = tempfile::tempdir()?;
     let out = arguments.out.as_deref().unwrap_or(scratch.path());
     // This is the commit from which this program was built. The path only helps to find a checkout.
     let build = super::run::find_build(&arguments.result);
@@ -38,19 +39,16 @@ pub(crate) fn run(arguments: &RerunArguments) -> Result<ExitCode, String> {
     } else {
         arguments.result.clone()
     };
-    let manifest = manifest_of(&log).map_err(|error| error.to_string())?;
+    let manifest = manifest_of(&log)?;
     let programs = arguments.programs.as_deref();
     if manifest.plan.has_programs() && programs.is_none() {
         let result = arguments.result.display();
-        return Err(format!(
-            "{result}: its nodes ran a program: name the folder of its files with --programs"
-        ));
+        bail!("{result}: its nodes ran a program: name the folder of its files with --programs");
     }
     let threads = super::plans::threads_for(&manifest.plan, &manifest.runs(), arguments.threads)?;
 
     let show_progress = Show::Yes;
-    let outcome =
-        rerun(&arguments.result, programs, out, build, threads, show_progress).map_err(|error| error.to_string())?;
+    let outcome = rerun(&arguments.result, programs, out, build, threads, show_progress)?;
 
     let mut stdout = std::io::stdout().lock();
     for warning in &outcome.warnings {

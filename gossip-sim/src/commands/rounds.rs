@@ -12,6 +12,7 @@ mod rows;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::Context as _;
 use clap::Args;
 
 use self::law::Growth;
@@ -63,7 +64,7 @@ pub(crate) struct RoundsArguments {
     threads: Option<usize>,
 }
 
-pub(crate) fn run(arguments: &RoundsArguments) -> Result<ExitCode, String> {
+pub(crate) fn run(arguments: &RoundsArguments) -> anyhow::Result<ExitCode> {
     // A `Batch` runs jobs on several threads. `noun` and `show` configure its progress display.
     let batch = Batch {
         noun: "sizes",
@@ -127,7 +128,7 @@ fn measure_curves(
     arguments: &RoundsArguments,
     powers: &[u32],
     batch: Batch<'_>,
-) -> Result<Vec<Vec<(u32, Estimate)>>, String> {
+) -> anyhow::Result<Vec<Vec<(u32, Estimate)>>> {
     let points: Vec<(StrategyRow, u32)> = ROWS
         .iter()
         .flat_map(|&row| powers.iter().map(move |&power| (row, power)))
@@ -139,7 +140,7 @@ fn measure_curves(
         .collect();
     let mean = |(row, nodes): &(StrategyRow, u64)| {
         row.compute_rounds(*nodes, arguments.runs, arguments.seed)?
-            .ok_or_else(|| format!("{} has no chain", row.name))
+            .with_context(|| format!("{} has no chain", row.name))
     };
     let means = batch.map(&jobs, |_| 1.0, mean)?;
 

@@ -6,6 +6,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use anyhow::{Context as _, bail};
 use clap::Args;
 use gossip_plan::Part;
 use gossip_records::circumstances::Build;
@@ -41,14 +42,12 @@ pub(crate) struct RunArguments {
     place: Option<gossip_plan::Place>,
 }
 
-pub(crate) fn run(arguments: &RunArguments) -> Result<ExitCode, String> {
+pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
     let resumed = arguments
         .resume
         .as_deref()
         .map(|folder| manifest_of(&folder.join(RECORDS)));
-    let resumed = resumed
-        .transpose()
-        .map_err(|error| format!("--resume needs a result folder: {error}"))?;
+    let resumed = resumed.transpose().context("--resume needs a result folder")?;
 
     let (mut plan, source) = match (&arguments.plan, &resumed, &arguments.resume) {
         (Some(path), ..) => (plans::load(path)?, path),
@@ -56,7 +55,7 @@ pub(crate) fn run(arguments: &RunArguments) -> Result<ExitCode, String> {
         _ => unreachable!("the arguments have a plan or --resume"),
     };
     if plan.has_programs() && arguments.plan.is_none() {
-        return Err("the nodes of this result run a program in the folder of its plan: name that plan too".to_owned());
+        bail!("the nodes of this result run a program in the folder of its plan: name that plan too");
     }
     plan.seed = arguments.seed.unwrap_or(plan.seed);
     plan.place = arguments.place.unwrap_or(plan.place);
@@ -75,10 +74,10 @@ pub(crate) fn run(arguments: &RunArguments) -> Result<ExitCode, String> {
         } else {
             folder.clone()
         };
-        sweep.resume(&folder).map_err(|error| error.to_string())?
+        sweep.resume(&folder)?
     } else {
-        let text = gossip_plan::file::read_text(source).map_err(|error| error.to_string())?;
-        sweep.start(&arguments.out, &text).map_err(|error| error.to_string())?
+        let text = gossip_plan::file::read_text(source)?;
+        sweep.start(&arguments.out, &text)?
     };
 
     print_summary(&finished);

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
+use anyhow::Context as _;
 use hearsay_seeds::print_line;
 
 use super::replay::load_plan;
@@ -29,12 +30,10 @@ pub(crate) struct ShrinkArguments {
 /// The timeout for running one candidate. A run that takes longer counts as endless, and is killed.
 const CANDIDATE_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(crate) fn run(args: &ShrinkArguments) -> Result<ExitCode, String> {
+pub(crate) fn run(args: &ShrinkArguments) -> anyhow::Result<ExitCode> {
     let plan = load_plan(&args.plan)?;
-    let candidate_file = tempfile::NamedTempFile::new()
-        .map_err(|error| error.to_string())?
-        .into_temp_path();
-    let failure = run_candidate(&plan, &candidate_file)?.ok_or("the plan does not fail")?;
+    let candidate_file = tempfile::NamedTempFile::new()?.into_temp_path();
+    let failure = run_candidate(&plan, &candidate_file)?.context("the plan does not fail")?;
     print_line(&format!("fails: {failure}"));
 
     let mut runs = 0;
@@ -43,7 +42,7 @@ pub(crate) fn run(args: &ShrinkArguments) -> Result<ExitCode, String> {
         run_candidate(smaller, &candidate_file).is_ok_and(|found| found.as_ref() == Some(&failure))
     });
 
-    std::fs::write(&args.out, small.to_text()).map_err(|error| format!("{}: {error}", args.out.display()))?;
+    std::fs::write(&args.out, small.to_text()).with_context(|| args.out.display().to_string())?;
     print_line(&format!(
         "{} of {} acts and {} of {} nodes remain after {runs} runs\n    gossip-sim replay {}",
         small.acts.len(),
@@ -58,21 +57,20 @@ pub(crate) fn run(args: &ShrinkArguments) -> Result<ExitCode, String> {
 /// Writes a plan to `file`, and runs it in a child process. Returns `None` if the plan passes. Otherwise returns the
 /// name of the check that found a property of the protocol violated, or describes a timeout or a broken invariant.
 #[expect(clippy::disallowed_methods, reason = "a run that does not end is killed")]
-fn run_candidate(plan: &Plan, file: &Path) -> Result<Option<String>, String> {
-    std::fs::write(file, plan.to_text()).map_err(|error| format!("{}: {error}", file.display()))?;
-    let program = std::env::current_exe().map_err(|error| error.to_string())?;
+fn run_candidate(plan: &Plan, file: &Path) -> anyhow::Result<Option<String>> {
+    std::fs::write(file, plan.to_text()).with_context(|| file.display().to_string())?;
+    let program = std::env::current_exe()?;
     // Nobody reads a pipe while the child runs, so a long backtrace could block it there.
-    let stderr_file = tempfile::NamedTempFile::new().map_err(|error| error.to_string())?;
+    let stderr_file = tempfile::NamedTempFile::new()?;
     let mut child = Command::new(program)
         .args(["replay", "--quiet"])
         .arg(file)
         .stdout(Stdio::piped())
-        .stderr(stderr_file.reopen().map_err(|error| error.to_string())?)
-        .spawn()
-        .map_err(|error| error.to_string())?;
+        .stderr(stderr_file.reopen()?)
+        .spawn()?;
 
     let started = Instant::now();
-    while child.try_wait().map_err(|error| error.to_string())?.is_none() {
+    while child.try_wait()?.is_none() {
         if started.elapsed() > CANDIDATE_TIMEOUT {
             let _ = child.kill();
             let _ = child.wait();
@@ -81,13 +79,13 @@ fn run_candidate(plan: &Plan, file: &Path) -> Result<Option<String>, String> {
         std::thread::sleep(Duration::from_millis(2));
     }
 
-    let output = child.wait_with_output().map_err(|error| error.to_string())?;
+    let output = child.wait_with_output()?;
     if output.status.success() {
         return Ok(None);
     }
 
     let stdout = String::from_utf8_lossy(&output.stdout);
-    let stderr = std::fs::read(&stderr_file).map_err(|error| error.to_string())?;
+    let stderr = std::fs::read(&stderr_file)?;
     Ok(Some(name_failure(&stdout, &String::from_utf8_lossy(&stderr))))
 }
 

@@ -43,7 +43,7 @@ pub(crate) struct TimesArguments {
     threads: Option<usize>,
 }
 
-pub(crate) fn run(arguments: &TimesArguments) -> Result<ExitCode, String> {
+pub(crate) fn run(arguments: &TimesArguments) -> anyhow::Result<ExitCode> {
     let is_result = arguments.plan.is_dir();
     let mut plan = if is_result {
         plans::load_from_result(&arguments.plan)?
@@ -74,8 +74,7 @@ pub(crate) fn run(arguments: &TimesArguments) -> Result<ExitCode, String> {
 
     let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
     let show_progress = Show::Yes;
-    let mut curves = measure(&plan, threads, show_progress, |measured| spread_curve(&measured))
-        .map_err(|error| error.to_string())?;
+    let mut curves = measure(&plan, threads, show_progress, |measured| spread_curve(&measured))?;
     // The rows are grouped by size and setting, and within each group by cluster.
     let key_count = (curves.len() / arguments.clusters as usize) as u32;
     curves.sort_by_key(|(run, _)| (run.index % key_count, run.repetition));

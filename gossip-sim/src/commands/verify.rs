@@ -14,8 +14,8 @@ pub(crate) struct VerifyArguments {
     result: PathBuf,
 }
 
-pub(crate) fn run(args: &VerifyArguments) -> Result<ExitCode, String> {
-    let findings = verify(&args.result).map_err(|error| error.to_string())?;
+pub(crate) fn run(args: &VerifyArguments) -> anyhow::Result<ExitCode> {
+    let findings = verify(&args.result)?;
     for finding in &findings {
         print_line(&finding.to_string());
     }

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use anyhow::{Context as _, bail};
 use gossip_core::raw::{Command, Input};
 use gossip_core::recording::Reader;
 use gossip_core::{Instant, Key, Node};
@@ -63,26 +64,26 @@ impl Collected {
     /// # Errors
     /// Returns the reason why the recording cannot be used: it cannot be replayed, its replay differs, or it was made
     /// with another clock.
-    pub fn add(&mut self, path: &Path, keys: &[Key]) -> Result<(), String> {
-        let with_path = |reason: String| format!("{}: {reason}", path.display());
-        let bytes = gossip_plan::file::read(path).map_err(|error| with_path(error.to_string()))?;
+    pub fn add(&mut self, path: &Path, keys: &[Key]) -> anyhow::Result<()> {
+        self.add_file(path, keys).with_context(|| path.display().to_string())
+    }
+
+    fn add_file(&mut self, path: &Path, keys: &[Key]) -> anyhow::Result<()> {
+        let bytes = gossip_plan::file::read(path)?;
         if is_version_1(&bytes) {
-            return self.add_version_1(&bytes).map_err(with_path);
+            return self.add_version_1(&bytes);
         }
 
-        let (node_start, recording) =
-            Reader::new::<SocketAddr>(&bytes).map_err(|error| with_path(error.to_string()))?;
-        self.check_clock(&node_start.labels).map_err(with_path)?;
+        let (node_start, recording) = Reader::new::<SocketAddr>(&bytes)?;
+        self.check_clock(&node_start.labels)?;
         let is_older = recording.is_older();
         let mut collector = TimeCollector { local: node_start.local, collected: self };
-        let played =
-            play(&node_start, recording, keys, &mut collector).map_err(|error| with_path(error.to_string()))?;
+        let played = play(&node_start, recording, keys, &mut collector)?;
         if let End::Different { input, .. } = played.end {
-            return Err(with_path(if is_older {
-                "its replay differs, because an earlier release recorded it: measure it with that release".to_owned()
-            } else {
-                format!("its replay differs after input {input}: run gossip-sim inputs")
-            }));
+            if is_older {
+                bail!("its replay differs, because an earlier release recorded it: measure it with that release");
+            }
+            bail!("its replay differs after input {input}: run gossip-sim inputs");
         }
 
         self.nodes.push(node_start.local);
@@ -91,13 +92,13 @@ impl Collected {
     }
 
     /// Checks that a recording was made on the same clock as the others.
-    fn check_clock(&mut self, labels: &[(String, String)]) -> Result<(), String> {
+    fn check_clock(&mut self, labels: &[(String, String)]) -> anyhow::Result<()> {
         let boot_id = labels
             .iter()
             .find(|(name, _)| name == "boot_id")
             .map(|(_, value)| value.clone());
         if boot_id.is_none() || self.boot_id.get_or_insert_with(|| boot_id.clone()) != &boot_id {
-            return Err("it was made on another machine than the others, or before a restart of it".to_owned());
+            bail!("it was made on another machine than the others, or before a restart of it");
         }
         Ok(())
     }

@@ -65,6 +65,6 @@ pub enum SimError {
     #[error("a run may take {0:?} of virtual time, more than a log can stamp: lower count or limit")]
     TooLong(Duration),
     /// A program cannot run in virtual time, so no run was begun.
-    #[error("{0}")]
-    Unclocked(String),
+    #[error("{0:#}")]
+    Unclocked(anyhow::Error),
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use anyhow::bail;
 use gossip_plan::{Plan, Run, network as plan};
 
 use crate::network::latency::Regions;
@@ -12,7 +13,7 @@ use crate::{Latency, Network};
 /// # Errors
 /// Returns an error if a file of latencies has not been read yet, or if the matrix of regions is not square. Neither
 /// occurs in a plan that has been checked.
-pub(super) fn network(plan: &Plan, run: &Run) -> Result<Network, String> {
+pub(super) fn network(plan: &Plan, run: &Run) -> anyhow::Result<Network> {
     let description = plan.network_of(&run.key.setting);
     Ok(Network {
         latency: convert_latency(&description.latency, plan.sites(run.seed, &run.key))?,
@@ -25,7 +26,7 @@ pub(super) fn network(plan: &Plan, run: &Run) -> Result<Network, String> {
     })
 }
 
-fn convert_latency(description: &plan::Latency, sites: Vec<u16>) -> Result<Latency, String> {
+fn convert_latency(description: &plan::Latency, sites: Vec<u16>) -> anyhow::Result<Latency> {
     Ok(match description {
         plan::Latency::Constant(time) => Latency::Constant(time.get()),
         plan::Latency::Uniform(uniform) => Latency::Uniform { min: uniform.min.get(), max: uniform.max.get() },
@@ -35,7 +36,7 @@ fn convert_latency(description: &plan::Latency, sites: Vec<u16>) -> Result<Laten
             sigma: *sigma,
         },
         plan::Latency::Table(quantiles) => Latency::Table(quantiles.iter().map(|time| time.get()).collect()),
-        plan::Latency::File(file) => return Err(format!("the file {} with latencies was not read", file.name)),
+        plan::Latency::File(file) => bail!("the file {} with latencies was not read", file.name),
         plan::Latency::Regions(plan::Regions { between }) => {
             let row = |row: &Vec<plan::Latency>| {
                 row.iter()
@@ -43,7 +44,7 @@ fn convert_latency(description: &plan::Latency, sites: Vec<u16>) -> Result<Laten
                     .collect::<Result<Vec<_>, _>>()
             };
             let between = between.iter().map(row).collect::<Result<Vec<_>, _>>()?;
-            Latency::Regions(Arc::new(Regions::new(sites, between).map_err(str::to_owned)?))
+            Latency::Regions(Arc::new(Regions::new(sites, between).map_err(anyhow::Error::msg)?))
         }
     })
 }

@@ -21,12 +21,12 @@ pub enum RerunError {
     #[error(transparent)]
     Read(#[from] ReadError),
     /// The records cannot be compared.
-    #[error("{}: {source}", path.display())]
+    #[error("{}: {cause}", path.display())]
     Io {
         /// The log.
         path: PathBuf,
         /// The reason.
-        source: std::io::Error,
+        cause: std::io::Error,
     },
     /// The result comes from real nodes. The fields are its name and its backend.
     #[error("{0} is a result of real nodes ({1}): only a simulated one can be run again")]
@@ -113,7 +113,7 @@ pub fn rerun(
         plan.folder = Some(folder.to_owned());
     }
 
-    let io_error = |source| RerunError::Io { path: path.clone(), source };
+    let io_error = |cause| RerunError::Io { path: path.clone(), cause };
     let plan_text = gossip_plan::file::read_text(&path.with_file_name(PLAN)).unwrap_or_default();
     let (expected, _) = gossip_records::trace::hash_of(&path).map_err(io_error)?;
     if expected != stated_hash {

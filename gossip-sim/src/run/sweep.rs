@@ -301,5 +301,5 @@ impl<'a> Sweep<'a> {
 /// Returns a function that turns an IO error into the error that the log in `folder` cannot be written.
 fn write_error_in(folder: &Path) -> impl Fn(io::Error) -> SimError + use<> {
     let path = folder.join(RECORDS);
-    move |source| StoreError { path: path.clone(), source }.into()
+    move |cause| StoreError { path: path.clone(), cause }.into()
 }

@@ -36,7 +36,7 @@ impl fmt::Display for Finding {
 /// Returns an error if the log cannot be read.
 pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
     let path = log_path(result);
-    let io_error = |source| RerunError::Io { path: path.clone(), source };
+    let io_error = |cause| RerunError::Io { path: path.clone(), cause };
 
     let mut tally = LogTally::default();
     let Summary { manifest, truncated, unknown } = visit(&path, &mut tally)?;
@@ -110,7 +110,7 @@ fn compare_plan_file(path: &Path, manifest: &Manifest) -> Finding {
         match is_same_plan(path, manifest) {
             Ok(true) => (true, "is the plan of the manifest".to_owned()),
             Ok(false) => (false, "is not the plan of the manifest".to_owned()),
-            Err(error) => (false, format!("is unreadable: {error}")),
+            Err(error) => (false, format!("is unreadable: {error:#}")),
         }
     } else {
         (true, "is missing or empty, and was not compared".to_owned())
@@ -119,10 +119,10 @@ fn compare_plan_file(path: &Path, manifest: &Manifest) -> Finding {
 }
 
 /// Returns true if the plan file at `path` describes the same experiment as the plan of the manifest.
-fn is_same_plan(path: &Path, manifest: &Manifest) -> Result<bool, String> {
+fn is_same_plan(path: &Path, manifest: &Manifest) -> anyhow::Result<bool> {
     let stated = &manifest.plan;
-    let text = gossip_plan::file::read_to_string(path).map_err(|error| error.to_string())?;
-    let mut plan = Plan::unchecked(&text)?;
+    let text = gossip_plan::file::read_to_string(path)?;
+    let mut plan = Plan::unchecked(&text).map_err(anyhow::Error::msg)?;
 
     // Command-line flags can override these values.
     plan.place = stated.place;

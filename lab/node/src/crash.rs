@@ -63,7 +63,7 @@ pub(crate) async fn finish(laboratory: &Laboratory, address: SocketAddr, reports
     let socket = loop {
         match UdpSocket::bind(address) {
             Ok(socket) => break socket,
-            Err(source) if now().since(at) > BIND_TIMEOUT => return NodeError::Rebind { address, source },
+            Err(cause) if now().since(at) > BIND_TIMEOUT => return NodeError::Rebind { address, cause },
             // An agent's address becomes free once its task has dropped the socket.
             Err(_) => sleep(Duration::from_millis(1)).await,
         }

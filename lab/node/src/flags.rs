@@ -175,11 +175,11 @@ pub(crate) fn read_with_mode(
 mod tests {
     use super::*;
 
-    fn parse(line: &str) -> Result<Flags, String> {
+    fn parse(line: &str) -> anyhow::Result<Flags> {
         let arguments = std::iter::once("hearsay-node")
             .chain(line.split_whitespace())
             .map(OsString::from);
-        Flags::try_parse_from("hearsay-node", arguments).map_err(|error| error.to_string())
+        Flags::try_parse_from("hearsay-node", arguments).map_err(anyhow::Error::from)
     }
 
     #[test]
@@ -203,7 +203,10 @@ mod tests {
             ("--bind 127.0.0.1:1 --unknown", &["--unknown"]),
         ] {
             let error = parse(line).expect_err(line);
-            assert!(parts.iter().all(|part| error.contains(part)), "{line}: {error}");
+            assert!(
+                parts.iter().all(|part| format!("{error:#}").contains(part)),
+                "{line}: {error}"
+            );
         }
     }
 

@@ -39,23 +39,23 @@ pub(crate) enum NodeError {
     #[error(transparent)]
     Agent(#[from] Error),
     /// The file for the recording of inputs cannot be created.
-    #[error("--record: cannot record into {}: {source}", path.display())]
+    #[error("--record: cannot record into {}: {cause}", path.display())]
     Record {
         /// The file or folder.
         path: PathBuf,
         /// Cause.
-        source: io::Error,
+        cause: io::Error,
     },
     /// The handlers of signals cannot be installed.
     #[error("cannot listen for signals: {0}")]
     Signals(io::Error),
     /// A crashed node cannot send the datagrams that were on the wire.
-    #[error("cannot send the last datagrams from {address}: {source}")]
+    #[error("cannot send the last datagrams from {address}: {cause}")]
     Rebind {
         /// The node's address.
         address: SocketAddr,
         /// Cause.
-        source: io::Error,
+        cause: io::Error,
     },
     /// The master refused this node.
     #[error("the master refused this node: {0}")]
@@ -113,7 +113,7 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
 
     let recording = options.record.map(|path| {
         let bytes_max = u64::from(options.record_max) << 20;
-        RecordingFile::create(&path, &name, bytes_max).map_err(|source| NodeError::Record { path, source })
+        RecordingFile::create(&path, &name, bytes_max).map_err(|cause| NodeError::Record { path, cause })
     });
 
     let faults = Faults::new(netem_seed.unwrap_or_else(now_ns), bind);

@@ -1,10 +1,11 @@
 //! Follows the log of an experiment. It finds the result folder to show, and reads each line of the growing log once.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
+use std::io::{BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context as _, bail};
 use gossip_records::folder::RECORDS;
 use gossip_records::read::{LINE_LENGTH_MAX, manifest_from};
 use serde::Serialize;
@@ -100,7 +101,9 @@ impl LogFollower {
             ..StateResponse::default()
         };
         let failure = self.log.read_new_lines(&path, &mut response).err();
-        response.problem = failure.or_else(|| self.log.first_parse_error.clone());
+        response.problem = failure
+            .map(|error| format!("{error:#}"))
+            .or_else(|| self.log.first_parse_error.clone());
         response.result = self.log.state.as_mut().map(ExperimentState::view);
         response
     }
@@ -110,11 +113,10 @@ impl LogReader {
     /// Applies the complete lines that were added to the log, up to about `BYTES_PER_POLL` bytes, and fills in the
     /// log's age and the reading progress in `response`. Starts again from the beginning if the file was replaced or
     /// rewritten.
-    fn read_new_lines(&mut self, path: &Path, response: &mut StateResponse) -> Result<(), String> {
+    fn read_new_lines(&mut self, path: &Path, response: &mut StateResponse) -> anyhow::Result<()> {
         let name = path.display().to_string();
-        let fail = |error: io::Error| format!("{name}: {error}");
-        let mut file = gossip_plan::file::open(path).map_err(fail)?;
-        let metadata = file.metadata().map_err(fail)?;
+        let mut file = gossip_plan::file::open(path).with_context(|| name.to_string())?;
+        let metadata = file.metadata().with_context(|| name.to_string())?;
 
         response.unchanged_s = metadata
             .modified()
@@ -128,7 +130,8 @@ impl LogReader {
             *self = Self { file_id, ..Self::default() };
         }
 
-        file.seek(SeekFrom::Start(self.bytes_read)).map_err(fail)?;
+        file.seek(SeekFrom::Start(self.bytes_read))
+            .with_context(|| name.to_string())?;
         let mut input = BufReader::new(file);
         let mut line = Vec::new();
         let limit = self.bytes_read + BYTES_PER_POLL;
@@ -138,12 +141,12 @@ impl LogReader {
                 .by_ref()
                 .take(LINE_LENGTH_MAX as u64)
                 .read_until(b'\n', &mut line)
-                .map_err(fail)?;
+                .with_context(|| name.to_string())?;
             if line.len() == LINE_LENGTH_MAX {
-                return Err(format!(
+                bail!(
                     "{name}:{}: a line of {LINE_LENGTH_MAX} bytes or more: this is not a log",
                     self.lines_read + 1
-                ));
+                );
             }
             // This is the end of the file. An incomplete line is read again by the next poll.
             if line.last() != Some(&b'\n') {
@@ -169,9 +172,9 @@ impl LogReader {
 
     /// Applies one line of the log called `name`. An invalid manifest is an error, whereas an invalid record is
     /// skipped.
-    fn apply_line(&mut self, name: &str, line: &[u8]) -> Result<(), String> {
+    fn apply_line(&mut self, name: &str, line: &[u8]) -> anyhow::Result<()> {
         let Some(state) = &mut self.state else {
-            let manifest = manifest_from(name, line).map_err(|error| error.to_string())?;
+            let manifest = manifest_from(name, line)?;
             self.state = Some(ExperimentState::new(manifest));
             return Ok(());
         };
@@ -181,7 +184,7 @@ impl LogReader {
             Err(error) => {
                 let number = self.lines_read + 1;
                 self.first_parse_error
-                    .get_or_insert_with(|| format!("{name}:{number}: {error}. Such lines are skipped."));
+                    .get_or_insert_with(|| format!("{name}:{number}: {error:#}. Such lines are skipped."));
             }
         }
         Ok(())

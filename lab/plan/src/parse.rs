@@ -6,6 +6,7 @@ use std::io::Write as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use anyhow::anyhow;
 use thiserror::Error;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -20,12 +21,12 @@ use crate::imports::with_imported_modules;
 #[derive(Debug, Error)]
 pub enum PlanError {
     /// The file cannot be read.
-    #[error("{file}: {source}")]
+    #[error("{file}: {cause}")]
     Io {
         /// The file.
         file: String,
         /// Cause.
-        source: std::io::Error,
+        cause: std::io::Error,
     },
     /// The file is not a valid plan.
     #[error("{file}:{line}: {message}")]
@@ -57,9 +58,9 @@ impl Plan {
     }
 
     /// Returns the paths of the files that [`load`](Self::load) reads: the plan itself, and the files that it names.
-    pub fn inputs(path: &Path) -> Result<Vec<PathBuf>, String> {
-        let text = read_plan_text(path).map_err(|error| error.to_string())?;
-        let plan = Self::unchecked(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+    pub fn inputs(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
+        let text = read_plan_text(path)?;
+        let plan = Self::unchecked(&text).map_err(|problem| anyhow!("{}: {problem}", path.display()))?;
 
         let programs = program_files(&plan, &path.with_file_name(""));
         let topologies = plan
@@ -203,7 +204,7 @@ impl Plan {
 /// Reads a plan file as text. If it cannot be decoded, the error names the offending line.
 fn read_plan_text(path: &Path) -> Result<String, PlanError> {
     let file = path.display().to_string();
-    let bytes = crate::file::read(path).map_err(|source| PlanError::Io { file: file.clone(), source })?;
+    let bytes = crate::file::read(path).map_err(|cause| PlanError::Io { file: file.clone(), cause })?;
     let invalid = |line| PlanError::Invalid {
         file,
         line,

@@ -1,4 +1,4 @@
-//! Reads and writes tables in the text formats that spreadsheets save. The reader accepts any usual encoding, line
+//! Reads and writes tables in the text formats that spreadsheets save. The reader accepts any usual line
 //! ending, separator and decimal mark, because users supply such files, for example with the measured latencies for a
 //! plan.
 
@@ -21,17 +21,14 @@ pub struct Row {
     pub cells: Vec<String>,
 }
 
-/// Decodes UTF-8 or UTF-16, or else Latin-1, and converts all line endings to `\n`.
+/// Decodes a table, and converts all line endings to `\n`.
 ///
 /// # Errors
-/// If the bytes are not text.
+/// If the bytes are neither UTF-8 nor UTF-16 with its mark.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
-    let text = hearsay_base::text::decode_lossy(bytes);
-    // Some DOS programs end a file with Ctrl-Z.
-    let text = text.trim_end_matches('\u{1a}');
-    if text.contains('\0') {
-        return Err("this is not text: save a workbook as CSV, and unpack a compressed file".to_owned());
-    }
+    let remedy = "save a workbook or a table as \"CSV UTF-8\", and unpack a compressed file";
+    let text = hearsay_base::text::decode(bytes)
+        .map_err(|error| format!("line {} is not text in UTF-8: {remedy}", error.line))?;
     Ok(text.replace('\r', "\n"))
 }
 
@@ -267,7 +264,7 @@ mod tests {
                 "# a, b, c\n\n| a | µ | c |\n|---|:-:|---|\n| 1 | 2,5 | |".as_bytes(),
                 [3, 5],
             ),
-            (b"a;\xb5;c\r\r\r1;2,5;\r", [1, 4]),
+            ("a;µ;c\r\r\r1;2,5;\r".as_bytes(), [1, 4]),
             (&utf16, [1, 2]),
         ] {
             assert_eq!(
@@ -277,7 +274,9 @@ mod tests {
             );
         }
 
-        assert!(decode(b"PK\x03\x04\0\0").is_err_and(|error| error.contains("as CSV")));
+        for bytes in [&b"PK\x03\x04\0\0"[..], b"a;\xb5;c"] {
+            assert!(decode(bytes).is_err_and(|error| error.to_string().contains("CSV UTF-8")));
+        }
     }
 
     #[test]

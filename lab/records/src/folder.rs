@@ -9,12 +9,12 @@ use thiserror::Error;
 
 /// A result could not be written.
 #[derive(Debug, Error)]
-#[error("cannot write {}: {source}", path.display())]
+#[error("cannot write {}: {cause}", path.display())]
 pub struct StoreError {
     /// The file or folder.
     pub path: PathBuf,
     /// Cause.
-    pub source: io::Error,
+    pub cause: io::Error,
 }
 
 /// Creates the result folder `name` in `out`, writes the plan into it, and points the link `latest` to it. Returns the
@@ -25,7 +25,7 @@ pub struct StoreError {
 pub fn create(out: &Path, name: &str, plan_text: &str) -> Result<PathBuf, StoreError> {
     let store_error = |path: &Path| {
         let path = path.to_owned();
-        move |source| StoreError { path, source }
+        move |cause| StoreError { path, cause }
     };
 
     fs::create_dir_all(out).map_err(store_error(out))?;

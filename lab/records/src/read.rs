@@ -35,12 +35,12 @@ pub struct Log {
 #[derive(Debug, Error)]
 pub enum ReadError {
     /// The file cannot be read.
-    #[error("{file}: {source}")]
+    #[error("{file}: {cause}")]
     Io {
         /// The file.
         file: String,
         /// Cause.
-        source: std::io::Error,
+        cause: std::io::Error,
     },
     /// The file has no manifest.
     #[error("{file}: a log begins with its manifest, this file is empty or was cut off in its first line")]
@@ -98,7 +98,7 @@ struct CommonRecordFields {
 /// [`Log::truncated`].
 pub fn read(path: &Path) -> Result<Log, ReadError> {
     let file = path.display().to_string();
-    let input = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
+    let input = file::open(path).map_err(|cause| ReadError::Io { file: file.clone(), cause })?;
     read_from(&file, BufReader::new(input))
 }
 
@@ -141,7 +141,7 @@ pub struct Summary {
 /// [`ReadError`].
 pub fn manifest_of(path: &Path) -> Result<Manifest, ReadError> {
     let file = path.display().to_string();
-    let input = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
+    let input = file::open(path).map_err(|cause| ReadError::Io { file: file.clone(), cause })?;
     manifest_from(&file, BufReader::new(input))
 }
 
@@ -178,7 +178,7 @@ pub fn stored_plan_sha256(log: &Path) -> io::Result<String> {
 /// See [`read`].
 pub fn visit(path: &Path, visitor: &mut impl Visit) -> Result<Summary, ReadError> {
     let file = path.display().to_string();
-    let input = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
+    let input = file::open(path).map_err(|cause| ReadError::Io { file: file.clone(), cause })?;
     visit_from(&file, BufReader::with_capacity(1 << 18, input), visitor)
 }
 
@@ -243,7 +243,7 @@ impl<R: BufRead> LogLines<'_, R> {
             .by_ref()
             .take(LINE_LENGTH_MAX as u64)
             .read_until(b'\n', &mut self.buffer)
-            .map_err(|source| ReadError::Io { file: self.file.to_owned(), source })?;
+            .map_err(|cause| ReadError::Io { file: self.file.to_owned(), cause })?;
 
         let is_complete = self.buffer.last() == Some(&b'\n');
         if !is_complete && self.buffer.len() == LINE_LENGTH_MAX {

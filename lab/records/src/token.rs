@@ -35,7 +35,7 @@ impl Token {
     /// Generates a new random token.
     #[must_use]
     pub fn random() -> Self {
-        Self(challenge().iter().map(|byte| format!("{byte:02x}")).collect())
+        Self(hex::encode(challenge()))
     }
 
     /// Creates a token from a secret that the user shares between the master and its nodes.
@@ -101,7 +101,7 @@ mod tests {
             .authenticate(b"what do ya want for nothing?")
             .finalize()
             .into_bytes();
-        let tag: String = tag.iter().map(|byte| format!("{byte:02x}")).collect();
+        let tag = hex::encode(tag);
         assert_eq!(tag, "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843");
     }
 

@@ -15,6 +15,7 @@ use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
+use anyhow::anyhow;
 use gossip_records::token::Token;
 use thiserror::Error;
 
@@ -51,9 +52,8 @@ pub struct BackendError {
 
 impl BackendError {
     /// Creates an error which says that the action `what` failed because of `why`.
-    #[expect(clippy::needless_pass_by_value, reason = "callers hand over the error that they got")]
-    pub fn new(what: impl Into<String>, why: impl ToString) -> Self {
-        Self { what: what.into(), why: why.to_string() }
+    pub fn new(what: impl Into<String>, why: impl std::fmt::Display) -> Self {
+        Self { what: what.into(), why: format!("{why:#}") }
     }
 }
 
@@ -221,7 +221,7 @@ impl Instance {
     ///
     /// # Errors
     /// Returns a message that describes the valid names, if `text` is not one.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> anyhow::Result<Self> {
         let valid = (1..=20).contains(&text.len())
             && text.starts_with(|c: char| c.is_ascii_lowercase())
             && text
@@ -230,7 +230,7 @@ impl Instance {
         if valid {
             Ok(Self(text.to_owned()))
         } else {
-            Err(format!(
+            Err(anyhow!(
                 "{text:?} is not an instance name: 1 to 20 of a-z, 0-9 and '-', a letter first"
             ))
         }

@@ -44,12 +44,12 @@ pub enum ExperimentError {
     #[error(transparent)]
     Schedule(#[from] ScheduleError),
     /// The address at which the master should listen for nodes is not available.
-    #[error("cannot listen for nodes at {addr}: {source}")]
+    #[error("cannot listen for nodes at {addr}: {cause}")]
     Listen {
         /// The address.
         addr: SocketAddr,
         /// The error of the operating system.
-        source: std::io::Error,
+        cause: std::io::Error,
     },
     /// Nodes were started but did not connect.
     #[error("after {limit:?} these nodes have not connected to the master: {names} (their logs are in nodes/)")]
@@ -199,9 +199,9 @@ impl<B: Backend> Conductor<B> {
         let addr = backend.control_addr();
         let collector = match Collector::listen(addr, roster.clone(), sweep.token.clone()).await {
             Ok(collector) => collector,
-            Err(source) => {
+            Err(cause) => {
                 backend.stop_all().await?;
-                return Err(ExperimentError::Listen { addr, source });
+                return Err(ExperimentError::Listen { addr, cause });
             }
         };
 

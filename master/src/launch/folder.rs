@@ -41,7 +41,7 @@ impl ResultFolder {
     /// their description for the manifest.
     pub(super) fn open(job: &LaunchJob<'_>, kind: BackendKind, awaited: Option<String>) -> Result<Self, LaunchError> {
         let request = job.request;
-        let fail = |source| StoreError { path: request.plan.clone(), source };
+        let fail = |cause| StoreError { path: request.plan.clone(), cause };
         let plan_folder = std::path::absolute(&request.plan).map_err(fail)?.with_file_name("");
 
         let (path, lock, store, finished_runs) = if let Some(path) = &job.request.resume {
@@ -194,7 +194,7 @@ fn lock_result(result: &Path) -> Result<File, StoreError> {
             // Other errors are ignored, because some network file systems have no locks.
             _ => Ok(file),
         });
-    locked.map_err(|source| StoreError { path, source })
+    locked.map_err(|cause| StoreError { path, cause })
 }
 
 /// Creates the folder for the recordings of the nodes' inputs, and returns its absolute path. Containers mount the
@@ -202,12 +202,12 @@ fn lock_result(result: &Path) -> Result<File, StoreError> {
 fn create_inputs_folder(result: &Path) -> Result<PathBuf, StoreError> {
     let path = result.join(INPUTS);
     let made = std::fs::create_dir_all(&path).and_then(|()| path.canonicalize());
-    made.map_err(|source| StoreError { path, source })
+    made.map_err(|cause| StoreError { path, cause })
 }
 
 /// Sends this process's `tracing` output to the file at `path`. The variable `HEARSAY_LOG` can set the filter.
 fn init_logging(path: &Path) -> Result<(), StoreError> {
-    let fail = |source| StoreError { path: path.to_owned(), source };
+    let fail = |cause| StoreError { path: path.to_owned(), cause };
     let file = File::options().append(true).open(path).map_err(fail)?;
 
     let requested = std::env::var("HEARSAY_LOG")

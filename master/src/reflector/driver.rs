@@ -11,6 +11,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use anyhow::anyhow;
 use gossip_records::clock;
 use netem::Shaper;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
@@ -81,7 +82,7 @@ impl Reflector {
         thread.spawn(run).map_err(fail)?;
 
         let warning = priority_receiver.recv().ok().and_then(Result::err).map(|reason| {
-            format!("the reflector has no real-time priority ({reason}), so a busy machine will delay its frames")
+            format!("the reflector has no real-time priority ({reason:#}), so a busy machine will delay its frames")
         });
         Ok(Self { calls: Some(calls), wake_fd: wake, warning })
     }
@@ -114,7 +115,7 @@ impl Drop for Reflector {
 
 /// Gives the calling thread priority over all ordinary processes, and reduces its timer slack to one nanosecond.
 /// Returns the reason if the priority is refused.
-fn raise_priority() -> Result<(), String> {
+fn raise_priority() -> anyhow::Result<()> {
     let _ = rustix::thread::set_current_timer_slack(NonZero::new(1));
     let thread = rustix::thread::gettid().as_raw_nonzero().to_string();
     let output = Command::new("chrt")
@@ -123,8 +124,8 @@ fn raise_priority() -> Result<(), String> {
         .output();
     match output {
         Ok(output) if output.status.success() => Ok(()),
-        Ok(output) => Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
-        Err(error) => Err(format!("chrt: {error}")),
+        Ok(output) => Err(anyhow!("{}", String::from_utf8_lossy(&output.stderr).trim())),
+        Err(error) => Err(anyhow!("chrt: {error}")),
     }
 }
 

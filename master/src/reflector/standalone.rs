@@ -3,6 +3,7 @@
 
 use std::io::Write as _;
 
+use anyhow::anyhow;
 use gossip_plan::Judge;
 use gossip_records::record::FaultCounts;
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
@@ -44,21 +45,21 @@ pub struct Options {
     pub duration: Option<Span>,
 }
 
-fn parse_probability(text: &str) -> Result<Probability, String> {
+fn parse_probability(text: &str) -> anyhow::Result<Probability> {
     let (number, divisor) = text.strip_suffix('%').map_or((text, 1.0), |percent| (percent, 100.0));
     let number: f64 = number
         .trim()
         .parse()
-        .map_err(|_| "expected a probability such as 0.1 or 10%".to_owned())?;
-    Probability::new(number / divisor).map_err(|error| format!("{error}; write a percentage as 10%"))
+        .map_err(|_| anyhow!("expected a probability such as 0.1 or 10%"))?;
+    Probability::new(number / divisor).map_err(|error| anyhow!("{error:#}; write a percentage as 10%"))
 }
 
-fn parse_judge(text: &str) -> Result<Judge, String> {
-    serde_json::from_value(text.to_ascii_lowercase().into()).map_err(|_| "expected udp or ip".to_owned())
+fn parse_judge(text: &str) -> anyhow::Result<Judge> {
+    serde_json::from_value(text.to_ascii_lowercase().into()).map_err(|_| anyhow!("expected udp or ip"))
 }
 
-fn parse_burst(text: &str) -> Result<Burst, String> {
-    Burst::new(text.parse().map_err(|_| "expected a number such as 5".to_owned())?).map_err(|error| error.to_string())
+fn parse_burst(text: &str) -> anyhow::Result<Burst> {
+    Burst::new(text.parse().map_err(|_| anyhow!("expected a number such as 5"))?).map_err(anyhow::Error::from)
 }
 
 impl Options {

@@ -2,6 +2,7 @@
 //! simulated clusters with synchronous rounds, and compares the rounds until all nodes know an event with those of the
 //! exact Markov chain.
 
+use anyhow::Context as _;
 use gossip_core::{Fanout, Strategy};
 
 use super::Comparison;
@@ -46,7 +47,7 @@ const STRATEGIES: [(&str, &str, (Strategy, Fanout), kernel::Strategy); 3] = [
 ];
 
 /// Compares code and chain for each strategy, size and loss. `only` restricts the comparison to one strategy.
-pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'_>) -> Result<Comparison, String> {
+pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'_>) -> anyhow::Result<Comparison> {
     let sizes: &[u32] = if quick { &[64] } else { &[64, 1_000] };
     let mut rows = Vec::new();
     let chosen = STRATEGIES
@@ -113,14 +114,14 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
 }
 
 /// Estimates the chain's mean number of rounds until all nodes know.
-fn chain_rounds(spec: &Spec) -> Result<Estimate, String> {
+fn chain_rounds(spec: &Spec) -> anyhow::Result<Estimate> {
     let rounds = |run| {
-        let outcome = simulate_chain(spec, run).map_err(|error| error.to_string())?;
+        let outcome = simulate_chain(spec, run)?;
         outcome
             .reached
             .all
-            .ok_or_else(|| format!("the chain of {} does not end", spec.strategy))
+            .with_context(|| format!("the chain of {} does not end", spec.strategy))
     };
-    let samples = (0..CHAIN_RUNS).map(rounds).collect::<Result<Vec<f64>, String>>()?;
+    let samples = (0..CHAIN_RUNS).map(rounds).collect::<anyhow::Result<Vec<f64>>>()?;
     Ok(Estimate::mean(&samples))
 }

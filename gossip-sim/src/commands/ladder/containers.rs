@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use anyhow::bail;
 use gossip_plan::{Backend, RunKey};
 use gossip_records::folder::RECORDS;
 use gossip_records::read::{Visit, visit};
@@ -23,19 +24,16 @@ const TOLERANCE: f64 = 0.1;
 const REAL_CLUSTERS_MIN: usize = 3;
 
 /// Compares the real clusters in the folder `result` with `clusters` simulated clusters of each size and setting.
-pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<usize>) -> Result<Comparison, String> {
+pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<usize>) -> anyhow::Result<Comparison> {
     let mut plan = plans::load_from_result(result)?;
     let mut log = SpreadTimeReader {
         limit_ms: plan.events.limit.get().as_secs_f64() * 1e3,
         ..SpreadTimeReader::default()
     };
-    let summary = visit(&result.join(RECORDS), &mut log).map_err(|error| error.to_string())?;
+    let summary = visit(&result.join(RECORDS), &mut log)?;
     let backend = summary.manifest.backend;
     if backend == Backend::Sim {
-        return Err(format!(
-            "{} is a simulated result: name one of real nodes",
-            result.display()
-        ));
+        bail!("{} is a simulated result: name one of real nodes", result.display());
     }
 
     let keys: Vec<RunKey> = plan
@@ -54,11 +52,12 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
     if let Some(key) = keys.iter().find(|key| real_times(key).len() < REAL_CLUSTERS_MIN) {
         let name = result.display();
         let count = real_times(key).len();
-        return Err(format!(
+        bail!(
             "{name} has {count} complete clusters of N = {} · {}, and an interval needs {REAL_CLUSTERS_MIN}: \
              run the plan with repeat = 5",
-            key.size, key.setting
-        ));
+            key.size,
+            key.setting
+        );
     }
 
     plan.seed = seed;
@@ -66,8 +65,7 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
     let plan = plans::comparison_plan(plan, clusters);
     let threads = plans::threads_for(&plan, &plan.runs(), threads)?;
     let show_progress = Show::Yes;
-    let medians = measure(&plan, threads, show_progress, |measured| median(measured.all_know_ms()))
-        .map_err(|error| error.to_string())?;
+    let medians = measure(&plan, threads, show_progress, |measured| median(measured.all_know_ms()))?;
     let simulated_times = |key: &RunKey| {
         medians
             .iter()

@@ -15,7 +15,7 @@ use crate::jobs::Batch;
 const TOLERANCE: f64 = 0.1;
 
 /// Measures a small and a large cluster size, and compares the rounds that each factor of ten adds with the equation.
-pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Comparison, String> {
+pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> anyhow::Result<Comparison> {
     let (small, large, losses): (u32, u32, &[f64]) = if quick {
         (100, 1_000, &[0.0])
     } else {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use anyhow::Context as _;
 use gossip_core::raw::Command;
 use gossip_core::{Config, Event, Fanout, Strategy};
 
@@ -50,7 +51,7 @@ impl Observer<u16> for ReceiptTimes {
 impl Case {
     /// Simulates the cluster with the given `number`, and returns how many rounds the event takes. With synchronous
     /// rounds, the result is rounded up to whole rounds.
-    fn simulate_rounds(&self, seed: u64, number: u32) -> Result<f64, String> {
+    fn simulate_rounds(&self, seed: u64, number: u32) -> anyhow::Result<f64> {
         let Self { strategy, fanout, synchronous, nodes, loss, .. } = *self;
         let seed = netem::seed::child(
             seed,
@@ -74,15 +75,13 @@ impl Case {
         // The event starts midway between two synchronous rounds.
         let start = ROUND_INTERVAL / 2;
         cluster.run_to(start);
-        cluster
-            .command(0, Command::raw_event(b"news"))
-            .map_err(|error| error.to_string())?;
+        cluster.command(0, Command::raw_event(b"news"))?;
 
         let others = self.informed as usize - 1;
         let is_done = |cluster: &Cluster<u16, ReceiptTimes>| cluster.observer().0.len() >= others;
         cluster
             .run_until_every(ROUND_INTERVAL / 4, ROUND_INTERVAL * ROUNDS_MAX, is_done)
-            .ok_or_else(|| format!("{self:?}: the event is stuck after {ROUNDS_MAX} rounds in cluster {number}"))?;
+            .with_context(|| format!("{self:?}: the event is stuck after {ROUNDS_MAX} rounds in cluster {number}"))?;
 
         let last_receipt = cluster.observer().0[others - 1];
         let rounds = (last_receipt - start).div_duration_f64(ROUND_INTERVAL);
@@ -91,7 +90,7 @@ impl Case {
 }
 
 /// Returns the mean rounds of each case. Every cluster has one event and its own seed, so the samples are independent.
-pub(super) fn mean_rounds(cases: &[Case], seed: u64, batch: Batch<'_>) -> Result<Vec<Estimate>, String> {
+pub(super) fn mean_rounds(cases: &[Case], seed: u64, batch: Batch<'_>) -> anyhow::Result<Vec<Estimate>> {
     let jobs: Vec<(&Case, u32)> = (0..JOBS_PER_CASE)
         .flat_map(|job| cases.iter().map(move |case| (case, job)))
         .collect();

@@ -13,7 +13,7 @@ use crate::commands::output;
 const SIZES: [(u64, u64); 3] = [(100, 1), (10_000, 1), (1_000_000, 10)];
 
 /// Runs the simulations as the jobs of `batch`, and returns the table as text or CSV.
-pub(super) fn node_by_node_table(arguments: &RoundsArguments, batch: Batch<'_>) -> Result<String, String> {
+pub(super) fn node_by_node_table(arguments: &RoundsArguments, batch: Batch<'_>) -> anyhow::Result<String> {
     let jobs: Vec<(StrategyRow, u64, u64)> = NON_UNIFORM_ROWS
         .iter()
         .flat_map(|&row| SIZES.map(|(nodes, divisor)| (row, nodes, (arguments.runs / divisor).max(2))))
@@ -38,7 +38,7 @@ pub(super) fn node_by_node_table(arguments: &RoundsArguments, batch: Batch<'_>) 
         let rounds = rounds.map(|value| value.map_or_default(|value| format!("{value:.2}")));
         let width = if arguments.csv { 0 } else { "busiest".len() };
         let busiest = format!("{:width$.0}", simulated.busiest);
-        Ok::<_, String>(names.into_iter().chain(rounds).chain([busiest]).collect())
+        anyhow::Ok(names.into_iter().chain(rounds).chain([busiest]).collect())
     };
 
     let mut rows = vec![output::header_row(

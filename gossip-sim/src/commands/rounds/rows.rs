@@ -1,13 +1,14 @@
 //! The rows in the tables of `gossip-sim rounds`: each is a gossip strategy with a probability of loss. A row's rounds
 //! are either computed without simulating single nodes, or found by simulating every call of every node.
 
+use anyhow::Context as _;
+
+use crate::commands::estimate::{Estimate, median};
 use crate::kernel::skewed::Skewed;
 use crate::kernel::tree::tree_rounds;
 use crate::kernel::{
     Detail, HeavyTail, KernelError, Options, Outcome, ROUNDS_MAX, Spec, Strategy, simulate_chain, simulate_nodes,
 };
-
-use crate::commands::estimate::{Estimate, median};
 
 /// A row of a table: a strategy and a probability of loss.
 #[derive(Debug, Clone, Copy)]
@@ -90,7 +91,7 @@ pub(super) struct RunSummary {
 
 impl StrategyRow {
     /// Returns the mean rounds without simulating single nodes, or `None` if the strategy has no such method.
-    pub(super) fn compute_rounds(&self, nodes: u64, runs: u64, seed: u64) -> Result<Option<Estimate>, String> {
+    pub(super) fn compute_rounds(&self, nodes: u64, runs: u64, seed: u64) -> anyhow::Result<Option<Estimate>> {
         let loss = self.loss;
         let seed = self.derive_seed(nodes, seed);
         // A chain keeps only counts of nodes, and draws each run from the exact distribution.
@@ -108,7 +109,7 @@ impl StrategyRow {
     }
 
     /// Simulates every call of every node in `runs` runs, and summarises them.
-    pub(super) fn simulate_calls(&self, nodes: u64, runs: u64, seed: u64) -> Result<RunSummary, String> {
+    pub(super) fn simulate_calls(&self, nodes: u64, runs: u64, seed: u64) -> anyhow::Result<RunSummary> {
         let loss = self.loss;
         let seed = self.derive_seed(nodes, seed);
         // `Loads` also counts the datagrams that each node receives. The empty closure ignores each round's progress.
@@ -131,11 +132,11 @@ impl StrategyRow {
     }
 
     /// Summarises the outcomes of runs. Fails if a run did not reach all nodes.
-    fn summarise(&self, nodes: u64, outcomes: Result<Vec<Outcome>, KernelError>) -> Result<RunSummary, String> {
-        let outcomes = outcomes.map_err(|error| error.to_string())?;
+    fn summarise(&self, nodes: u64, outcomes: Result<Vec<Outcome>, KernelError>) -> anyhow::Result<RunSummary> {
+        let outcomes = outcomes?;
         let rounds: Option<Vec<f64>> = outcomes.iter().map(|outcome| outcome.reached.all).collect();
         let rounds =
-            rounds.ok_or_else(|| format!("{}: {nodes} nodes need more than {ROUNDS_MAX} rounds", self.name))?;
+            rounds.with_context(|| format!("{}: {nodes} nodes need more than {ROUNDS_MAX} rounds", self.name))?;
 
         let load = |outcome: &Outcome| outcome.traffic.out_max.max(outcome.traffic.in_max.unwrap_or(0)) as f64;
         let busiest = median(outcomes.iter().map(load).collect());

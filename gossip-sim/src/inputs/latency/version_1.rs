@@ -7,14 +7,13 @@ use super::{Collected, datagram_hash};
 use crate::inputs::version_1::{Entry, Input, Recording};
 
 impl Collected {
-    pub(super) fn add_version_1(&mut self, bytes: &[u8]) -> Result<(), String> {
-        let Recording { labels, birth: node_start, mut entries } =
-            Recording::open(bytes).map_err(|error| error.to_string())?;
+    pub(super) fn add_version_1(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
+        let Recording { labels, birth: node_start, mut entries } = Recording::open(bytes)?;
         self.check_clock(&labels)?;
 
         let local = node_start.local.0;
         let mut sent_at = node_start.at_ns;
-        while let Some(entry) = entries.next_entry().map_err(|error| error.to_string())? {
+        while let Some(entry) = entries.next_entry()? {
             match entry {
                 Entry::Input { at_ns, input: Input::Datagram { from, bytes } } => {
                     self.received

@@ -92,14 +92,13 @@ pub fn list(
 /// Returns the trace line of an entry, or `None` if the entry is not shown. `input_number` is the number of the
 /// latest input.
 fn trace_line(entry: &Entry, input_number: u64) -> Option<String> {
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     Some(match entry {
         Entry::Input { input: Input::Datagram { from, bytes }, .. } => {
-            format!("> #{input_number} from {from:?}: {}", hex(bytes))
+            format!("> #{input_number} from {from:?}: {}", hex::encode(bytes))
         }
         Entry::Input { input, .. } => format!("> #{input_number} {input:?}"),
         Entry::Result(result) => format!("= {result}"),
-        Entry::Transmit { to, bytes } => format!("< to {to:?}: {}", hex(bytes)),
+        Entry::Transmit { to, bytes } => format!("< to {to:?}: {}", hex::encode(bytes)),
         Entry::Event(event) => format!("! {event}"),
         Entry::Labels(_) | Entry::Birth(_) | Entry::Snapshot(_) | Entry::Drained { .. } | Entry::End { .. } => {
             return None;

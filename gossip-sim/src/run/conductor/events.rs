@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::anyhow;
 use gossip_plan::node_name;
 use gossip_records::audience::Rule;
 use gossip_records::record::RecordBody;
@@ -28,7 +29,7 @@ impl Conductor<'_> {
             .nodes
             .start_event(origin, index, payload_bytes)
             .map_err(|refusal| {
-                RunError::Plan(format!(
+                RunError::Plan(anyhow!(
                     "event {index}: {} did not start it: {refusal}. Start the events more slowly, or at random origins",
                     node_name(origin)
                 ))

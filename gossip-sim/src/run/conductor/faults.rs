@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use gossip_core::raw::Command;
 use gossip_plan::schedule::{self, Arrival, Strike, Turn, below, stream};
 use gossip_plan::{Action, Crash, node_index, node_name};
@@ -138,7 +139,7 @@ impl Conductor<'_> {
             self.reconfigure(id, self.config.clone())?;
         }
         if let Err(error) = self.nodes.hearsay().command(id, Command::Leave) {
-            return Err(RunError::Plan(format!("{} does not leave: {error}", node_name(id))));
+            return Err(RunError::Plan(anyhow!("{} does not leave: {error}", node_name(id))));
         }
 
         self.remove_left_nodes();
@@ -184,7 +185,7 @@ impl Conductor<'_> {
         }
 
         if let Err(error) = self.nodes.hearsay().restart(id, &mode) {
-            return Err(RunError::Plan(format!("{} does not restart: {error}", node_name(id))));
+            return Err(RunError::Plan(anyhow!("{} does not restart: {error}", node_name(id))));
         }
 
         self.hosts[id as usize] = Host { state: HostState::Joining, started_at: now };

@@ -7,6 +7,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use gossip_core::Config;
 use gossip_core::raw::{Command, MemberTable};
 use gossip_plan::schedule::{self, node_seed};
@@ -168,7 +169,7 @@ impl Conductor<'_> {
             .nodes
             .hearsay()
             .command(id, Command::Reconfigure { config: Box::new(config) });
-        let refusal = |error| RunError::Plan(format!("{} keeps its configuration: {error}", node_name(id)));
+        let refusal = |error| RunError::Plan(anyhow!("{} keeps its configuration: {error}", node_name(id)));
         outcome.map(drop).map_err(refusal)
     }
 

@@ -16,6 +16,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use gossip_core::Config;
 use gossip_plan::schedule::{Strike, seed_for};
 use gossip_plan::{Plan, Run, RunKey, node_name};
@@ -37,8 +38,8 @@ use crate::Cluster;
 #[derive(Debug, Error)]
 pub enum RunError {
     /// The plan cannot be carried out, or its program has failed.
-    #[error("{0}")]
-    Plan(String),
+    #[error("{0:#}")]
+    Plan(anyhow::Error),
     /// The records cannot be written.
     #[error("the records cannot be written: {0}")]
     Write(#[from] io::Error),
@@ -156,7 +157,10 @@ impl<'a> Conductor<'a> {
             plan,
             run,
             key,
-            config: plan.protocol_of(&key.setting).config().map_err(RunError::Plan)?,
+            config: plan
+                .protocol_of(&key.setting)
+                .config()
+                .map_err(|problem| RunError::Plan(anyhow!(problem)))?,
             seed,
             nodes,
             hosts: Vec::new(),
@@ -210,7 +214,7 @@ impl<'a> Conductor<'a> {
         self.strikes = self
             .plan
             .strikes(self.run, &self.names)
-            .map_err(|error| RunError::Plan(error.to_string()))?;
+            .map_err(|error| RunError::Plan(error.into()))?;
 
         self.start_cluster()?;
         self.nodes.recorder_mut().on_formed();

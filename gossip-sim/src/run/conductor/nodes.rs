@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use gossip_core::EventId;
 use gossip_core::raw::{Command, Outcome};
 use netem::{Effect, Endpoint};
@@ -74,13 +75,13 @@ impl SimulatedNodes {
         origin: NodeId,
         index: u32,
         payload_bytes: u32,
-    ) -> Result<EventId<SocketAddr>, String> {
+    ) -> anyhow::Result<EventId<SocketAddr>> {
         match self {
             Self::Hearsay(cluster) => {
                 let payload = vec![b'h'; payload_bytes as usize];
                 match cluster.command(origin, Command::raw_event(&payload)) {
                     Ok(Outcome::Started(id)) => Ok(id),
-                    other => Err(format!("{other:?}")),
+                    other => Err(anyhow!("{other:?}")),
                 }
             }
             Self::Program(program) => Ok(program.nodes.broadcast(origin, index)),

@@ -17,7 +17,7 @@ pub(super) struct Links {
 }
 
 impl Links {
-    pub(super) fn new(plan: &Plan, run: &Run, seed: u64) -> Result<Self, String> {
+    pub(super) fn new(plan: &Plan, run: &Run, seed: u64) -> anyhow::Result<Self> {
         let key = &run.key;
         let description = plan.network_of(&key.setting);
         Ok(Self {

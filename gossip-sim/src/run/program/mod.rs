@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::{Context as _, anyhow};
 use gossip_plan::{Plan, Run, node_name};
 use gossip_records::program::clocked::{INPUT_TIMEOUT, declares_clock};
 use gossip_records::program::{START_TIMEOUT, describe_bad_line, excerpt, node_id};
@@ -37,15 +38,15 @@ impl ProgramCluster {
         seed: u64,
         recorder: Recorder,
         log: Option<&Path>,
-    ) -> Result<Self, String> {
+    ) -> anyhow::Result<Self> {
         let words = plan.program_of(&run.key.setting).expect("the setting runs a program");
         let command = words.join(" ");
         let folder = plan
             .folder
             .as_deref()
-            .ok_or_else(|| format!("the program `{command}` runs in the folder of its plan: name the plan's file"))?;
+            .with_context(|| format!("the program `{command}` runs in the folder of its plan: name the plan's file"))?;
 
-        let describe = |failure: String| format!("the program `{command}` {failure}");
+        let describe = |failure: anyhow::Error| anyhow!("the program `{command}` {failure:#}");
         let mut process = ProgramProcess::start(words, folder, log).map_err(describe)?;
         let response = initialise(&mut process, run.key.size).map_err(describe)?;
         check_clock(&response).map_err(describe)?;
@@ -55,14 +56,14 @@ impl ProgramCluster {
     }
 
     /// Runs up to the time `end`, including the inputs at exactly that time. An error says how the program has failed.
-    pub(super) fn run_to(&mut self, end: Duration) -> Result<(), String> {
+    pub(super) fn run_to(&mut self, end: Duration) -> anyhow::Result<()> {
         while self.nodes.begin_instant(end, self.process.input()) {
             self.process.set_time_limit(INPUT_TIMEOUT);
 
             while let Some(node) = self.nodes.busy_node() {
                 self.handle_next_line().map_err(|failure| {
-                    format!(
-                        "{} at {:?} of virtual time: the program `{}` (which calls this node {}) {failure}",
+                    anyhow!(
+                        "{} at {:?} of virtual time: the program `{}` (which calls this node {}) {failure:#}",
                         node_name(node),
                         self.nodes.now(),
                         self.command,
@@ -74,13 +75,13 @@ impl ProgramCluster {
         Ok(())
     }
 
-    fn handle_next_line(&mut self) -> Result<(), String> {
+    fn handle_next_line(&mut self) -> anyhow::Result<()> {
         let line = self.process.next_line().map_err(|error| match error {
-            PipeError::TimedOut => format!(
+            PipeError::TimedOut => anyhow!(
                 "did not finish an input within {} s: it hangs, omits done, or does not flush its output",
                 INPUT_TIMEOUT.as_secs()
             ),
-            PipeError::Failed(failure) => failure,
+            PipeError::Failed(failure) => anyhow!(failure),
         })?;
 
         let has_finished_input = self.nodes.handle_line(line)?;
@@ -93,7 +94,7 @@ impl ProgramCluster {
 
 /// Refuses `runs` if one of their programs is not clocked, before any of them has taken its time. Other failures are
 /// left to the runs, whose result keeps the program's log.
-pub(super) fn refuse_unclocked(plan: &Plan, runs: &[Run]) -> Result<(), String> {
+pub(super) fn refuse_unclocked(plan: &Plan, runs: &[Run]) -> anyhow::Result<()> {
     let Some(folder) = &plan.folder else { return Ok(()) };
     let mut asked = BTreeSet::new();
 
@@ -105,8 +106,8 @@ pub(super) fn refuse_unclocked(plan: &Plan, runs: &[Run]) -> Result<(), String> 
             ProgramProcess::start(words, folder, None).and_then(|mut process| initialise(&mut process, run.key.size));
         if let Ok(response) = response {
             check_clock(&response).map_err(|failure| {
-                format!(
-                    "setting {:?}: the program `{}` {failure}",
+                anyhow!(
+                    "setting {:?}: the program `{}` {failure:#}",
                     run.key.setting,
                     words.join(" ")
                 )
@@ -117,7 +118,7 @@ pub(super) fn refuse_unclocked(plan: &Plan, runs: &[Run]) -> Result<(), String> 
 }
 
 /// Sends Maelstrom's `init` with the names of all nodes, and returns the response.
-fn initialise(process: &mut ProgramProcess, size: u32) -> Result<Value, String> {
+fn initialise(process: &mut ProgramProcess, size: u32) -> anyhow::Result<Value> {
     let node_ids = Vec::from_iter((0..size).map(node_id));
     let body = json!({ "type": "init", "msg_id": 1, "node_id": "n0", "node_ids": node_ids });
     let init = json!({ "id": 0, "src": "c1", "dest": "n0", "body": body });
@@ -125,22 +126,22 @@ fn initialise(process: &mut ProgramProcess, size: u32) -> Result<Value, String> 
 
     process.set_time_limit(START_TIMEOUT);
     let line = process.next_line().map_err(|error| match error {
-        PipeError::TimedOut => format!(
+        PipeError::TimedOut => anyhow!(
             "did not respond to init within {} s: it hangs, or does not flush its output",
             START_TIMEOUT.as_secs()
         ),
-        PipeError::Failed(failure) => format!("did not respond to init: it {failure}"),
+        PipeError::Failed(failure) => anyhow!("did not respond to init: it {failure}"),
     })?;
 
     serde_json::from_slice(line).map_err(|error| describe_bad_line(line, &error))
 }
 
 /// Checks that a program has declared itself clocked in its `response` to `init`.
-fn check_clock(response: &Value) -> Result<(), String> {
+fn check_clock(response: &Value) -> anyhow::Result<()> {
     if declares_clock(&response["body"]) {
         return Ok(());
     }
-    Err(format!(
+    Err(anyhow!(
         "cannot run in virtual time, because its response to init lacks \"clock\": \"lab\": {}. Let it take its clock \
          from the laboratory as docs/lab/virtual-time.md describes, or choose --backend local or netns",
         excerpt(response.to_string().as_bytes())

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use anyhow::bail;
 use gossip_core::EventId;
 use gossip_plan::schedule::node_seed;
 use gossip_plan::{Plan, Run, Topology, node_name};
@@ -150,7 +151,7 @@ pub(in crate::run) struct ProgramNodes {
 
 impl ProgramNodes {
     /// Creates the nodes of a run, which are all down. `seed` is for the network and the faults.
-    pub(super) fn new(plan: &Plan, run: &Run, seed: u64, recorder: Recorder) -> Result<Self, String> {
+    pub(super) fn new(plan: &Plan, run: &Run, seed: u64, recorder: Recorder) -> anyhow::Result<Self> {
         let key = &run.key;
         let new_node = |node| NodeState {
             is_up: false,
@@ -409,13 +410,13 @@ impl ProgramNodes {
 
     /// Handles a line that the program printed for the [busy node](Self::busy_node). Returns true if the line finishes
     /// that node's input. An error describes how the program has failed.
-    pub(super) fn handle_line(&mut self, line: &[u8]) -> Result<bool, String> {
+    pub(super) fn handle_line(&mut self, line: &[u8]) -> anyhow::Result<bool> {
         let &UnhandledInput { node, chain_len, sender, ref past } = self.unhandled.front().expect("a node is busy");
         if chain_len > SPIN_INPUTS_MAX + self.cluster_size() {
-            return Err(format!(
+            bail!(
                 "spins without advancing time: {chain_len} timers or messages have caused each other with delays below \
                  {PROGRESS_MIN:?}"
-            ));
+            );
         }
 
         match ClockedOutput::parse(line, node, self.cluster_size())? {
@@ -426,10 +427,10 @@ impl ProgramNodes {
             ClockedOutput::Received { value } => {
                 let event = event_id(BroadcastValue::decode(value, self.cluster_size()));
                 let Some(place) = self.recorder.place_of(event) else {
-                    return Err(format!("announced the value {value}, which nobody broadcast"));
+                    bail!("announced the value {value}, which nobody broadcast");
                 };
                 if !past.contains(place) {
-                    return Err(format!("announced the value {value} {WITHOUT_MESSAGE}"));
+                    bail!("announced the value {value} {WITHOUT_MESSAGE}");
                 }
                 self.recorder.record_receipt(self.now(), node, place, sender);
             }
@@ -447,26 +448,26 @@ impl ProgramNodes {
     }
 
     /// Fails if more messages and timers are under way than the cluster can need, or than the memory is to hold.
-    fn check_pending(&self) -> Result<(), String> {
+    fn check_pending(&self) -> anyhow::Result<()> {
         let pairs = u64::from(self.cluster_size()).pow(2);
         let events = self.recorder.event_count().max(1) as u64;
         let count_max = (PENDING_PER_PAIR * pairs)
             .saturating_mul(events)
             .saturating_add(PENDING_COUNT_BASE);
         if self.pending_count > count_max {
-            return Err(format!(
+            bail!(
                 "has more than {count_max} messages and timers under way: they multiply, as they do if a node forwards \
                  a value that it has seen before"
-            ));
+            );
         }
 
         // The inputs of this instant have left the queue, but are still in memory.
         if self.pending_bytes + self.unhandled.len() * EVENT_BYTES > PENDING_BYTES_MAX {
-            return Err(format!(
+            bail!(
                 "has more than {} GiB of messages and timers under way: they multiply without end, or the topology \
                  has too many edges",
                 PENDING_BYTES_MAX >> 30
-            ));
+            );
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use anyhow::{Context as _, anyhow};
 use gossip_records::program::start::{explain_failure, guard_command};
 use gossip_records::program::{LINE_BYTES_MAX, excerpt};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -61,10 +62,9 @@ pub(super) struct ProgramProcess {
 
 impl ProgramProcess {
     /// Starts the command line `words` in `folder`. An error describes why that failed.
-    pub(super) fn start(words: &[String], folder: &Path, log: Option<&Path>) -> Result<Self, String> {
-        let cannot_start = |error: io::Error| format!("cannot be started: {error}");
-        let stderr = create_log(log).map_err(cannot_start)?;
-        let stderr_of_child = stderr.try_clone().map_err(cannot_start)?;
+    pub(super) fn start(words: &[String], folder: &Path, log: Option<&Path>) -> anyhow::Result<Self> {
+        let stderr = create_log(log).context("cannot be started")?;
+        let stderr_of_child = stderr.try_clone().context("cannot be started")?;
 
         let mut command = Command::new(&words[0]);
         command
@@ -77,13 +77,13 @@ impl ProgramProcess {
         command.env("PYTHONHASHSEED", "0");
 
         let folder_to_remove = None;
-        let mut guard = guard_command(folder_to_remove).spawn().map_err(cannot_start)?;
+        let mut guard = guard_command(folder_to_remove).spawn().context("cannot be started")?;
         let mut child = command
             .process_group(guard.id().cast_signed())
             .spawn()
             .map_err(|error| {
                 let _ = guard.wait();
-                format!(
+                anyhow!(
                     "cannot be started: {}",
                     explain_failure(words[0].as_ref(), folder, &error)
                 )

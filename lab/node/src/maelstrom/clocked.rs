@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use anyhow::bail;
 use gossip_records::program::clocked::{ClockedInput, ClockedMessage, ClockedOutput, INPUT_TIMEOUT, MessageCounts};
 use gossip_records::program::{BroadcastValue, excerpt};
 
@@ -89,12 +90,11 @@ impl ClockedSession {
         Some(oldest.time.running.max(self.last_done) + INPUT_TIMEOUT)
     }
 
-    fn send(&mut self, now: SessionTime, message: &ClockedMessage<'_>) -> Result<Option<SessionOutput>, String> {
+    fn send(&mut self, now: SessionTime, message: &ClockedMessage<'_>) -> anyhow::Result<Option<SessionOutput>> {
         if message.declared_size.is_some() && self.setup.refuses_declared_sizes {
-            return Err(
+            bail!(
                 "declared the size of a message, which a bandwidth limit in the network cannot see: give that fault \
                  place = \"node\""
-                    .to_owned(),
             );
         }
 
@@ -137,17 +137,17 @@ impl Conversation for ClockedSession {
         }
     }
 
-    fn handle_line(&mut self, now: SessionTime, line: &[u8]) -> Result<Vec<SessionOutput>, String> {
+    fn handle_line(&mut self, now: SessionTime, line: &[u8]) -> anyhow::Result<Vec<SessionOutput>> {
         if line.trim_ascii().is_empty() {
             return Ok(Vec::new());
         }
 
         let output = ClockedOutput::parse(line, self.setup.own_index, self.setup.cluster_size)?;
         let Some(&UnhandledInput { time: input_time, sender }) = self.unhandled.front() else {
-            return Err(format!(
+            bail!(
                 "printed {} without an input: a node acts only on its inputs, and ends each with one done",
                 excerpt(line)
-            ));
+            );
         };
 
         let action = match output {
@@ -159,7 +159,7 @@ impl Conversation for ClockedSession {
             }
             ClockedOutput::SetTimer { id, after } => {
                 if self.timers.len() >= TIMERS_MAX {
-                    return Err(format!("has set more than {TIMERS_MAX} timers that have not expired"));
+                    bail!("has set more than {TIMERS_MAX} timers that have not expired");
                 }
                 self.timers.insert((input_time.node + after, self.timers_set), id);
                 self.timers_set += 1;
@@ -176,12 +176,12 @@ impl Conversation for ClockedSession {
         Ok(action.into_iter().collect())
     }
 
-    fn poll(&mut self, now: SessionTime) -> Result<Option<Duration>, String> {
+    fn poll(&mut self, now: SessionTime) -> anyhow::Result<Option<Duration>> {
         if self.hang_deadline().is_some_and(|deadline| now.running >= deadline) {
-            return Err(format!(
+            bail!(
                 "did not finish an input within {} s: it hangs, omits done, or does not flush its output",
                 INPUT_TIMEOUT.as_secs()
-            ));
+            );
         }
 
         while let Some(timer) = self.timers.first_entry().filter(|timer| timer.key().0 <= now.node) {
@@ -237,7 +237,7 @@ mod tests {
         session.handle_line(at(30), set_timer).unwrap();
         session.handle_line(at(30), DONE).unwrap();
 
-        assert_eq!(session.poll(at(99)), Ok(Some(Duration::from_millis(1))));
+        assert_eq!(session.poll(at(99)).unwrap(), Some(Duration::from_millis(1)));
         assert!(session.input.is_empty());
 
         session.poll(at(100)).unwrap();
@@ -251,13 +251,14 @@ mod tests {
     fn an_input_without_done_is_a_hang_and_a_second_done_is_refused() {
         let mut session = starting_session(false);
         assert!(session.poll(at(9_999)).is_ok());
-        assert!(session.poll(at(10_000)).unwrap_err().contains("it hangs"));
+        assert!(session.poll(at(10_000)).unwrap_err().to_string().contains("it hangs"));
 
         session.handle_line(at(1), DONE).unwrap();
         assert!(
             session
                 .handle_line(at(1), DONE)
                 .unwrap_err()
+                .to_string()
                 .contains("without an input")
         );
     }
@@ -288,6 +289,6 @@ mod tests {
         assert_eq!(starting_session(false).handle_line(at(1), line).unwrap().len(), 1);
 
         let error = starting_session(true).handle_line(at(1), line).unwrap_err();
-        assert!(error.contains("place = \"node\""), "{error}");
+        assert!(format!("{error:#}").contains("place = \"node\""), "{error}");
     }
 }

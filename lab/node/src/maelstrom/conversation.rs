@@ -50,10 +50,10 @@ pub(super) trait Conversation {
     fn handle_datagram(&mut self, now: SessionTime, datagram: &[u8]);
 
     /// Handles one line of the program's output, and returns the resulting actions.
-    fn handle_line(&mut self, now: SessionTime, line: &[u8]) -> Result<Vec<SessionOutput>, String>;
+    fn handle_line(&mut self, now: SessionTime, line: &[u8]) -> anyhow::Result<Vec<SessionOutput>>;
 
     /// Does the work that is due, and returns the time until more will be due.
-    fn poll(&mut self, now: SessionTime) -> Result<Option<Duration>, String>;
+    fn poll(&mut self, now: SessionTime) -> anyhow::Result<Option<Duration>>;
 
     /// Returns the counters with the names that they have in the records.
     fn counters(&self) -> Vec<(String, u64)>;
@@ -81,11 +81,11 @@ impl Conversation for Session {
         Self::handle_datagram(self, now.running, datagram);
     }
 
-    fn handle_line(&mut self, now: SessionTime, line: &[u8]) -> Result<Vec<SessionOutput>, String> {
+    fn handle_line(&mut self, now: SessionTime, line: &[u8]) -> anyhow::Result<Vec<SessionOutput>> {
         Self::handle_line(self, now.running, line)
     }
 
-    fn poll(&mut self, now: SessionTime) -> Result<Option<Duration>, String> {
+    fn poll(&mut self, now: SessionTime) -> anyhow::Result<Option<Duration>> {
         Self::poll(self, now.running)?;
         Ok(Some(self.next_due().saturating_sub(now.running)))
     }

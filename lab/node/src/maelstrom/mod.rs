@@ -16,6 +16,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use gossip_core::Instant;
 use gossip_node::{Counters, Hook as _, Time, Timer, Way};
 use gossip_plan::Topology;
@@ -285,7 +286,7 @@ impl MaelstromAdapter {
         let session = self.session.as_mut().filter(|_| self.process.is_some() && !is_paused);
         let until_session = session.map_or(Ok(None), |session| session.poll(time));
         let until_session = until_session.unwrap_or_else(|failure| {
-            self.fail(failure);
+            self.fail(format!("{failure:#}"));
             Some(Duration::ZERO)
         });
 
@@ -343,19 +344,19 @@ impl MaelstromAdapter {
             (Some(Ok((_, line))), ..) if line.trim_ascii().is_empty() => return,
             (Some(Ok((_, line))), ..) => (
                 0,
-                Err(format!(
+                Err(anyhow!(
                     "printed {} before init: write logs to standard error",
                     excerpt(&line)
                 )),
             ),
-            (Some(Err(LineError::TooLong(max))), ..) => (0, Err(format!("printed a line of more than {max} bytes"))),
-            (_, _, Some(process)) => (0, Err(process.describe_end().await)),
+            (Some(Err(LineError::TooLong(max))), ..) => (0, Err(anyhow!("printed a line of more than {max} bytes"))),
+            (_, _, Some(process)) => (0, Err(anyhow!(process.describe_end().await))),
             (_, _, None) => return,
         };
 
         let outputs = match outputs {
             Ok(outputs) => outputs,
-            Err(failure) => return self.fail(failure),
+            Err(failure) => return self.fail(format!("{failure:#}")),
         };
 
         for output in outputs {

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use gossip_plan::Topology;
 use gossip_records::program::clocked::declares_clock;
 use gossip_records::program::{
@@ -199,7 +200,7 @@ impl Session {
 
     /// Handles one line of the program's output, and returns the resulting actions. An error describes how the program
     /// has failed.
-    pub(super) fn handle_line(&mut self, now: Duration, line: &[u8]) -> Result<Vec<SessionOutput>, String> {
+    pub(super) fn handle_line(&mut self, now: Duration, line: &[u8]) -> anyhow::Result<Vec<SessionOutput>> {
         if line.trim_ascii().is_empty() {
             return Ok(Vec::new());
         }
@@ -218,12 +219,12 @@ impl Session {
 
         let body = message.body.get().as_bytes();
         let response: ResponseBody =
-            serde_json::from_slice(body).map_err(|_| format!("sent the body {}, which has no type", excerpt(body)))?;
+            serde_json::from_slice(body).map_err(|_| anyhow!("sent the body {}, which has no type", excerpt(body)))?;
 
         if message.dest == LABORATORY {
             self.announces = true;
             let value =
-                parse_value(&response.message, self.cluster_size).map_err(|value| format!("announced {value}"))?;
+                parse_value(&response.message, self.cluster_size).map_err(|value| anyhow!("announced {value:#}"))?;
             return Ok(self.receipt_if_new(value).into_iter().collect());
         }
 
@@ -247,10 +248,10 @@ impl Session {
                 self.next_read = now;
             }
             (Some("read"), "read_ok") => return self.on_read_response(now, &response.messages),
-            (Some(kind), _) => return Err(format!("responded to {kind} with {}", excerpt(body))),
+            (Some(kind), _) => bail!("responded to {kind} with {}", excerpt(body)),
             // An error for this node's client that answers no tracked request is taken as the response to a broadcast.
             (None, "error") if response.in_reply_to.is_some() && dest_number('c') == Some(self.own_index + 1) => {
-                return Err(format!("responded to broadcast with {}", excerpt(body)));
+                bail!("responded to broadcast with {}", excerpt(body));
             }
             (None, _) => {}
         }
@@ -259,16 +260,16 @@ impl Session {
 
     /// Queues a read if one is due, such as after a burst of input, and checks the time limits. An error describes how
     /// the program has failed.
-    pub(super) fn poll(&mut self, now: Duration) -> Result<(), String> {
+    pub(super) fn poll(&mut self, now: Duration) -> anyhow::Result<()> {
         if now < self.next_due() {
             return Ok(());
         }
 
         if let Some((kind, timeout)) = self.overdue_request(now) {
             let seconds = timeout.as_secs();
-            return Err(format!(
+            bail!(
                 "did not respond to {kind} within {seconds} s: it hangs, does not flush each line, or omits in_reply_to"
-            ));
+            );
         }
 
         let is_repetition = self.reads.oldest_sent_at().is_some();
@@ -329,10 +330,10 @@ impl Session {
         now: Duration,
         to: u32,
         message: &MaelstromMessage<'_>,
-    ) -> Result<Vec<SessionOutput>, String> {
+    ) -> anyhow::Result<Vec<SessionOutput>> {
         let datagram = serde_json::to_vec(message).expect("a message is plain data");
         if datagram.len() > DATAGRAM_MAX {
-            return Err(describe_long_message(datagram.len(), to));
+            bail!(describe_long_message(datagram.len(), to));
         }
 
         self.counts.messages_sent += 1;
@@ -359,18 +360,18 @@ impl Session {
 
     /// Handles the `messages` of a response to a read. Returns a receipt for each new value, and another for each value
     /// that is listed twice for the first time. Fails if an earlier value has been missing for `READ_TIMEOUT`.
-    fn on_read_response(&mut self, now: Duration, messages: &Value) -> Result<Vec<SessionOutput>, String> {
+    fn on_read_response(&mut self, now: Duration, messages: &Value) -> anyhow::Result<Vec<SessionOutput>> {
         let list = match messages {
             Value::Array(list) => &list[..],
             Value::Null => &[],
-            _ => return Err("responded to read without a list in \"messages\"".to_owned()),
+            _ => bail!("responded to read without a list in \"messages\""),
         };
 
         let mut values = BTreeSet::new();
         let mut new_duplicates = Vec::new();
         for value in list {
             let value =
-                parse_value(value, self.cluster_size).map_err(|value| format!("responded to read with {value}"))?;
+                parse_value(value, self.cluster_size).map_err(|value| anyhow!("responded to read with {value:#}"))?;
             let is_duplicate = !values.insert(value);
             if is_duplicate && self.duplicated_values.insert(value) {
                 new_duplicates.push(value);
@@ -383,7 +384,7 @@ impl Session {
             .value_missing_since
             .is_some_and(|since| now >= since + READ_TIMEOUT);
         if let Some(lost) = lost.filter(|_| is_overdue) {
-            return Err(format!("has lost the value {lost}: earlier reads returned it"));
+            bail!("has lost the value {lost}: earlier reads returned it");
         }
 
         let new_values: Vec<u64> = values.difference(&self.returned_values).copied().collect();

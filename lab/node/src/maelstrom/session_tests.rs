@@ -14,7 +14,7 @@ fn take_input(session: &mut Session) -> Vec<Value> {
 }
 
 /// Feeds the session a message as if the program, node `n1`, had printed it.
-fn feed_output(session: &mut Session, now: Duration, dest: &str, body: &Value) -> Result<Vec<SessionOutput>, String> {
+fn feed_output(session: &mut Session, now: Duration, dest: &str, body: &Value) -> anyhow::Result<Vec<SessionOutput>> {
     session.handle_line(
         now,
         json!({ "src": "n1", "dest": dest, "body": body })
@@ -24,7 +24,7 @@ fn feed_output(session: &mut Session, now: Duration, dest: &str, body: &Value) -
 }
 
 /// Responds to the session's last request, which must be a read, with these values.
-fn respond_to_read(session: &mut Session, now: Duration, messages: &Value) -> Result<Vec<SessionOutput>, String> {
+fn respond_to_read(session: &mut Session, now: Duration, messages: &Value) -> anyhow::Result<Vec<SessionOutput>> {
     let id = session.last_msg_id;
     feed_output(
         session,
@@ -67,7 +67,7 @@ fn ready_session() -> Session {
     )
     .unwrap();
     session.poll(ms(0)).unwrap();
-    assert_eq!(respond_to_read(&mut session, ms(0), &Value::Null), Ok(vec![]));
+    assert_eq!(respond_to_read(&mut session, ms(0), &Value::Null).unwrap(), vec![]);
 
     take_input(&mut session);
     session
@@ -98,13 +98,13 @@ fn a_burst_of_input_gets_one_read_and_each_value_one_receipt() {
     );
 
     assert_eq!(
-        respond_to_read(&mut session, ms(0), &json!([7, 3])),
-        Ok(vec![SessionOutput::Received { origin: 0, index: 1, sender: None }])
+        respond_to_read(&mut session, ms(0), &json!([7, 3])).unwrap(),
+        vec![SessionOutput::Received { origin: 0, index: 1, sender: None }]
     );
     session.poll(ms(0)).unwrap();
     assert_eq!(
-        respond_to_read(&mut session, ms(0), &json!([3.0, 7, 2])),
-        Ok(vec![SessionOutput::Received { origin: 2, index: 0, sender: None }])
+        respond_to_read(&mut session, ms(0), &json!([3.0, 7, 2])).unwrap(),
+        vec![SessionOutput::Received { origin: 2, index: 0, sender: None }]
     );
 
     // A value that is listed twice is reported as a duplicate only the first time.
@@ -141,8 +141,8 @@ fn reads_become_rare_without_input_and_after_an_announcement() {
         &json!({ "type": "received", "message": 5 }),
     );
     assert_eq!(
-        announced,
-        Ok(vec![SessionOutput::Received { origin: 2, index: 1, sender: None }])
+        announced.unwrap(),
+        vec![SessionOutput::Received { origin: 2, index: 1, sender: None }]
     );
     session.handle_datagram(ms(500), GOSSIP);
     assert_eq!([(); 2].map(|()| read(&mut session)), [664, 864]);
@@ -161,10 +161,10 @@ fn an_unanswered_read_is_repeated_and_the_response_to_any_counts() {
 
     let first = json!({ "type": "read_ok", "in_reply_to": session.last_msg_id - 3, "messages": [3] });
     assert_eq!(
-        feed_output(&mut session, ms(18), "c2", &first),
-        Ok(vec![SessionOutput::Received { origin: 0, index: 1, sender: None }])
+        feed_output(&mut session, ms(18), "c2", &first).unwrap(),
+        vec![SessionOutput::Received { origin: 0, index: 1, sender: None }]
     );
-    assert_eq!(respond_to_read(&mut session, ms(22), &json!([3])), Ok(vec![]));
+    assert_eq!(respond_to_read(&mut session, ms(22), &json!([3])).unwrap(), vec![]);
     assert!(!session.is_in_doubt());
     // A wait lasts from an original read until the first response to it or to a repetition.
     assert_eq!((session.reads.waits, session.reads.wait_sum), (2, ms(8)));
@@ -229,20 +229,20 @@ fn messages_go_to_their_nodes_as_they_are() {
         b"{\"body\": {\"b\": 1e400, \"a\": 2}, \"dest\": \"n2\", \"src\": \"n1\"}\r",
     );
     assert_eq!(
-        sent,
-        Ok(vec![SessionOutput::Send(
+        sent.unwrap(),
+        vec![SessionOutput::Send(
             2,
             br#"{"src":"n1","dest":"n2","body":{"b": 1e400, "a": 2}}"#.to_vec()
-        )])
+        )]
     );
     assert_eq!(
-        feed_output(&mut session, ms(0), "n1", &json!({ "type": "tick" })),
-        Ok(vec![])
+        feed_output(&mut session, ms(0), "n1", &json!({ "type": "tick" })).unwrap(),
+        vec![]
     );
     assert_eq!(take_input(&mut session)[0]["body"]["type"], "tick");
     assert_eq!(
-        feed_output(&mut session, ms(0), "c2", &json!({ "type": "broadcast", "message": 1 })),
-        Ok(vec![])
+        feed_output(&mut session, ms(0), "c2", &json!({ "type": "broadcast", "message": 1 })).unwrap(),
+        vec![]
     );
 }
 
@@ -271,7 +271,7 @@ fn each_failure_names_its_cause() {
         forgetting.poll(ms(at)).unwrap();
         respond_to_read(&mut forgetting, ms(at), &list).err()
     });
-    assert_eq!(reads[..3], [None, None, None]);
+    assert!(reads[..3].iter().all(Option::is_none));
 
     for (error, part) in [
         (line("starting up"), "printed `starting up`, which is not JSON"),
@@ -307,7 +307,7 @@ fn each_failure_names_its_cause() {
         ),
         (reads[3].take().unwrap(), "has lost the value 3"),
     ] {
-        assert!(error.contains(part), "{error}");
+        assert!(format!("{error:#}").contains(part), "{error}");
     }
 }
 

@@ -53,7 +53,9 @@ fn read_text(path: &Path, options: &FileOptions) -> Result<String, Diagnostic> {
         .read_to_end(&mut bytes)
         .map_err(from_io_error)?;
     if length > graph::BYTES_MAX {
-        let beginning = sheet::decode(&bytes).map_err(|message| (None, message))?;
+        // The beginning may end within a character, which has up to four bytes.
+        let mut beginnings = (0..4).map(|cut| sheet::decode(&bytes[..bytes.len().saturating_sub(cut)]));
+        let beginning = beginnings.find_map(Result::ok).unwrap_or_default();
         if !json::is_json(&beginning) && (is_graph(&beginning, options) || has_braces(&beginning)) {
             graph::check_length(length)?;
         }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -152,14 +153,14 @@ struct RequestBody<'a> {
 impl<'a> ClockedOutput<'a> {
     /// Parses a line that the program printed while it was handling an input of the node with the index `node`. An
     /// error describes how the program has failed.
-    pub fn parse(line: &'a [u8], node: u32, cluster_size: u32) -> Result<Self, String> {
+    pub fn parse(line: &'a [u8], node: u32, cluster_size: u32) -> anyhow::Result<Self> {
         let envelope: Envelope<'a> = serde_json::from_slice(line).map_err(|error| describe_bad_line(line, &error))?;
         if node_index(&envelope.src) != Some(node) {
-            return Err(format!(
+            bail!(
                 "printed {} while it handled an input of n{node}: a node acts only on its own inputs, and ends each \
                  with one done",
                 excerpt(line)
-            ));
+            );
         }
 
         if envelope.dest == LABORATORY {
@@ -175,13 +176,13 @@ impl<'a> ClockedOutput<'a> {
         };
         if message.datagram_len() > DATAGRAM_MAX {
             let problem = describe_long_message(message.datagram_len(), message.to);
-            return Err(format!("{problem}, or omit its payload and declare its size"));
+            bail!("{problem}, or omit its payload and declare its size");
         }
         Ok(Self::Send(message))
     }
 
-    fn parse_request(body: &str, cluster_size: u32) -> Result<Self, String> {
-        let refuse = |expected: &str| format!("sent {} to lab: expected {expected}", excerpt(body.as_bytes()));
+    fn parse_request(body: &str, cluster_size: u32) -> anyhow::Result<Self> {
+        let refuse = |expected: &str| anyhow!("sent {} to lab: expected {expected}", excerpt(body.as_bytes()));
         let unknown_type = || refuse("the type done, received or set_timer");
         let request: RequestBody<'_> = serde_json::from_str(body).map_err(|_| unknown_type())?;
 
@@ -189,7 +190,7 @@ impl<'a> ClockedOutput<'a> {
             "done" => Ok(Self::Done),
             "received" => parse_value(&request.message, cluster_size)
                 .map(|value| Self::Received { value })
-                .map_err(|value| format!("announced {value}")),
+                .map_err(|value| anyhow!("announced {value:#}")),
             "set_timer" => {
                 let id = whole_number(&request.id).ok_or_else(|| refuse("a whole number in id"))?;
                 let after = whole_number(&request.after_ns)
@@ -203,13 +204,13 @@ impl<'a> ClockedOutput<'a> {
     }
 }
 
-fn parse_size(size: &Value) -> Result<u32, String> {
+fn parse_size(size: &Value) -> anyhow::Result<u32> {
     whole_number(size)
         .filter(|bytes| *bytes <= DECLARED_SIZE_MAX)
         .map(|bytes| bytes as u32)
         .ok_or_else(|| {
             let size = excerpt(size.to_string().as_bytes());
-            format!("declared the size {size}: expected 0 to {DECLARED_SIZE_MAX} bytes")
+            anyhow!("declared the size {size}: expected 0 to {DECLARED_SIZE_MAX} bytes")
         })
 }
 
@@ -323,7 +324,7 @@ mod tests {
     use super::*;
 
     /// Parses a line that `n1` of three nodes has printed.
-    fn parse(line: &str) -> Result<ClockedOutput<'_>, String> {
+    fn parse(line: &str) -> anyhow::Result<ClockedOutput<'_>> {
         ClockedOutput::parse(line.as_bytes(), 1, 3)
     }
 
@@ -343,8 +344,9 @@ mod tests {
     #[test]
     fn numbers_may_be_written_as_floating_point() {
         assert_eq!(
-            parse(r#"{"src": "n1", "dest": "lab", "body": {"type": "set_timer", "id": 7.0, "after_ns": 5e8}}"#),
-            Ok(ClockedOutput::SetTimer { id: 7, after: Duration::from_millis(500) })
+            parse(r#"{"src": "n1", "dest": "lab", "body": {"type": "set_timer", "id": 7.0, "after_ns": 5e8}}"#)
+                .unwrap(),
+            ClockedOutput::SetTimer { id: 7, after: Duration::from_millis(500) }
         );
     }
 
@@ -372,7 +374,7 @@ mod tests {
             (&long, "declare its size"),
         ] {
             let error = parse(line).unwrap_err();
-            assert!(error.contains(explanation), "{error}");
+            assert!(format!("{error:#}").contains(explanation), "{error}");
         }
     }
 

@@ -8,6 +8,7 @@ pub mod start;
 
 use std::time::Duration;
 
+use anyhow::{Context as _, anyhow};
 use gossip_plan::EVENTS_MAX;
 use serde_json::Value;
 
@@ -55,10 +56,10 @@ impl BroadcastValue {
 }
 
 /// Parses a broadcast value. If it cannot be the value of any event, the error describes it for a failure message.
-pub fn parse_value(value: &Value, cluster_size: u32) -> Result<u64, String> {
+pub fn parse_value(value: &Value, cluster_size: u32) -> anyhow::Result<u64> {
     whole_number(value)
         .filter(|number| number / u64::from(cluster_size) < EVENTS_MAX.into())
-        .ok_or_else(|| format!("the value {}, which nobody broadcast", shorten(&value.to_string())))
+        .with_context(|| format!("the value {}, which nobody broadcast", shorten(&value.to_string())))
 }
 
 /// Returns the name by which programs know the node with this index.
@@ -81,21 +82,21 @@ pub fn whole_number(value: &Value) -> Option<u64> {
 
 /// Describes the failure of a program that printed `line`, which could not be parsed as a message.
 #[must_use]
-pub fn describe_bad_line(line: &[u8], error: &serde_json::Error) -> String {
+pub fn describe_bad_line(line: &[u8], error: &serde_json::Error) -> anyhow::Error {
     let printed = excerpt(line);
     if error.is_data() {
-        format!("printed {printed}, which is not a message with src, dest and body")
+        anyhow!("printed {printed}, which is not a message with src, dest and body")
     } else {
-        format!("printed {printed}, which is not JSON: write logs to standard error")
+        anyhow!("printed {printed}, which is not JSON: write logs to standard error")
     }
 }
 
 /// Describes the failure of a program that sent a message to `dest`, which does not exist.
 #[must_use]
-pub fn describe_bad_destination(dest: &str, cluster_size: u32) -> String {
+pub fn describe_bad_destination(dest: &str, cluster_size: u32) -> anyhow::Error {
     let dest = excerpt(dest.as_bytes());
     let last = node_id(cluster_size - 1);
-    format!("sent a message to {dest}: there are the nodes n0 to {last}, and no services")
+    anyhow!("sent a message to {dest}: there are the nodes n0 to {last}, and no services")
 }
 
 /// Describes the failure of a program whose message of `len` bytes to the node `to` does not fit into a datagram.

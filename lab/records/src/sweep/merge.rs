@@ -53,7 +53,7 @@ pub fn merge(parts: &[PathBuf], out: &Path) -> Result<PathBuf, MergeError> {
     let folder = create_folder(out, &mut manifest, &plan_text, SystemTime::now())?;
 
     let path = folder.join(RECORDS);
-    write_merged_log(&sources, manifest, &path).map_err(|source| StoreError { path, source })?;
+    write_merged_log(&sources, manifest, &path).map_err(|cause| StoreError { path, cause })?;
     Ok(folder)
 }
 

@@ -52,7 +52,7 @@ pub fn create_folder(
                 return Ok(folder);
             }
             // Another result already has this name, so try the next number.
-            Err(error) if error.source.kind() == io::ErrorKind::AlreadyExists && error.path.ends_with(&name) => {}
+            Err(error) if error.cause.kind() == io::ErrorKind::AlreadyExists && error.path.ends_with(&name) => {}
             Err(error) => return Err(error),
         }
         number += 1;

@@ -87,9 +87,9 @@ pub(super) fn read_parts(paths: &[PathBuf]) -> Result<Vec<PartResult>, MergeErro
     problems.extend(numbering_problems(&sources));
 
     for source in &mut sources {
-        let to_read_error = |source_error| ReadError::Io {
+        let to_read_error = |cause| ReadError::Io {
             file: source.given_path.display().to_string(),
-            source: source_error,
+            cause,
         };
         source.runs = index_runs(&source.log, to_read_error)?;
         problems.extend(source.content_problem().map_err(to_read_error)?);

@@ -3,6 +3,7 @@
 
 use std::process::Stdio;
 
+use anyhow::{Context as _, anyhow};
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -24,7 +25,7 @@ impl EngineEndpoint {
     ///
     /// # Errors
     /// Fails if the context cannot be read.
-    pub(super) async fn find() -> Result<Self, String> {
+    pub(super) async fn find() -> anyhow::Result<Self> {
         if let Some(host) = std::env::var("DOCKER_HOST").ok().filter(|host| !host.is_empty()) {
             return Ok(Self { host, source: "DOCKER_HOST".to_owned() });
         }
@@ -51,7 +52,7 @@ impl EngineEndpoint {
                 host: host.to_owned(),
                 source: format!("the Docker context {name:?}"),
             }),
-            _ => Err(format!(
+            _ => Err(anyhow!(
                 "docker context inspect: {}",
                 String::from_utf8_lossy(&output.stderr).trim()
             )),
@@ -62,9 +63,12 @@ impl EngineEndpoint {
     ///
     /// # Errors
     /// Fails if the engine's address is not a Unix socket.
-    pub(super) fn socket(&self) -> Result<&str, String> {
+    pub(super) fn socket(&self) -> anyhow::Result<&str> {
         let Self { host, source } = self;
-        host.strip_prefix("unix://").or_else(|| host.starts_with('/').then_some(host)).ok_or_else(|| {
+        let path = host
+            .strip_prefix("unix://")
+            .or_else(|| host.starts_with('/').then_some(host));
+        path.with_context(|| {
             format!(
                 "{source} names {host}, but only an engine at a unix:// socket of this machine can be used, because it \
                  gets a network interface and folders from here. Run the experiment on that machine, or use \

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
+use anyhow::{Context as _, anyhow};
 use tokio::process::Command;
 
 use super::api::Engine;
@@ -75,7 +76,7 @@ async fn build_image(
     dockerfile: impl Fn(&[String]) -> String,
 ) -> Result<(), BackendError> {
     let tag = engine::image(&launch.instance, kind);
-    let fail = |why: String| BackendError::new(format!("build image {tag}"), why);
+    let fail = |why: anyhow::Error| BackendError::new(format!("build image {tag}"), why);
 
     // The context is sent to the engine as a whole, so it holds only what the image needs.
     let context = launch.scratch.join(kind);
@@ -91,7 +92,9 @@ async fn build_image(
         }
         fs::write(context.join("Dockerfile"), dockerfile(&libraries))
     };
-    fill_context().map_err(|why| fail(format!("{}: {why}", context.display())))?;
+    fill_context()
+        .with_context(|| context.display().to_string())
+        .map_err(fail)?;
 
     let labels = engine::labels(&launch.instance);
     let labels: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
@@ -106,7 +109,7 @@ async fn build_image(
 }
 
 /// Runs the `docker` command against `engine`. Returns its standard output, or its error output if it fails.
-pub(super) async fn run_docker_cli(engine: &Engine, arguments: &[&str]) -> Result<String, String> {
+pub(super) async fn run_docker_cli(engine: &Engine, arguments: &[&str]) -> anyhow::Result<String> {
     let output = Command::new("docker")
         .args(arguments)
         .env("DOCKER_HOST", format!("unix://{}", engine.socket()))
@@ -118,22 +121,18 @@ pub(super) async fn run_docker_cli(engine: &Engine, arguments: &[&str]) -> Resul
         .kill_on_drop(true)
         .output()
         .await
-        .map_err(|error| format!("docker: {error}"))?;
+        .context("docker")?;
 
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     } else {
-        Err(String::from_utf8_lossy(&output.stderr).trim().to_owned())
+        Err(anyhow!("{}", String::from_utf8_lossy(&output.stderr).trim()))
     }
 }
 
 /// Returns the paths of a program's loader and shared libraries. A program that is linked statically has none.
-async fn shared_libraries(program: &Path) -> Result<Vec<String>, String> {
-    let output = Command::new("ldd")
-        .arg(program)
-        .output()
-        .await
-        .map_err(|error| format!("ldd: {error}"))?;
+async fn shared_libraries(program: &Path) -> anyhow::Result<Vec<String>> {
+    let output = Command::new("ldd").arg(program).output().await.context("ldd")?;
     let text = String::from_utf8_lossy(&output.stdout);
     Ok(text
         .split_whitespace()
