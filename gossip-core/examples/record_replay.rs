@@ -51,7 +51,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     let bytes = std::fs::read(&path)?;
     std::fs::remove_file(&path)?;
 
-    // `birth` holds the time, configuration and setup with which the recorded node was created.
     let (birth, mut reader) = Reader::new::<u16>(&bytes)?;
     let mut replayed_node = birth.node()?;
     let mut outputs = Outputs::default();

@@ -1,12 +1,5 @@
 //! The types that go into and come out of a gossip node: inputs, commands, errors, datagrams to send, and events for
 //! the application.
-//!
-//! Two kinds of caller use them. The *driver* is the code that owns the socket and the clock. The *application* gives
-//! commands and receives events. A *life* is one run of a node, from its start to its exit or crash, and the *origin*
-//! of an event or query is the member that started it.
-//!
-//! A member's *incarnation* is a number that it raises to refute a suspicion. The *wire version* is the version of the
-//! datagram format that a member sends.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -161,8 +154,8 @@ pub enum Request<A> {
     /// Asks all members to confirm the events that this node has started, and resends the events that they lack. Use it
     /// before [`Command::Leave`], and wait until [`events_unconfirmed`](crate::Node::events_unconfirmed) is 0.
     Flush,
-    /// Attaches a number, such as a Lamport time, to the event or query that the next command starts. Receivers get it
-    /// as [`Event::Stamp`].
+    /// Attaches a *stamp*, a number such as a Lamport time, to the event or query that the next command starts.
+    /// Receivers get it as [`Event::Stamp`].
     Stamp {
         /// The number to attach. 0 means no stamp.
         stamp: u64,

@@ -1,9 +1,6 @@
 //! The counters of a gossip node, which count everything that it drops, refuses, limits or repairs.
 //!
-//! Names such as `members_max` in their descriptions are fields of `Config`. The *driver* is the code that owns the
-//! socket and the clock, and the *origin* of an event or query is the member that started it. *Anti-entropy* is the
-//! exchange in which two members compare what they know, and repair the differences. A member's *incarnation* is a
-//! number that it raises to refute a suspicion.
+//! Names such as `members_max` in their descriptions are fields of `Config`.
 
 // Defines the struct `Counters` and its `iter` method from one list of names.
 macro_rules! counters {
@@ -174,8 +171,8 @@ counters! {
     syncs_shortened,
     /// Anti-entropy exchanges that another member started and this node answered.
     syncs_answered,
-    /// Anti-entropy exchanges in which this node switched from a sketch (a compact encoding from which the difference
-    /// is computed) to full lists of members and events, because the sketch would have become too long.
+    /// Anti-entropy exchanges in which this node switched from a sketch to full lists of members and events, because
+    /// the sketch would have become too long.
     syncs_by_list,
     /// Anti-entropy messages that were ignored because this node had not asked for them, their sender is not a live
     /// member, or too many requests arrived in one gossip round.
@@ -193,8 +190,7 @@ counters! {
     /// Times that this node had no room to track which events it has received from one more origin. Missed events of
     /// that origin are not reported.
     event_origins_refused,
-    /// Datagrams that repeated forwarded events to this node's successor, which had not confirmed them yet. The
-    /// successor is the next alive member in the order of addresses.
+    /// Datagrams that repeated forwarded events to this node's successor, which had not confirmed them yet.
     events_repeated,
     /// Messages that this node sent through a third member instead of directly to their receiver.
     datagrams_detoured,

@@ -1,9 +1,9 @@
 //! A gossip membership protocol that performs no IO of its own, and needs no `std`.
 //!
 //! A [`Node`] is one member of a cluster. It learns which members are alive (SWIM with Lifeguard), and exchanges
-//! events, queries and messages with them. It has no socket, clock or thread. Your loop gives it datagrams and the
-//! time, and takes from it the datagrams to send, the [`Event`]s for the application, and one deadline. For tokio, the
-//! crate `gossip-node` has that loop. Its agents and these nodes work in one cluster.
+//! events, queries and messages with them. It has no socket, clock or thread. Your loop, the *driver*, gives it
+//! datagrams and the time, and takes from it the datagrams to send, the [`Event`]s for the application, and one
+//! deadline. For tokio, the crate `gossip-node` has that loop. Its agents and these nodes work in one cluster.
 //!
 //! # A whole member
 //! ```

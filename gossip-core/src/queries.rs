@@ -1,14 +1,12 @@
 //! Keeps the state of open queries. A query is an event that asks for answers, as in Serf.
 //!
-//! A query spreads like any event. A member that receives it may send an answer directly to its *origin*, the node that
-//! started it. If the query asks for it, the member also sends a *receipt*, which only says that the query has arrived.
-//! Both are repeated until the origin acknowledges them, or until the deadline.
+//! A query spreads like any event. A member that receives it may send an answer directly to its origin. If the query
+//! asks for it, the member also sends a *receipt*, which only says that the query has arrived. Both are repeated until
+//! the origin acknowledges them, or until the deadline.
 //!
 //! Each answer waits for a random part of the time that all members need at
 //! [`answers_per_second_max`](crate::Config::answers_per_second_max), so that the answers of a large cluster do not
 //! reach the origin all at once.
-//!
-//! A `Slot` identifies a member by its index in the member table.
 
 pub(crate) mod timing;
 

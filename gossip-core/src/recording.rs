@@ -1,5 +1,5 @@
-//! Records how a node was created (its *birth*) and all its inputs, so that a replay gives the same outputs (feature
-//! `typed`). The *driver*, the code that gives the node its socket and clock, writes the recording.
+//! Records how a node was created and all its inputs, so that a replay gives the same outputs (feature `typed`). The
+//! driver writes the recording.
 //!
 //! ```text
 //!  "hsinputs" | version u16 | frame | frame | …            a frame: length u32 | CRC-32 u32 | a value in bincode
@@ -427,7 +427,6 @@ impl<'a> Reader<'a> {
             return Ok(None);
         };
         let len = u32::from_le_bytes([l0, l1, l2, l3]) as usize;
-        // `LIMIT` is the maximum size of an encoded value.
         if len > LIMIT {
             return Err(damaged);
         }

@@ -1,5 +1,5 @@
-//! The gossip store for events and queries while they spread (*rumors*). It holds the payloads that are *kept* for
-//! other nodes, the identities that are *remembered* to detect duplicates, and the transmissions that are still due.
+//! The gossip store for events and queries while they spread (rumors). It holds the payloads that are *kept* for other
+//! nodes, the identities that are *remembered* to detect duplicates, and the transmissions that are still due.
 //!
 //! An event is kept for its lifetime, counted from its start at the origin, so that a node that missed it can still
 //! receive it. Its identity is remembered for half a lifetime longer than any copy can live, so that the event is
@@ -14,11 +14,10 @@
 //! The limit applies to events and to queries separately, so that a flood of queries displaces no event's identity.
 //!
 //! Ages are only as good as the clocks. The clock of a suspended machine stands still, so that machine mistakes old
-//! events for young ones. The store therefore also keeps the highest forgotten event number (the *floor*) for each
-//! life, or run, of an origin. An event with a lower number is older than the forgotten event, and is refused.
+//! events for young ones. The store therefore also keeps the highest forgotten event number (the floor) for each life
+//! of an origin. An event with a lower number is older than the forgotten event, and is refused.
 //!
-//! An event's `sequence` holds the origin's life in its upper 32 bits, and the event's number in the lower ones. A
-//! `Backlog` is the queue of the events that are still to be gossiped.
+//! An event's `sequence` holds the origin's life in its upper 32 bits, and the event's number in the lower ones.
 
 #[cfg(any(test, fuzzing, feature = "check"))]
 mod check;
@@ -56,7 +55,7 @@ pub(crate) struct Rumors<A> {
     deadlines: BTreeSet<(Instant, u32)>,
     /// Kept events by priority, lowest first.
     classes: [PriorityClass; Priority::COUNT],
-    /// The slots of the records that hold only an identity, keyed by pool and serial number (the order of receipt).
+    /// The slots of the records that hold only an identity, keyed by pool and serial number.
     identity_slots: BTreeMap<(usize, u64), u32>,
     /// One pool for the identities of events, and one for the identities of queries. [`pool_of`] gives the index.
     pools: [IdentityPool; 2],
@@ -90,7 +89,7 @@ const fn pool_of<A>(id: &EventId<A>) -> usize {
 /// Kept events of one priority.
 #[derive(Debug, Default)]
 struct PriorityClass {
-    /// The slots of the events, keyed by serial number (the order of receipt).
+    /// The slots of the events, keyed by serial number.
     slots: BTreeMap<u64, u32>,
     /// The events that are still to be gossiped.
     backlog: Backlog,

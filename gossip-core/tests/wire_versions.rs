@@ -44,7 +44,6 @@ fn new_node(index: usize, now: Instant) -> Node<SocketAddr> {
     let metadata = format!("node {index}");
     let setup = Setup {
         seed: index as u64,
-        // The life tells one run of a node from its other runs.
         life: index as u64,
         metadata: if index.is_multiple_of(2) {
             metadata.as_bytes()
@@ -130,7 +129,6 @@ fn record_scenario() -> String {
                     .for_each(|i| execute(&mut nodes[i], now, Command::Join { seeds: vec![address(1)] }));
             }
             3_000 => {
-                // The stamp is a number that travels with the node's next event.
                 nodes[1].request(now, Request::Stamp { stamp: 77 }).expect("a member");
                 execute(
                     &mut nodes[1],
@@ -185,11 +183,9 @@ fn record_scenario() -> String {
             7_900 => deaf[LISTENER] = true,
             8_800 => {
                 deaf[LISTENER] = false;
-                // Node 1 asks all members to confirm its events, and resends those that they lack.
                 nodes[1].request(now, Request::Flush).expect("a member");
             }
             9_000 => {
-                // A service message is for the code that drives the receiving node, not for its application.
                 let request = Request::SendService { to: address(LISTENER), payload: "service".into() };
                 nodes[4].request(now, request).expect("a member");
             }

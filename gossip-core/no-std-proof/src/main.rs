@@ -24,7 +24,7 @@ fn run() -> bool {
     let keyring = gossip_core::Keyring::new(&[gossip_core::Key::new(1, [7; 32])]).ok();
 
     let new = |addr: u16| {
-        // A node accepts a keyring only if `life`, the number of this run of the node, is not 0.
+        // A node accepts a keyring only if `life` is not 0.
         let setup = Setup {
             seed: addr.into(),
             #[cfg(feature = "keyring")]

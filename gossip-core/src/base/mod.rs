@@ -1,5 +1,4 @@
-//! General building blocks of the gossip core that do not depend on the protocol: time, random numbers, hashes, integer
-//! logarithms, a retransmission queue and a backoff.
+//! Building blocks that do not depend on the protocol.
 
 pub(crate) mod backlog;
 pub(crate) mod backoff;

@@ -1,4 +1,4 @@
-//! The time type of the gossip core. The *driver*, the code that owns the node's socket and clock, supplies all times.
+//! The time type of the gossip core. The driver supplies all times.
 
 use core::ops::{Add, AddAssign, Sub};
 use core::time::Duration;

@@ -1,5 +1,4 @@
-//! Computes a node's fan-out: the number of members that it calls (sends gossip to) in a round, or forwards an event
-//! to.
+//! Computes a node's fan-out: the number of members that it calls in a round, or forwards an event to.
 //!
 //! With a constant fan-out k, the number of informed nodes grows at most by a factor of 1 + 2k in a round, so informing
 //! N nodes takes log N rounds. There are two ways to be faster: the fan-out of all nodes grows with the cluster, or a

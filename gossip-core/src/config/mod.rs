@@ -1,8 +1,6 @@
 //! The configuration of a gossip node: its settings, the presets, and their validation.
 //!
-//! N is the number of members. A node *calls* a member by sending it a gossip message. Its *news* are the membership
-//! updates and events that it still has to gossip. A *helper* pings a member on behalf of another node, and
-//! an *accuser* is a member that has raised or confirmed a suspicion.
+//! N is the number of members.
 
 mod fanout;
 mod strategy;

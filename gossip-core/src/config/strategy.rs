@@ -1,7 +1,4 @@
 //! The strategies by which a node spreads events, and the behaviour that each implies.
-//!
-//! A *call* is the gossip message that a node sends to a random member in a round. A node's *news* are the membership
-//! updates and events that it still has to gossip.
 
 use core::time::Duration;
 
@@ -98,7 +95,6 @@ impl Config {
     pub(crate) fn keeps_sending(&self, transmissions: u8, held: Duration, limit: u8) -> bool {
         match self.fanout {
             Fanout::Fixed(_) | Fanout::Logarithmic => transmissions < limit,
-            // `Growing` raises the fan-out with the cluster's size, and `HeavyTail` gives a few nodes a very large one.
             // A node with a large fan-out would reach the limit in one round. So it sends an event for
             // `retransmit_multiplier` rounds instead.
             Fanout::Growing | Fanout::HeavyTail { .. } => {

@@ -1,9 +1,8 @@
 //! Tracks which events this node has delivered or reported as missed, so that it delivers each event once and notices
 //! losses.
 //!
-//! An *origin* is a node that starts events, and a *life* is one run of a node. The events of one life are numbered
-//! consecutively. A *ledger* holds the numbers seen from one life, and a *hole* is a range of numbers that it lacks.
-//! To *give up* a hole means to stop waiting for its events.
+//! The events of one life of an origin are numbered consecutively. A *hole* is a range of these numbers that this node
+//! lacks. To *give up* a hole means to stop waiting for its events.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

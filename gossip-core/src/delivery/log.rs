@@ -1,8 +1,7 @@
 //! The log of the events that this node started, from which it resends the events that a member lacks.
 //!
-//! Unlike in the gossip store, events of other nodes cannot displace them here. The events of one *life* (one run of
-//! the node) are numbered consecutively. A *poll* asks a member which of them it lacks, and a *rumor* is an event in
-//! the form in which it is sent.
+//! Unlike in the gossip store, events of other nodes cannot displace them here. The events of one life are numbered
+//! consecutively.
 
 use alloc::collections::VecDeque;
 

@@ -1,5 +1,5 @@
 //! A set of numbers, stored as ranges. A receiver uses it for the numbers of the events that it has seen, which are
-//! mostly consecutive. A *hole* is a range of numbers that are not in the set.
+//! mostly consecutive.
 
 use alloc::vec::Vec;
 use core::ops::Range;

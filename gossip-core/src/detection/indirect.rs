@@ -1,8 +1,5 @@
 //! The schedule of an indirect probe (SWIM §3.1), in which this node, the *helper*, pings a target on behalf of another
 //! member, the *asker*. `node/indirect.rs` carries out the scheduled actions.
-//!
-//! A `Nack` tells the asker that the target has not answered. *LHA-Suspicion* is Lifeguard's rule that each
-//! confirmation by another member shortens a suspicion.
 
 use core::time::Duration;
 

@@ -1,7 +1,4 @@
 //! The state of SWIM's failure detection: the running probe, the suspicions, and the health of this node itself.
-//!
-//! In each protocol period a node pings one member. If there is no answer, it asks other members, the *helpers*, to
-//! ping that member too. Members are identified by their `Slot`, an index into the member table.
 
 pub(crate) mod awareness;
 pub(crate) mod indirect;

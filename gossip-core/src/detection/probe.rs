@@ -1,5 +1,5 @@
 //! The state and the timeouts of the direct probe that a node sends to one member in each protocol period (SWIM §3.1,
-//! §4.3; the `Nack` is from Lifeguard). *Helpers* are the members that it asks to ping the target as well.
+//! §4.3; the `Nack` is from Lifeguard).
 //!
 //! ```text
 //!   period begins        answer overdue                     period ends

@@ -1,5 +1,4 @@
-//! The order in which a node probes the members. Members are identified by their *slot*, an index into the member
-//! table.
+//! The order in which a node probes the members.
 
 use super::Slot;
 use crate::base::permutation::Permutation;

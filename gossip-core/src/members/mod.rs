@@ -1,9 +1,5 @@
 //! A node's view of the cluster: the member table, and the structures that are kept in step with it (probe order,
 //! successors on the rings, change log and name index).
-//!
-//! A member is identified by its *slot*, an index into the table. *Live* means alive or suspect, and a *peer* is a live
-//! member other than this node. A *claim* is a member's incarnation and state. A *digest* is a hash by which two nodes
-//! compare the members that they know.
 
 pub(crate) mod changes;
 mod cycle;
@@ -166,7 +162,7 @@ impl<A: Address> Members<A> {
         self.table.live_count()
     }
 
-    /// Returns the number of live members other than this node.
+    /// Returns the number of *peers*: the live members other than this node.
     pub(crate) fn peer_count(&self) -> u32 {
         self.live_count() - u32::from(self.row(self.me).state.is_live())
     }

@@ -4,8 +4,6 @@
 //! addresses. The other rings have the orders of two hashes of the addresses. So a node's successors are as scattered
 //! as random members, and yet every member is the successor of exactly one node on each ring. With
 //! `Fanout::Logarithmic`, a node that forwards an event includes its successors among the receivers.
-//!
-//! A `Slot` identifies a member's row in the member table, and `me` is the slot of the local node.
 
 use super::{Slot, SlotTable};
 use crate::base::hash::mix;

@@ -1,8 +1,7 @@
 //! The table of all members that a node remembers, whatever their state.
 //!
-//! A member keeps its *slot* (its row number) until it is forgotten, so the other parts of a node refer to a member by
-//! its slot. The table also maintains the *digests* of the live members: hashes that two nodes compare to find out
-//! whether they know the same.
+//! A member keeps its slot until it is forgotten, so the other parts of a node refer to a member by its slot. The table
+//! also maintains the digests of the live members.
 //!
 //! The cost of an operation does not grow with the number of members, unless its comment says so.
 
@@ -157,8 +156,7 @@ impl<A: Address> SlotTable<A> {
         slot
     }
 
-    /// Replaces the claim (incarnation and state) about a member. If `metadata` is `None`, the member keeps its
-    /// metadata.
+    /// Replaces the claim about a member. If `metadata` is `None`, the member keeps its metadata.
     pub(crate) fn set(&mut self, slot: Slot, claim: Claim, metadata: Option<Metadata<'_>>) {
         let Some(row) = self.get_mut(slot) else { return };
         let identity = protocol_hash(&row.addr);

@@ -1,10 +1,4 @@
-//! Tests of `Members`, a node's member table, and of the order in which it chooses members to probe. A slot is the
-//! index of a member's row in the table, a claim is a member's incarnation and state, and the digest is a hash of the
-//! live members.
-//!
-//! `Members::new` takes the node's address, incarnation and metadata, a hash seed, and an optional shared table. The
-//! last argument of `insert` and `set` is optional metadata. `check` asserts the table's invariants, and `me` is the
-//! slot of the node itself.
+//! Tests of `Members`, and of the order in which it chooses members to probe.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

@@ -44,7 +44,7 @@ pub trait Address: Copy + Eq + Ord + Hash + Debug + 'static {
 /// link-local addresses do not work.
 ///
 /// An IPv4-mapped IPv6 address (`::ffff:10.0.0.1`, as dual-stack sockets report it) is treated as the IPv4 address. A
-/// driver (the code that does a node's IO) with such a socket maps the address back when it sends.
+/// driver with such a socket maps the address back when it sends.
 impl Address for SocketAddr {
     const ENCODED_MAX: usize = 19;
 

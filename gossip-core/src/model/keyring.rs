@@ -69,8 +69,8 @@ impl fmt::Debug for Key {
     }
 }
 
-/// How a node with a keyring treats plain (unencrypted) datagrams. The variants are the steps by which a running
-/// cluster switches to encryption.
+/// How a node with a keyring treats plain datagrams. The variants are the steps by which a running cluster switches to
+/// encryption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
 pub enum Plain {

@@ -1,7 +1,4 @@
 //! The states of members, the claims that nodes gossip about them, and the rules for which claim or metadata wins.
-//!
-//! A member's *incarnation* is a number that only the member itself raises, to refute a claim or to return after a
-//! restart. A *life* is one run of a node, from its start to its exit or crash.
 
 /// State of a member.
 ///
@@ -64,7 +61,8 @@ pub(crate) fn life_of(incarnation: u32) -> u32 {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
 pub struct Claim {
-    /// Incarnation of the member that the claim is about.
+    /// The member's *incarnation*: a number that only the member itself raises, to refute a claim or to return after a
+    /// restart.
     pub incarnation: u32,
     /// State of the member according to the claim.
     pub state: MemberState,

@@ -1,9 +1,8 @@
 //! Anti-entropy: two nodes find and exchange the *items* (members and events) that only one of them knows, at a cost
 //! proportional to the difference.
 //!
-//! Items are divided into 2^`bits` *buckets* by their hash, and `buckets` is a bit mask that selects some of them.
-//! A *digest* is a hash of a set of items. A *sketch* is a stream of *symbols* (a rateless invertible Bloom lookup
-//! table), from which the receiver decodes the difference once it has enough of them. One *exchange* runs as follows:
+//! Items are divided into 2^`bits` *buckets* by their hash, and `buckets` is a bit mask that selects some of them. One
+//! *exchange* runs as follows:
 //!
 //! ```text
 //!   A (its digest differs)                      B
@@ -16,9 +15,6 @@
 //! ```
 //! In small clusters, or if the two nodes have little in common, a list of all items in the differing buckets is
 //! shorter than a sketch. Then the nodes send lists instead (`SyncList`). B keeps no state between two messages.
-//!
-//! `self.rumors` is the store of events. A *short* datagram is one of at most `SHORT_LEN` bytes. A node has
-//! *news* while it still has a membership update or an event to gossip.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

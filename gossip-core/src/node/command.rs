@@ -1,9 +1,5 @@
 //! Dispatches the commands and requests that an application gives to its node, and implements joining and changing the
 //! node's metadata.
-//!
-//! A *service* message goes from one driver (the code that owns a node's socket and clock) to another. To *poll* the
-//! members is to ask which of this node's events they lack, and a *stamp* is a number that is attached to an event.
-//! `self.log` holds the events that this node started, and `self.life` is the random number of this run of the node.
 
 use super::transmit::MessageContent;
 use super::{ADDRESSEES_MAX, Node, NodePhase, SEEDS_MAX};
@@ -39,20 +35,16 @@ impl<A: Address> Node<A> {
                 self.serve_queries(now);
             }
             Request::CloseQuery { id } => self.queries.forget(id),
-            // This raises the limit on the stored queries of other members.
             Request::KeepQueries { max } => self.queries.reserve(max),
             // The last argument says whether the message is a repetition.
             Request::SendService { to, payload } => self.send_service_request(now, to, &payload, false)?,
             Request::RepeatService { to, payload } => self.send_service_request(now, to, &payload, true)?,
-            // `Address` makes the next query go directly to these members, instead of being gossiped.
             Request::Address { members } if members.len() > ADDRESSEES_MAX => {
                 return Err(CommandError::TooManyAddressees { max: ADDRESSEES_MAX });
             }
             Request::Address { members } => self.next_addressees = Some(members),
-            // A member that is dead or has left is forgotten before its tombstone expires.
             Request::Forget { member } => self.forget_early(&member)?,
             Request::ServeCalls => self.driver_serves_calls = true,
-            // Unlike with `SendService`, the receiver does not acknowledge a posted message.
             Request::PostService { .. } if self.is_rate_limited() => return Err(CommandError::Busy),
             Request::PostService { to, payload } => {
                 self.send_payload(to, payload, |body| MessageContent::Extension {
@@ -120,7 +112,7 @@ impl<A: Address> Node<A> {
 
         let me = self.members.me();
         let version = self.members.metadata(me).version.saturating_add(1);
-        // The node's claim, which is its state and incarnation, stays as it is.
+        // The node's claim stays as it is.
         self.members
             .set(me, self.members.row(me).claim(), Some(Metadata { version, bytes }));
 

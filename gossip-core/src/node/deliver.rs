@@ -1,9 +1,6 @@
 //! The receiver's part of the delivery guarantee: each event is delivered once, or reported as missed.
 //!
-//! A *rumor* is an event or query in transit, and its *origin* is the node that started it. The *store* holds the
-//! rumors that this node gossips. A *ledger* records which event numbers of one *life* (one run) of an origin were
-//! delivered, and a *hole* is a range of numbers that it lacks. A *stamp* is a number that the origin's application
-//! attached to a rumor. A node is *owed* the events that were started during its own life.
+//! A node is *owed* the events that were started during its own life.
 
 use alloc::vec::Vec;
 use core::ops::Range;

@@ -1,7 +1,5 @@
 //! Sends direct queries, which go to a few named members (the *addressees*) in an `Ask` message instead of spreading by
 //! gossip. The query is repeated to each addressee until that member confirms its receipt.
-//!
-//! A *rumor* is the form in which an event or query is sent, and a *stamp* is a number that the application attached.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -1,10 +1,5 @@
-//! Dispatches the *extensions*: the items and message kinds that state their length, so that a node can skip those that
+//! Dispatches the extensions: the items and message kinds that state their length, so that a node can skip those that
 //! it does not know.
-//!
-//! A *stamp* is a number that an application attaches to an event. A *service* message goes from one driver (the code
-//! that owns a node's socket and clock) to another. A *poll* asks a member which of the sender's events it lacks, and a
-//! `Receipt` answers it. `Owed` names the sender's first event since the receiver started. An *ask* is a query that is
-//! sent directly to a member. A *relay* asks a member to pass a message on, which then arrives as *relayed*.
 
 use bytes::Bytes;
 
@@ -20,7 +15,7 @@ use crate::wire::{Items, Message};
 /// Extension items of one datagram.
 #[derive(Debug, Default)]
 pub(super) struct ExtensionItems<'a> {
-    /// The sender's life (one run of its process), and the event number below which it no longer holds its events.
+    /// The sender's life, and the event number below which it no longer holds its events.
     progress: Option<(u32, u64)>,
     /// The first and the end of the range of event numbers that the sender asks about.
     poll: Option<(u64, u64)>,

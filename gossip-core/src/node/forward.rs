@@ -1,9 +1,9 @@
 //! Forwards new events at once, as the strategy `eager` demands, and decides to how many members.
 //!
-//! With the logarithmic fan-out, the first receivers are this node's *successors*: the next alive member on each of
-//! three rings of all members. Every member thus gets three copies, whereas random receivers give some members many
-//! copies and others none. That is enough while no datagrams are lost, so a node then saves two of its forwards.
-//! `successor` tells whether datagrams are lost, and repeats the events to the successor on the first ring.
+//! With the logarithmic fan-out, the first receivers are this node's successors on the three rings. Every member thus
+//! gets three copies, whereas random receivers give some members many copies and others none. That is enough while no
+//! datagrams are lost, so a node then saves two of its forwards. `successor` tells whether datagrams are lost, and
+//! repeats the events to the successor on the first ring.
 
 use super::Node;
 use crate::base::time::Instant;

@@ -1,8 +1,6 @@
 //! Runs a node's gossip rounds, and handles leaving the cluster and coming back.
 //!
-//! To *call* a member means to send it a `Gossip` message. *News* are the membership updates and events that the node
-//! still has to gossip. A *digest* is a hash of the live members and the events that a node knows, and every datagram
-//! carries its sender's digest.
+//! To *call* a member means to send it a `Gossip` message.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -143,6 +141,7 @@ impl<A: Address> Node<A> {
         self.config.datagrams_per_second_max > 0 && self.outbox.len() > 0
     }
 
+    /// Returns true if the node has *news*: membership updates or events that it still has to gossip.
     pub(super) fn has_news(&self) -> bool {
         !self.updates.is_empty() || self.rumors.has_news()
     }
@@ -257,7 +256,6 @@ impl<A: Address> Node<A> {
         self.extend_suspicions(now, self.detector.stall.silence(now));
         self.detector.stall.on_datagram(now);
 
-        // A *tombstone* is a member that is dead or has left, with the time at which it is to be forgotten.
         let overdue: Vec<Slot> = self
             .timers
             .tombstones()

@@ -1,6 +1,5 @@
-//! The helper's side of an indirect probe. Another member, the *asker*, sends a `PingReq` for a target that has not
-//! answered it. This node pings the target and passes its `Ack` on, or else sends a `Nack` and confirms the suspicion
-//! of the target.
+//! The helper's side of an indirect probe. This node pings the target of a `PingReq` and passes its `Ack` on, or else
+//! sends a `Nack` and confirms the suspicion of the target.
 
 use super::Node;
 use super::timers::Timer;

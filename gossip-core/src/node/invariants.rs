@@ -1,7 +1,4 @@
 //! Checks the invariants of a node's state. Tests, fuzzers and simulators use this (feature `check`).
-//!
-//! A *slot* is an index into the member table. A *tombstone* is the row of a member that is dead or has left, which a
-//! timer removes later. `rumors` is the store of events, and `awareness` is the node's local health score.
 
 use alloc::vec::Vec;
 
@@ -25,7 +22,6 @@ impl<A: Address> Node<A> {
         self.check_bounds();
         self.check_failure_detection();
 
-        // `updates` has the slots of the members about which news is still to be gossiped.
         for (slot, _) in self.updates.iter() {
             assert!(
                 self.members.get(slot).is_some(),

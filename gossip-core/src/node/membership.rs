@@ -1,10 +1,5 @@
 //! Applies accepted claims to the member table, and updates everything that depends on a member's state: suspicions,
 //! timers, former members, gossip, and the events for the application.
-//!
-//! A *claim* is an incarnation and a state of a member. A *slot* is an index into the member table, and a *life* is one
-//! run of a node. A *tombstone* is the row of a member that is dead or has left, which a timer removes later.
-//!
-//! `life_of` returns the life to which an incarnation belongs.
 
 use alloc::vec::Vec;
 
@@ -94,7 +89,6 @@ impl<A: Address> Node<A> {
         let is_first = self.members.row(me).incarnation == 0;
 
         // The version is raised only for the first claim, and only if there are metadata with a lower version.
-        // `TAKEOVER_STEP` is a jump in the version by which other members recognise a new process.
         let version = incarnation
             .checked_mul(TAKEOVER_STEP)
             .filter(|&version| version < INCARNATION_MAX);
@@ -175,7 +169,6 @@ impl<A: Address> Node<A> {
         } else {
             self.timers
                 .set(Timer::Tombstone(slot), now + self.config.tombstone_lifetime);
-            // A dead member is still called, which means that it is sent a `Join` from time to time.
             let recall = self.recall_for(state);
             self.former_members.insert(FormerMember {
                 addr,

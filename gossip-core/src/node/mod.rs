@@ -1,8 +1,7 @@
 //! The `Node` state machine, which connects the mechanisms of the protocol. This file has its state, its inputs and
 //! outputs, and the dispatch of timers. The submodules add the methods for one topic each.
 //!
-//! The *driver* is the code that owns the socket and the clock. A *life* is one run of a node, and a *slot* is an index
-//! into the member table. Data flows through the submodules as follows:
+//! Data flows through the submodules as follows:
 //!
 //! ```text
 //!  bytes ─▶ wire::decode ─▶ receive ─┬─▶ membership ─▶ members · detector · updates
@@ -11,13 +10,6 @@
 //!  application ─▶ command ───────────┘                                        │
 //!                                                                             └─▶ transmit ─▶ wire::Encoder ─▶ bytes
 //! ```
-//!
-//! `publish` starts events, `forward` passes new ones on at once, and `successor` makes sure that the next member by
-//! address gets them. `repair` at an event's origin and `deliver` at its receivers make sure that it is delivered once
-//! or reported as missed. `direct` sends queries to named members, and `relay` routes messages around a broken link.
-//! `strangers` handles senders that are not live members, and `former` remembers members that have died or left.
-//! `extensions` handles what wire version 2 added. `sealing` encrypts datagrams, and `replay` detects replayed ones.
-//! `builder` and `methods` are what programs call, and `hello` tells agents that this node is none.
 
 mod anti_entropy;
 mod builder;
@@ -170,7 +162,7 @@ pub struct Node<A: Address> {
     /// The routes through a third member to members that do not respond directly.
     routes: BTreeMap<Slot, relay::RelayRoute>,
     round: GossipRound<A>,
-    /// The forwarded events that this node's successor (the next alive member by address) has not acknowledged.
+    /// The forwarded events that this node's successor has not acknowledged.
     unconfirmed_forwards: Option<Box<successor::UnconfirmedEvents<A>>>,
     anti_entropy: AntiEntropy<A>,
     seeds: Vec<A>,

@@ -93,7 +93,6 @@ impl<A> Outbox<A> {
     #[inline]
     pub(super) fn pop(&mut self, now: Instant, rate: DatagramRate) -> Option<OutgoingMessage<A>> {
         if let Some((to, seq)) = self.pop_ack() {
-            // `is_short` would limit the length of the datagram, for a path that may lose long ones.
             return Some(OutgoingMessage {
                 to,
                 content: MessageContent::Plain(Message::Ack { seq }),

@@ -1,10 +1,5 @@
 //! Runs failure detection: probes members, suspects those that do not answer, declares them dead, and refutes claims
 //! about this node (SWIM §3, §4.2; Lifeguard).
-//!
-//! A *helper* is a member that is asked to ping the target of a probe as well. An *accuser* is a member that has raised
-//! or confirmed a suspicion. The *health score* is Lifeguard's measure of this node's own trouble, where 0 is healthy.
-//! A *slot* is an index into the member table. A *claim* is an incarnation and a state of a member, and a *life* is one
-//! run of a node. A *detour* records which helper, if any, reached a member that did not answer directly.
 
 use core::time::Duration;
 
@@ -82,7 +77,6 @@ impl<A: Address> Node<A> {
             return;
         };
 
-        // `awareness` keeps the health score.
         let timeout = self.detector.awareness.scale(self.config.probe_timeout);
         // `None` leaves out the timeout that is estimated from measured round trips, which may have shortened the wait.
         let configured = ProbeTimeouts::new(timeout, self.config.probe_pings, None);
@@ -475,7 +469,7 @@ impl<A: Address> Node<A> {
         let known = self.members.row(me).claim();
 
         // A process this young cannot have been declared dead yet, so a claim that it is dead or has left is about an
-        // earlier process at its address. The ledgers, which record the delivered events, know the node's uptime.
+        // earlier process at its address.
         let is_young = self.ledgers.uptime(now) < self.config.probe_interval * self.config.suspicion_multiplier.into();
         let is_new_life = is_young && known.incarnation == 0 && !claim.state.is_live();
         let incarnation = if is_new_life {

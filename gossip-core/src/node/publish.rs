@@ -1,10 +1,5 @@
 //! Starts the events that this node's application publishes, and sends its messages to single members. Queries share
 //! the checks and the numbering.
-//!
-//! A *rumor* is an event or query that spreads by gossip. The upper half of its sequence number identifies the *life*
-//! (one run) of the node that started it. The *window* is the amount of this node's events that may be unconfirmed at a
-//! time, and a *stamp* is a number that the application attaches to a rumor. A node's *driver* is the code that does
-//! its IO.
 
 use core::time::Duration;
 

@@ -1,10 +1,5 @@
 //! Starts queries, answers the queries of other members, and handles the answers and receipts that come back.
 //! [`crate::queries`] holds their state.
-//!
-//! A query is an event that every member may answer until a deadline. Its *origin* is the node that started it.
-//! A *receipt* confirms only that a member has received the query. A *direct* query goes to named members instead of
-//! spreading by gossip. A *rumor* is an event or query that does spread by gossip, and a *stamp* is a number that the
-//! application attaches to it.
 
 use core::time::Duration;
 

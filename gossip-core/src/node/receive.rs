@@ -1,14 +1,8 @@
 //! Processes received datagrams: first the header, which describes the sender, then the piggybacked items, and then the
 //! message itself.
 //!
-//! A *claim* is an incarnation and a state of a member, and an *update* is a claim on the wire. A *life* is one run of
-//! a node, and a *slot* is an index into the member table. A sender that is not a live member is asked for a *proof*: a
-//! number that shows that it receives datagrams at its address. Until it sends one, nothing that it reports is
-//! believed. A *rumor* is an event or query in transit, and a *digest* is a hash of the members and events that a node
-//! knows. The *extensions* are the items and messages that a node skips if it does not know them.
-//!
-//! A *short* datagram has at most `SHORT_LEN` bytes, for a path that may lose long ones. `routes` lead through a third
-//! member to members that do not respond directly.
+//! A sender that is not a live member is asked for a proof of its address. Until it sends one, nothing that it reports
+//! is believed.
 
 use alloc::vec::Vec;
 
@@ -142,7 +136,7 @@ impl<A: Address> Node<A> {
             sender, wants_short, ref message, ref mut items, ..
         } = *datagram;
         let proof = self.echoed_proof(now, &from, message);
-        // `Prove` asks for a proof, and `to` is this node's address as the sender sees it.
+        // `to` is this node's address as the sender sees it.
         if let Message::Prove { to, .. } = *message
             && to != self.local()
         {
@@ -225,8 +219,6 @@ impl<A: Address> Node<A> {
         sender_is_live: bool,
         begins_life: bool,
     ) -> (Vec<Slot>, ExtensionItems<'a>) {
-        // In a `Repair`, an origin resends events that this node lacks. An `Ask` is a query that is sent directly to a
-        // few members instead of being gossiped.
         let is_repair = matches!(message, Message::Extension { kind: KIND_REPAIR, .. });
         let is_direct = matches!(message, Message::Extension { kind: KIND_ASK, .. });
         let arrival = RumorArrival {
@@ -244,7 +236,6 @@ impl<A: Address> Node<A> {
         // This is the least number of hops among the new events, if there are any.
         let mut new_event_hops: Option<u8> = None;
 
-        // A *stamp* is a number that the application attached to the rumor that follows, or 0 for none.
         while let (stamp, Some(item)) = (extensions.collect(items), items.next()) {
             match item {
                 Item::Update(update) if begins_life && update.addr == self.local() => {
@@ -463,7 +454,6 @@ impl<A: Address> Node<A> {
         let ours = self.members.metadata(me);
 
         let name = |metadata: Metadata<'_>| split_name(metadata.bytes).map(|(name, _)| Vec::from(name));
-        // `TAKEOVER_STEP` is a jump in the version by which other members recognise a new process.
         let step = if name(theirs) != name(ours) { TAKEOVER_STEP } else { 1 };
         let version = if theirs.bytes == ours.bytes {
             theirs.version

@@ -1,8 +1,7 @@
 //! Changes the configuration of a running node.
 //!
 //! [`Command::Reconfigure`](crate::Command) describes what happens to the timers, events and members that already
-//! exist. `rumors` is the store of events, `awareness` is the node's local health score, and `round.forwards` counts
-//! the datagrams that have forwarded events in this gossip round.
+//! exist.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -65,7 +64,6 @@ impl<A: Address> Node<A> {
         self.count_evicted(evicted);
 
         self.shrink_members(&old);
-        // This limits the log of membership changes that readers poll.
         self.members.changes_mut().set_max(config.changes_max);
         if config.name_index != old.name_index {
             self.members.set_name_index(config.name_index);

@@ -10,10 +10,6 @@
 //! A message that gets no response is repeated both directly and through a helper. The receiver of the copy responds
 //! through the same helper, and then sender and receiver keep to that route for a few protocol periods. Each of the
 //! three nodes checks that the other two are live members, so all addresses are validated.
-//!
-//! A *poll* asks a member which of this node's events it lacks, and a *repair* resends them. A *detour* of the failure
-//! detector records which helper, if any, reached a member that did not answer a probe directly. A *receipt* answers a
-//! poll, `Owed` tells a member from which event on it is to get the sender's events, and `Ask` is a direct query.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -58,7 +58,7 @@ impl<A: Address> Node<A> {
     /// if this node's own application removed the member.
     fn apply_removal(&mut self, slot: Slot, incarnation: u32, reported_by: Option<A>) {
         let state = MemberState::Left;
-        // If the incarnation belongs to a later run (*life*) of the member, its known metadata are obsolete.
+        // If the incarnation belongs to a later life of the member, its known metadata are obsolete.
         let metadata = self.is_new_life(slot, incarnation).then(Metadata::default);
         self.members.set(slot, Claim { incarnation, state }, metadata);
         self.members.set_removed(slot);

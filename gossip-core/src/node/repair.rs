@@ -1,9 +1,8 @@
-//! Implements the delivery guarantee at the *origin*, the node that started an event.
+//! Implements the delivery guarantee at the origin of an event.
 //!
-//! The origin keeps its events in a log, and accepts only a limited *window* of unconfirmed events. It *polls* the
-//! members to learn their *holes*, the ranges of event numbers that they lack, and resends these events in a *repair*.
-//! Polling goes on until the members have all events below a number called the *target*. The log's *floor* is the
-//! number of its oldest event. The *gossip store* (`self.rumors`) holds the spreading events of all origins.
+//! The origin keeps its events in a log, and accepts only a limited window of unconfirmed events. It polls the members
+//! to learn their holes, and resends these events in a *repair*. Polling goes on until the members have all events
+//! below a target number.
 //!
 //! ```text
 //!   origin                                member
@@ -12,9 +11,7 @@
 //!     Repair × n, and a new poll  ──▶
 //! ```
 //!
-//! An event is *handed over* once at least one other member has it. The log's `life` identifies this start of the node.
-//! A *helper* is a member that relays datagrams to another one. A *short* datagram has at most `SHORT_LEN` bytes, and
-//! `sends_short_datagrams` asks for such datagrams.
+//! An event is *handed over* once at least one other member has it.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;

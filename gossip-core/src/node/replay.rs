@@ -1,8 +1,8 @@
 //! Detects replayed datagrams at a node that uses encryption.
 //!
-//! Each encrypted datagram states a *session*, which identifies one run (a *life*) of its sender, and a counter. The
-//! receiver keeps the session and a sliding window of counters for each sender, as in RFC 4303 §3.4.3. The window is
-//! the ring of blocks of RFC 6479, which advances without shifting bits.
+//! Each encrypted datagram states its sender's session and a counter. The receiver keeps the session and a sliding
+//! window of counters for each sender, as in RFC 4303 §3.4.3. The window is the ring of blocks of RFC 6479, which
+//! advances without shifting bits.
 //!
 //! A node uses one counter for its datagrams to all receivers, so each receiver sees gaps. The window is wide enough
 //! for a long burst that the network reorders: a datagram is still accepted if its counter is up to 192 behind the

@@ -1,8 +1,5 @@
 //! Writes snapshots of a node, and restores a node from a snapshot after a restart. The byte format is in
 //! `snapshot.rs`.
-//!
-//! A *life* is one run of a node, and each life begins with a higher incarnation. `rumors` is the store of events. To
-//! *call* a seed or a former member is to send it a `Join`.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -56,7 +53,6 @@ impl<A: Address> Node<A> {
         let age_max = self.config.event_lifetime;
         let forgotten_before = Some(forgotten_before.map_or(age_max, |age| age.min(age_max)));
         let ids = ids.filter(|remembered| !undelivered.contains(&remembered.id));
-        // The floors are the highest forgotten event of each life of an origin.
         writer.write_events(forgotten_before, ids.chain(self.rumors.snapshot_floors()));
 
         writer.finish();

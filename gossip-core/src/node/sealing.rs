@@ -1,11 +1,5 @@
-//! Encrypts (*seals*) outgoing datagrams and decrypts (*opens*) incoming ones, with the feature `keyring`. The format
-//! is in [`crate::wire::sealed`].
-//!
-//! A *life* is one run of a node. Its random number, the *session*, forms part of each nonce together with a counter.
-//! `life_of` returns the life to which an incarnation belongs. A *plain* datagram is not encrypted.
-//!
-//! The keyring's `Plain` setting says whether plain datagrams are `Sent` (and accepted), only `Accepted`, or `Refused`.
-//! The *replay windows* remember each sender's session and counters, so that a repeated datagram is refused.
+//! Seals outgoing datagrams and opens incoming ones, with the feature `keyring`. The format is in
+//! [`crate::wire::sealed`].
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

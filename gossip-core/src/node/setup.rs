@@ -1,4 +1,4 @@
-//! Creates a node from a configuration and a `Setup`, which holds the values that differ from node to node.
+//! Creates a node from a configuration and a `Setup`.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;

@@ -90,8 +90,7 @@ impl<A: Address> Node<A> {
     }
 
     /// Returns true if a message responds to one that this node recently sent to `from`, so that it would make `from` a
-    /// member. A driver (the code that owns the node's socket) on a network with virtual addresses can check the
-    /// sender's own address first.
+    /// member. A driver on a network with virtual addresses can check the sender's own address first.
     #[must_use]
     pub fn is_proof(&self, now: Instant, from: &A, message: &Message<'_, A>) -> bool {
         self.echoed_proof(now, &from.canonical(), message).is_some()
@@ -110,7 +109,7 @@ impl<A: Address> Node<A> {
     }
 
     /// Answers a sender that is not a live member, usually by asking it to validate its address. `has_claim` is true if
-    /// the sender holds a claim about this node, which is a statement of its state and incarnation.
+    /// the sender holds a claim about this node.
     pub(super) fn answer_stranger(&mut self, now: Instant, from: A, message: &Message<'_, A>, has_claim: bool) {
         let (flags, echo) = match *message {
             // The sender knows this node from before a restart, so this node is the one that joins. The two cannot
@@ -162,9 +161,9 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Handles the case that the first member this node meets already knows it, in `known_incarnation`. Unless
-    /// that knowledge can stem from the present life (this run of the node), it is about a former life, and the node
-    /// raises its incarnation to the start of the next life.
+    /// Handles the case that the first member this node meets already knows it, in `known_incarnation`. Unless that
+    /// knowledge can stem from the present life, it is about a former life, and the node raises its incarnation to the
+    /// start of the next life.
     pub(super) fn begin_life(&mut self, known_incarnation: u32) {
         let me = self.members.me();
         let own_incarnation = self.members.row(me).incarnation;

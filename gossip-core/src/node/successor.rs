@@ -1,5 +1,4 @@
-//! Makes sure that this node's *successor* gets the events that this node forwards. The members form a ring in the
-//! order of their addresses, and the successor is the next alive member on that ring.
+//! Makes sure that this node's successor on the ring of addresses gets the events that this node forwards.
 //!
 //! The events go to the successor in a `Ping`, which it acknowledges. If each node's successor has
 //! an event, all nodes have it. So a node whose forward is acknowledged has done its part, and stops gossiping the

@@ -1,6 +1,5 @@
 //! Tests that need access to the private state of a `Node`, and the helpers that the submodules share. Addresses are
-//! plain numbers, and the node under test has the address 1. A *claim* is a member's incarnation and state, and an
-//! *update* is a claim on the wire. `Setup::life` is the number of one run of a node.
+//! plain numbers, and the node under test has the address 1.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;

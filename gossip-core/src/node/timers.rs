@@ -1,6 +1,4 @@
-//! Keeps the timers of a node. The driver, which supplies the clock, sees only the earliest deadline.
-//!
-//! A `Slot` identifies a member by its index in the member table.
+//! Keeps the timers of a node. The driver sees only the earliest deadline.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
@@ -23,7 +21,7 @@ pub(crate) enum Timer {
     Suspicion(Slot),
     /// A probe on behalf of another member takes its next step. The value is the sequence number of its pings.
     IndirectProbe(u32),
-    /// A member that is dead or left is forgotten.
+    /// A *tombstone*, the row of a member that is dead or has left, is removed.
     Tombstone(Slot),
     /// Events are repeated to the successor on the ring.
     Successor,

@@ -1,11 +1,7 @@
 //! Encodes the messages of the outbox into datagrams.
 //!
 //! The contents of a datagram are decided only when the driver pulls it with `poll_transmit`, so it carries the newest
-//! knowledge. Most messages are filled up with *news*: the membership updates and events that are still to be gossiped.
-//!
-//! A *rumor* is a stored or transmitted event, and a *claim* is a member's incarnation and state. To *seal* a datagram
-//! is to encrypt it. A *life* is one run of a node, and `life_of` returns the life that an incarnation is part of. The
-//! *driver* is the program that does the node's IO.
+//! knowledge. Most messages are filled up with news.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -168,7 +164,6 @@ impl<A: Address> Node<A> {
                 continue;
             }
 
-            // `routes` lead through a third member to the members that do not respond directly.
             if !self.routes.is_empty() || matches!(content, MessageContent::Detour { .. }) {
                 let Some(routed) = self.route_message(now, buffer.len(), to, content) else {
                     self.counters.transmits_unencodable += 1;
@@ -617,7 +612,6 @@ impl<A: Address> Node<A> {
 impl<A> OutgoingMessage<A> {
     /// Returns true for a message of failure detection, without which this node or another would seem dead.
     pub(super) const fn is_failure_detection(&self) -> bool {
-        // `Prove` asks a node that is not a live member to show that it receives datagrams at its address.
         use Message::{Ack, Nack, Ping, PingReq, Prove};
         matches!(
             self.content,
@@ -638,7 +632,6 @@ fn update_about<'a, A: Address>(members: &'a Members<A>, detector: &FailureDetec
         } else {
             row.claim()
         },
-        // An accuser is a member that raised or confirmed the suspicion.
         accuser: detector.suspicions.get(&slot).map(Suspicion::next_accuser),
         metadata: stated_metadata(members, slot).filter(|_| row.state == MemberState::Alive),
     }

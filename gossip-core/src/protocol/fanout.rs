@@ -1,5 +1,4 @@
-//! Reads and writes the fan-out setting in configuration files. The fan-out is the number of members to which a node
-//! gossips in each round.
+//! Reads and writes the fan-out setting in configuration files.
 
 use alloc::format;
 use alloc::string::String;

@@ -1,10 +1,8 @@
 //! Decides when a direct query, or the response to one, is sent again.
 //!
-//! A direct query goes to a few named members, and a caller usually waits for it. So it is repeated as soon as its
-//! confirmation is overdue, by the rules of RFC 6298. The failure detector's estimates do not suffice for that. In a
-//! large cluster, a member is probed only every few minutes, and a probe does not wait behind a burst of queries.
-//!
-//! A `Slot` identifies a member by its index in the member table.
+//! A caller usually waits for a direct query. So it is repeated as soon as its confirmation is overdue, by the rules of
+//! RFC 6298. The failure detector's estimates do not suffice for that. In a large cluster, a member is probed only
+//! every few minutes, and a probe does not wait behind a burst of queries.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;

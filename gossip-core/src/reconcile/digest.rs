@@ -8,8 +8,6 @@
 //! of their items if the lists are shorter.
 //!
 //! Members that are dead or have left are in no digest, because nodes forget them at different times.
-//!
-//! An `Item` is a `u64` with the hash of an identity in its upper half, and the fingerprint in its lower half.
 
 use super::sketch::Item;
 use crate::base::hash::Fnv;

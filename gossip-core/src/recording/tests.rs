@@ -1,5 +1,4 @@
-//! Tests of recording a node's inputs and replaying them. A recording begins with the node's `Birth`, which says how
-//! the node was created. After each input, `Recording::pulled` records a checksum of the node's outputs.
+//! Tests of recording a node's inputs and replaying them.
 
 use super::*;
 use crate::api::Command;

@@ -1,8 +1,4 @@
 //! Checks the invariants of the event store `Rumors`, in tests, in fuzzing and with the feature `check`.
-//!
-//! A *record* holds an event, or only its identity once the event is gone. Its *slot* is its index in `records`, and
-//! its *serial* number gives the order of receipt. A *class* has the kept events of one priority. One *pool* is for the
-//! identities of events, and the other for those of queries.
 
 use super::{Address, Config, Digests, Priority, Rumors, event_item, pool_of};
 
@@ -30,7 +26,6 @@ impl<A: Address> Rumors<A> {
                 Some(&slot),
                 "{record:?}"
             );
-            // The digests are hashes of the set of kept events. This adds the event to that set.
             digests.toggle(event_item(&record.id));
         }
 

@@ -1,7 +1,6 @@
 //! Recognises old events whose identities the event store has forgotten, so that they are not delivered again.
 //!
-//! The upper half of an event's sequence number identifies a *life* (one run) of its origin, and the lower half counts
-//! the events of that life. The highest forgotten number of a life is its *floor*.
+//! The highest forgotten event number of a life of an origin is its *floor*.
 
 use alloc::collections::BTreeMap;
 

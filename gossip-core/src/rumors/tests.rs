@@ -1,8 +1,4 @@
-//! Tests of `Rumors`, a node's store of the events that are spreading. With `Config::lan()`, an event is kept for 60 s,
-//! and its identity is remembered for 90 s.
-//!
-//! The argument of `Rumors::new` is a hash seed. The `None` passed to `receive` says that the copy did not wait unread.
-//! `recent(now, since)` returns the events that were received at `since` or later and were not in the last `offer`.
+//! Tests of `Rumors`. With `Config::lan()`, an event is kept for 60 s, and its identity is remembered for 90 s.
 
 use proptest::prelude::{any, prop, proptest};
 
@@ -58,7 +54,6 @@ fn copies_carry_age_and_hops() {
     let mut rumors = Rumors::new(1);
     let _ = rumors.receive(at(10), &rumor(1, 1_500, b"x"), None, &config);
 
-    // `offer` passes each event that is still to be sent. `held` is the time since its receipt.
     rumors.offer(at(12), |(rumor, _), transmissions, held| {
         assert_eq!(
             (rumor.age_ms, rumor.hops, transmissions, held),

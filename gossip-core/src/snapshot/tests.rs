@@ -1,4 +1,4 @@
-//! Tests of the byte format of snapshots, from which a restarted node continues.
+//! Tests of the byte format of snapshots.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;

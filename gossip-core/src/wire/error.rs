@@ -1,5 +1,4 @@
-//! Defines the reasons for which a node refuses a received datagram. A *sealed* datagram is one that is encrypted with
-//! a key of the cluster's keyring, and a *plain* one is not encrypted.
+//! Defines the reasons for which a node refuses a received datagram.
 
 use core::fmt;
 

@@ -1,8 +1,7 @@
 //! Encodes and decodes the items and messages that wire version 2 adds, mostly for repairing lost events and for
 //! relaying.
 //!
-//! In the layout below, `v` marks a varint. A *life* is one run of a node, and a *hole* is a range of event numbers
-//! that a member lacks. A *rumor* is the item that carries an event.
+//! In the layout below, `v` marks a varint.
 //!
 //! ```text
 //!  items: tag, length v, then

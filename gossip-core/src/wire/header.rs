@@ -1,4 +1,4 @@
-//! Writes and checks the header of a plain (unencrypted) datagram: magic, version, cluster tag and CRC-32.
+//! Writes and checks the header of a plain datagram: magic, version, cluster tag and CRC-32.
 
 use super::{ClusterTag, DecodeError, HEADER_LEN, MAGIC, MAGIC_SEALED, VERSION};
 
@@ -50,7 +50,6 @@ impl Header {
     /// Checks header bytes that differ from this node's own. They are accepted if they differ only in a supported
     /// version.
     fn check_differing(self, bytes: [u8; 4]) -> Result<Self, DecodeError> {
-        // A sealed datagram is an encrypted one, and a foreign one belongs to another protocol.
         let [magic, version, tag @ ..] = bytes;
         match magic {
             MAGIC => check_version(version)?,

@@ -1,8 +1,7 @@
 //! Decodes datagrams into typed values, and encodes them again.
 //!
 //! A datagram holds one `Message`, followed by any number of `Item`s, such as membership updates and events. The parent
-//! module shows the byte layout. An item begins with a *tag*, the byte that gives its kind. A *sealed* datagram is an
-//! encrypted one.
+//! module shows the byte layout. An item begins with a *tag*, the byte that gives its kind.
 
 use core::marker::PhantomData;
 
@@ -512,8 +511,8 @@ impl<'b> Encoder<'b> {
         self.push_or_undo(|writer| extension.write(writer))
     }
 
-    /// Adds a rumor, preceded by its stamp (a number that the application attached) unless the stamp is 0. Returns
-    /// false and adds nothing if they do not both fit.
+    /// Adds a rumor, preceded by its stamp unless the stamp is 0. Returns false and adds nothing if they do not both
+    /// fit.
     pub(crate) fn push_rumor<A: Address>(&mut self, (rumor, stamp): StampedRumor<'_, A>) -> bool {
         self.push_or_undo(|writer| {
             if stamp != 0 {

@@ -76,7 +76,6 @@ pub use error::DecodeError;
 #[cfg(feature = "keyring")]
 use header::check_version;
 pub(crate) use header::{Header, refuse_older};
-// `reseal` recomputes the checksum of a datagram that a test has modified.
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub use message::reseal;

@@ -15,7 +15,7 @@ pub struct Response<'a> {
 /// Contents of a message about a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part<'a> {
-    /// Tells the origin that the query was received.
+    /// A *receipt*, which tells the origin only that the query was received.
     Received,
     /// Carries an application's answer to the origin.
     Answer(&'a [u8]),

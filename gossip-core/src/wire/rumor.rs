@@ -4,7 +4,7 @@ use super::{Reader, Writer};
 use crate::model::address::Address;
 use crate::model::event::Priority;
 
-/// Copy of an event.
+/// A copy of an event or query, in the form in which it is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rumor<'a, A> {
     /// Node that started the event.

@@ -1,5 +1,5 @@
-//! Encrypts (*seals*) and decrypts (*opens*) datagrams with XChaCha20-Poly1305 (feature `keyring`). Everything from the
-//! kind byte on is encrypted. The *session* is a random number that identifies one *life*, or run, of the sender.
+//! Seals and opens datagrams with XChaCha20-Poly1305 (feature `keyring`). Everything from the kind byte on is
+//! encrypted. The *session* is a random number that identifies one life of the sender.
 //!
 //! ```text
 //!  byte 0        1         2..4            4        5..13         13..19         19..len−16        last 16

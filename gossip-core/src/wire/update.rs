@@ -1,5 +1,4 @@
-//! Encodes and decodes *updates*: the items of a datagram that claim an incarnation and a state for a member. An
-//! *incarnation* is a counter that the member raises to overrule earlier claims about it.
+//! Encodes and decodes *updates*: the items of a datagram that claim an incarnation and a state for a member.
 
 use super::delta::PreviousAddress;
 use super::{Reader, Writer};

@@ -2,7 +2,7 @@
 //! the power switches, but cannot forge datagrams.
 //!
 //! When the adversary stops, all running nodes must find each other, and each kept event must be delivered exactly once
-//! in each life (run) of a node. The adversary's choices come from a `Script`, the fuzzer's input.
+//! in each life of a node.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -29,8 +29,6 @@ const LATENCY: Duration = Duration::from_millis(1);
 pub fn run(data: &[u8]) {
     let mut script = Script::new(data);
     let size = u16::from(script.u8() % 3) + 2;
-    // `Growing` and `Logarithmic` derive the fan-out from the cluster's size. With `HeavyTail`, each node draws its own
-    // from a power law with the exponent β.
     let fanout = match script.u8() {
         fixed @ 0..240 => Fanout::Fixed(fixed % 2 + 1),
         240..242 => Fanout::Growing,
@@ -222,7 +220,6 @@ impl Cluster {
         let mut buffer = [0; 1400];
         while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
             let bytes = &buffer[..transmit.len];
-            // The datagram must decode to values within their limits, which must encode to the same bytes again.
             decode::check::<u16>(bytes, config.cluster).expect("what a node sends can be read");
             if flights.len() == FLIGHTS_MAX {
                 flights.pop_front();

@@ -1,6 +1,5 @@
 //! The fuzz target `decode`, whose input is one datagram. If the datagram can be decoded, encoding the values must give
-//! the same bytes, and all decoded slices must point into the datagram. The module `forge` builds datagrams for the
-//! fuzz targets.
+//! the same bytes, and all decoded slices must point into the datagram.
 
 use std::net::SocketAddr;
 use std::vec;

@@ -1,4 +1,4 @@
-//! Builds forged datagrams for the fuzz targets. Their contents come from a `Script`, the fuzzer's input.
+//! Builds forged datagrams for the fuzz targets.
 
 use std::vec::Vec;
 
@@ -21,7 +21,6 @@ pub(crate) fn with_header(body: &[u8], cluster: ClusterTag, version: u8) -> Vec<
     // The version follows the magic byte.
     datagram[1] = version;
     datagram.extend_from_slice(body);
-    // Resealing recomputes the checksum.
     wire::reseal(&mut datagram);
     datagram
 }
@@ -50,7 +49,7 @@ pub(crate) fn datagram<A: ScriptAddress>(script: &mut Script<'_>, cluster: Clust
 }
 
 /// Returns the body of a `Receipt` that answers the poll numbered `token`. Its other fields are arbitrary, including
-/// the holes, which are the ranges of events that its sender lacks.
+/// the holes.
 pub(crate) fn receipt(token: u32, script: &mut Script<'_>) -> Vec<u8> {
     let mut buffer = [0; 256];
     let mut writer = wire::Writer::new(&mut buffer);

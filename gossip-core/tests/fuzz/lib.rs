@@ -4,10 +4,6 @@
 //!
 //! A target reads its bytes as a script of choices. Every byte string is a valid script, so mutating a script always
 //! gives another script.
-//!
-//! `decode` tests one datagram, `node` one node that gets forged datagrams, `cluster` a few nodes on a hostile network,
-//! `sealed` a node that gets encrypted datagrams, and `snapshot` the restoring of a node. `forge` builds the forged
-//! datagrams.
 
 pub mod cluster;
 pub mod decode;

@@ -1,6 +1,6 @@
 //! The fuzz target `node`: one node gets forged and changed datagrams, commands and timeouts at arbitrary times, and is
 //! polled at arbitrary moments. A second node, the twin, gets the same inputs after they were encoded and decoded, and
-//! must produce the same outputs. All choices come from a `Script`, the fuzzer's input.
+//! must produce the same outputs.
 
 use std::boxed::Box;
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,7 +86,6 @@ impl<A: ScriptAddress> Subject<A> {
 
         let now = Instant::from_nanos(script.pick(&[0, 1, 1_000_000_000, u64::MAX - 1]));
         let incarnation = script.pick(&[0, 0, 1, INCARNATION_MAX - 1, INCARNATION_MAX]);
-        // The life is a number that tells this run of the node from its other runs.
         let life = script.pick(&[0, 1, u64::MAX]);
         let metadata = script.bytes(config.metadata_max.min(5));
         let setup = Setup {
@@ -154,7 +153,6 @@ impl<A: ScriptAddress> Subject<A> {
                 let len = script.pick(&[0, 8, 9, 20, 30, 50, 100, 511, 1_400, 65_535]);
                 self.pull(len);
             }
-            // `Flush` asks all members to confirm the events that this node has started.
             _ if self.node.events_unconfirmed() > 1 => {
                 assert_eq!(
                     self.node.request(self.now, Request::Flush),
@@ -237,7 +235,7 @@ impl<A: ScriptAddress> Subject<A> {
             }
             Message::Ping { seq } => Message::Ack { seq },
             Message::Prove { seq, .. } => Message::Ack { seq },
-            // `Prove` asks a non-member to show that it receives datagrams. `echo` repeats the number of its `Join`.
+            // `echo` repeats the number of the node's `Join`.
             Message::Join { seq } => Message::Prove { seq: 0, echo: seq, to: self.node.local() },
             Message::PingReq { seq, .. } if script.bool() => Message::Nack { seq },
             Message::PingReq { seq, .. } => Message::Ack { seq },
@@ -347,7 +345,6 @@ impl<A: ScriptAddress> Subject<A> {
         self.node.snapshot(self.now, &mut bytes);
         self.twin.snapshot(self.now, &mut others);
         assert_eq!(bytes, others, "the twin has the same snapshot");
-        // `check` parses the snapshot, and asserts that its values are within their limits.
         let before = snapshot::check::<A>(&bytes).expect("the snapshot of a node can be read");
 
         let away = script.pick(&SPANS[..8]);
@@ -440,7 +437,6 @@ impl<A: ScriptAddress> Subject<A> {
         assert_eq!(bytes, &other[..transmit.len], "byte for byte");
         assert!(bytes.len() <= self.config.datagram_max, "{} bytes", bytes.len());
         assert_ne!(transmit.to, self.node.local(), "no node sends to itself");
-        // This asserts that the datagram's values are within their limits, and encode to the same bytes again.
         decode::check::<A>(bytes, self.config.cluster).expect("what a node sends can be read");
         let sender = wire::decode::<A>(bytes, self.config.cluster)
             .expect("it was just decoded")
@@ -611,7 +607,6 @@ const SPANS: [Duration; 12] = [
 fn config(script: &mut Script<'_>) -> Config {
     let fanout = match script.u8() {
         fixed @ 0..240 => Fanout::Fixed(fixed % 4 + 1),
-        // This fan-out grows with the number of members.
         240..242 => Fanout::Growing,
         242..248 => Fanout::Logarithmic,
         tail => Fanout::HeavyTail {

@@ -1,11 +1,8 @@
 //! The fuzz target `sealed`: a node with a keyring faces an adversary that changes, replays and forges sealed
-//! (encrypted) datagrams.
+//! datagrams.
 //!
 //! The node must accept only datagrams that a holder of a key sealed for it, and each only once. The receivers of its
-//! own datagrams must be able to decrypt them, and it may never use a nonce twice. A nonce contains the *session*,
-//! which is the number of one run (`life`) of the sender, and a counter.
-//!
-//! A *script* is the fuzzer's input, read as a series of choices.
+//! own datagrams must be able to decrypt them, and it may never use a nonce twice.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -1,6 +1,5 @@
-//! Tests of giving a single node a keyring. A keyring requires a non-zero `Setup::life`, the number of this run of the
-//! node, because the node could otherwise use a nonce twice. A *sealed* datagram is encrypted, and a *plain* one is
-//! not. Addresses are numbers here, and the node has the address 1.
+//! Tests of giving a single node a keyring. A keyring requires a non-zero `Setup::life`, because the node could
+//! otherwise use a nonce twice. Addresses are numbers here, and the node has the address 1.
 
 use gossip_core::raw::{Command, Input, InputError, Setup};
 use gossip_core::wire::{MAGIC, MAGIC_SEALED, SEALED_HEADER_LEN, TAG_LEN};
@@ -84,7 +83,6 @@ fn a_recording_has_no_secret_and_can_be_replayed_with_the_keys() {
         keyring: Some(&first),
         ..Setup::zeroed(1_u16)
     };
-    // A recording begins with the node's `Birth`, which says how the node was created.
     let bytes_max = 1 << 20;
     let mut recording = Recording::new(bytes_max, &Birth::new(now, &Config::lan(), &setup)).unwrap();
     let mut node = Node::new(now, Config::lan(), &setup).unwrap();

@@ -1,4 +1,4 @@
-//! Tests the limit on datagrams per second from the view of a driver, the code that gives a node its socket and clock.
+//! Tests the limit on datagrams per second from the view of a driver.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! Tests of `Backlog`, the queue of items that a node still has to gossip. An item is identified by its slot, an index
-//! into the caller's table.
+//! Tests of `Backlog`.
 
 use alloc::vec::Vec;
 

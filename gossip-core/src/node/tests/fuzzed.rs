@@ -1,6 +1,4 @@
 //! Regression tests for bugs that fuzzing found. The inputs that found them are in `tests/fuzz/corpus`.
-//!
-//! A *rumor* is an event in transit, and a *life* is one run of a node.
 
 use core::net::{SocketAddr, SocketAddrV6};
 

@@ -1,4 +1,4 @@
-//! Tests of updates that carry both a claim (a member's incarnation and state) and the member's metadata.
+//! Tests of updates that carry both a claim and the member's metadata.
 //!
 //! The node under test has the address 1, and receives updates about member 5 from member 7.
 

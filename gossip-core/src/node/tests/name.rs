@@ -1,4 +1,4 @@
-//! Tests of finding members by name, and of name conflicts. A member's name is a prefix of its metadata.
+//! Tests of finding members by name, and of name conflicts.
 //!
 //! Addresses are plain numbers. Unless a test says otherwise, node 1 is under test and receives datagrams from node 2.
 

@@ -1,8 +1,4 @@
-//! Tests of `Command::Reconfigure`, which replaces the configuration of a running node.
-//!
-//! The node under test has the address 1, and `node_with_members(n)` makes it know the members 2 to n. A *rumor* is a
-//! stored or transmitted event, and a *claim* is a member's incarnation and state. `claims_datagram` takes the address
-//! of the member that its claims are about, and `receive` takes the address of the datagram's sender.
+//! Tests of `Command::Reconfigure`.
 
 use alloc::collections::BTreeSet;
 

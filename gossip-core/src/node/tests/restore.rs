@@ -1,8 +1,4 @@
-//! Tests of a node that is restored from a snapshot. A life is one run of a node, and the incarnations of each life
-//! begin at a multiple of 256. To call a node is to send it a `Join`.
-//!
-//! The node under test has the address 1, and `node_with_members(n)` makes it know the members 2 to n. A rumor is a
-//! stored or transmitted event.
+//! Tests of a node that is restored from a snapshot. The incarnations of each life begin at a multiple of 256.
 
 use core::net::SocketAddr;
 

@@ -2,8 +2,7 @@
 //! derived from the section "Membership" of `docs/protocol.md`.
 //!
 //! A claim is written as the first letter of its state, followed by its incarnation: `S5` means suspect in
-//! incarnation 5. The node under test has the address 1, and `node_with_members(2)` makes it know member 2.
-//! `apply_own_claim` applies a claim about a member as if the node had detected that state itself.
+//! incarnation 5.
 
 use alloc::string::{String, ToString};
 

@@ -1,12 +1,5 @@
 //! Tests how often a node sends membership updates that other members may already know. The last test is about a node
 //! that stalls during a probe.
-//!
-//! `node.updates` is the queue of updates to send. It holds slots, which are indices into the member table, each with
-//! the number of times that its update was sent. An update is *finished* if the most recent attempt to fill a datagram
-//! from the queue sent it for the last time.
-//!
-//! The tested node has the address 1. `receive(node, now, 2, bytes)` gives it a datagram from member 2, and
-//! `claims_datagram(3, claims)` builds one with claims about member 3.
 
 use super::*;
 

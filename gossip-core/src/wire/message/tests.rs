@@ -1,5 +1,4 @@
 //! Tests of encoding and decoding unencrypted datagrams. A golden vector fixes the exact bytes of a released format.
-//! `reseal` corrects the checksum of a datagram that a test has changed.
 
 use alloc::vec;
 use alloc::vec::Vec;

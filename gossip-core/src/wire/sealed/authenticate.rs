@@ -1,4 +1,4 @@
-//! Authenticates the messages that drivers (the programs that run the nodes) exchange outside the gossip protocol.
+//! Authenticates the messages that drivers exchange outside the gossip protocol.
 //!
 //! The authentication code consists of the key's id and the SipHash-2-4-128 of the message. It needs no nonce, so it
 //! does not depend on addresses or counters.

@@ -1,6 +1,4 @@
-//! Tests of sealing (encrypting) and opening (decrypting) datagrams. A `Seal` holds the unencrypted header fields of a
-//! datagram: its version, key id, session (the number of one run of the sender) and counter. `Seal::new` takes the last
-//! three in this order.
+//! Tests of sealing and opening datagrams.
 
 use alloc::vec;
 use alloc::vec::Vec;
