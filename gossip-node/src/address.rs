@@ -1,7 +1,7 @@
 //! Determines the agent's own addresses from the settings `bind` and `advertise`, and binds its socket.
 //!
 //! If the settings name no address, the address is derived from this machine's routes and interfaces, preferably from
-//! the route to the *seeds*, the members through which the agent joins.
+//! the route to the seeds.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;

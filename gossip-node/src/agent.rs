@@ -1,5 +1,5 @@
 //! Defines `Agent`, the handle through which an application uses a running member of a cluster. Its methods send
-//! closures to the *driver*, the task that owns the socket and the protocol's state. Other modules add further methods.
+//! closures to the driver. Other modules add further methods.
 
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
@@ -32,7 +32,7 @@ pub struct Agent {
     /// One lock for each priority, held by the caller whose event is published next. The locks guard no data, so a
     /// panic cannot leave anything inconsistent.
     pub(crate) publish_locks: Arc<AssertUnwindSafe<[Mutex<()>; 4]>>,
-    /// The access to the agent's history, the numbered entries that `Events` returns.
+    /// The access to the agent's history.
     pub(crate) reader: HistoryReader,
     /// The access to the requests that wait for the application.
     pub(crate) request_source: RequestSource,
@@ -99,7 +99,6 @@ impl Agent {
     /// Fails if the member is unknown.
     pub async fn generation(&self, member: &str) -> Result<u32, Error> {
         let member = member.to_owned();
-        // `origin` pairs the member's address with its current generation.
         let prefer_live = true;
         self.with(move |driver| Ok(driver.origin(driver.find_member(&member, prefer_live)?).generation))
             .await?

@@ -1,4 +1,4 @@
-//! The builder with which a program configures and starts an agent, that is, one member of a gossip cluster.
+//! The builder with which a program configures and starts an agent.
 
 use std::fmt;
 use std::net::SocketAddr;

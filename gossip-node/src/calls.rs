@@ -1,5 +1,4 @@
-//! Internal remote procedure calls between agents, which applications do not see. The `Driver` is the task that owns an
-//! agent's state, and `with` runs a closure in that task. A `WeakHandle` reaches the task without keeping it running.
+//! Internal remote procedure calls between agents, which applications do not see.
 //!
 //! A call is one datagram in each direction, and the caller repeats its request until the response arrives. Requests
 //! and responses have the same layout:

@@ -1,8 +1,8 @@
 //! The agent's event loop, which does the IO for the protocol's state machine (`Node` of `gossip-core`, "the core").
 //!
 //! The loop takes no protocol decisions. It gives the core datagrams and the time, and runs the closures that `Agent`
-//! handles send to it. It then sends the core's datagrams, and turns the core's events into lines (entries) of the
-//! history that applications read.
+//! handles send to it. It then sends the core's datagrams, and turns the core's events into lines of the history that
+//! applications read.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -45,7 +45,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(60);
 /// The counters of the protocol and of the socket, by name. They count from the agent's start.
 pub type Counters = BTreeMap<&'static str, u64>;
 
-/// The owner of the protocol's node, its socket, and all state that is derived from its events.
+/// The agent's main task: the owner of the protocol's node, its socket, and all state that is derived from its events.
 /// [`Agent::with`](crate::Agent::with) gives access to the driver.
 pub struct Driver {
     pub(crate) node: Node<SocketAddr>,
@@ -91,7 +91,7 @@ pub struct Driver {
     /// Set once the agent has begun to hand its last events, answers and state over before it leaves.
     pub(crate) handover: Option<Handover>,
     pub(crate) warnings: Warnings,
-    /// The seeds (members to join through), as the user wrote them.
+    /// The seeds, as the user wrote them.
     pub(crate) seeds: Vec<String>,
     /// Background tasks, which are aborted when the driver is dropped.
     pub(crate) _tasks: JoinSet<()>,
@@ -234,7 +234,6 @@ impl Driver {
     pub(crate) fn on_datagram(&mut self, at: Instant, from: SocketAddr, bytes: &[u8]) {
         match self.handle_input(at, Input::Datagram { from, bytes }) {
             Err(InputError::Datagram(error)) => self.on_refused(at, from, bytes, error),
-            // The seed book tracks the attempts to join through the seeds.
             _ => self.network.seed_book.on_datagram(at, from, &self.node),
         }
         // This frees the core's slots for queries that are finished or not addressed to this agent.
@@ -271,7 +270,6 @@ impl Driver {
         self.close_queries();
         self.continue_handover(now);
         self.warn_of_missed_events(now);
-        // A new member is introduced (reported in the history) once its name and tags are known, or after a timeout.
         self.introduce_overdue(now);
         self.review_sync(now);
 
@@ -307,7 +305,6 @@ impl Driver {
 
         while let Some(event) = self.node.poll_event() {
             self.hook.observe(at, Step::Event(&event));
-            // Paths are the addresses at which members can really be reached, as behind address translation.
             self.update_paths(at, &event);
             if let Event::MemberChanged { addr, state: MemberState::Left, .. } = event {
                 self.network.seed_book.just_left.push(addr);

@@ -36,7 +36,7 @@ pub enum Error {
     /// Several members have this name.
     #[error("{0} is the name of several members: take the address")]
     SeveralMembers(String),
-    /// No seed (a member to join through) has answered in time. The agent keeps trying.
+    /// No seed has answered in time. The agent keeps trying.
     #[error(
         "no seed has answered so far: is an agent there, with the same network and keyring, and is the UDP port open? \
          If either agent uses TLS, both need it, and an open TCP port."

@@ -1,6 +1,6 @@
-//! The channel to the driver, which is the task that owns the protocol's state.
+//! The channel to the driver.
 //!
-//! Other tasks can reach that state only by sending a closure, which the driver runs between two inputs.
+//! Other tasks can reach the protocol's state only by sending a closure, which the driver runs between two inputs.
 
 use tokio::sync::{mpsc, oneshot};
 

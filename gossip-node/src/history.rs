@@ -1,9 +1,8 @@
 //! The history: a bounded log of everything that happened at an agent, such as events, queries and changes of
 //! membership. Its numbered entries are called lines.
 //!
-//! Each reader has its own cursor into the log. The driver (the agent's event loop) therefore never waits when it
-//! appends a line, and a slow reader costs no memory. A reader that falls too far behind gets a gap in place of the
-//! lines that it missed.
+//! Each reader has its own cursor into the log. The driver therefore never waits when it appends a line, and a slow
+//! reader costs no memory. A reader that falls too far behind gets a gap in place of the lines that it missed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Write as _};
@@ -278,7 +277,6 @@ impl History {
     /// Appends a line about a member. Readers see it and the member's new record at the same time.
     pub(crate) fn push_member(&self, address: SocketAddr, change: Change, record: MemberRecord) {
         let member = record.member(address);
-        // A member's generation rises with each restart that the cluster notices.
         let origin = Origin { address, generation: record.life };
 
         let mut lines = lock(&self.lines);

@@ -1,7 +1,7 @@
 //! The `Hook` trait, through which a program observes an agent or injects faults such as loss and delay.
 //!
-//! A hook sits between the node (the protocol's state machine) and the socket. The driver, which is the agent's event
-//! loop, calls it. The project's laboratory, which runs experiments on clusters, attaches to agents in this way.
+//! A hook sits between the node and the socket. The driver calls it. The project's laboratory attaches to agents in
+//! this way.
 
 use std::net::SocketAddr;
 use std::time::Duration;

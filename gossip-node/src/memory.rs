@@ -1,6 +1,6 @@
 //! A simulated network within one process, on which tests run agents with latency, loss and partitions.
 //!
-//! It carries datagrams and *long messages*, which travel over a TCP connection on a real network.
+//! It carries datagrams and long messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};

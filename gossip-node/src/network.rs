@@ -1,8 +1,7 @@
-//! Moves datagrams between the socket and the core, which is the protocol's state machine.
+//! Moves datagrams between the socket and the core.
 //!
 //! On the way they pass through `Paths`, which hides address translation from the core. This file also carries out the
-//! work that `Paths` asks for, and links it to the book of seeds (the addresses to join through). To *call* a seed is
-//! to send it a `Join`. A *ticket* proves to another agent that this one receives datagrams at its advertised address.
+//! work that `Paths` asks for, and links it to the book of seeds.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,7 +1,7 @@
-//! Reacts to the events of the core, which is the protocol's state machine.
+//! Reacts to the events of the core.
 //!
-//! Most events become lines (entries) of the history that applications read. Others are passed to the open queries and
-//! calls, or cause warnings. `members` handles the events about members.
+//! Most events become lines of the history that applications read. Others are passed to the open queries and calls, or
+//! cause warnings. `members` handles the events about members.
 
 mod members;
 
@@ -115,7 +115,6 @@ impl Driver {
         // If the line that announces this member was held back, it comes first.
         self.introduce_sender(from);
         self.reporting.lines_since_yield += 1;
-        // The sender is an address with its generation, which rises with each noticed restart.
         let sender = self.origin(from);
         self.history.push(self.member_name(from), sender, stamp, what)
     }

@@ -1,5 +1,5 @@
 //! Implements Serf's `force-leave -prune`: all members forget a member that is dead or has left, without waiting for
-//! the end of `tombstone_lifetime`, the configured time for which such a member is normally remembered.
+//! the end of `tombstone_lifetime`.
 
 use std::net::SocketAddr;
 

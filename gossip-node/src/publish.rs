@@ -210,7 +210,6 @@ impl Driver {
     /// # Errors
     /// The same as for [`Agent::event`], and [`CommandError::NoRoom`] where that method would wait.
     pub fn event(&mut self, name: String, payload: Bytes) -> Result<u64, Error> {
-        // With `coalesce` false, handlers may not skip the event for a later one of the same name.
         self.start_event(name, payload, EventOptions::default(), false)
     }
 
@@ -262,8 +261,7 @@ impl Driver {
     /// over.
     pub(crate) fn begin_handover(&mut self) -> watch::Receiver<Option<HandoverLoss>> {
         if self.node.events_unconfirmed() + self.node.events_not_handed_over() > 0 {
-            // `Flush` asks all members to confirm this agent's events, and resends those that they lack. It fails only
-            // if the node is already leaving.
+            // This fails only if the node is already leaving.
             let _ = self.request(Request::Flush);
         }
 

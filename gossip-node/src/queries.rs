@@ -1,11 +1,7 @@
 //! Tracks this agent's open queries, and the queries of other members that it may still answer.
 //!
-//! A query collects one answer from each member that it asks. A *request* is a query to one member whose response may
-//! be long or an error. A *receipt* confirms that a member has received a query. Applications see a query as a line (an
-//! entry) of the agent's history, and answer it by that line's number. A request that goes only to a `Requests` stream
-//! has a number too, although it has no line.
-//!
-//! The `Driver` runs the agent's *core*, which is the protocol's state machine from `gossip-core`.
+//! Applications see a query as a line of the agent's history, and answer it by that line's number. A request that goes
+//! only to a `Requests` stream has a number too, although it has no line.
 
 mod addressees;
 mod answer;

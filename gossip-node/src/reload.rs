@@ -1,6 +1,4 @@
 //! Applies a new configuration to a running agent, and reports which of the changed settings need a restart.
-//!
-//! The `Driver` is the agent's event loop, and `Agent::with` runs a closure on it.
 
 use std::sync::Arc;
 
@@ -85,7 +83,6 @@ impl Agent {
         };
         let reloaded = self.with(apply).await??;
         if reloaded.changed.contains(&"join") {
-            // This starts to contact the new seeds, the members to join through.
             self.with(Driver::serve_seeds).await?;
         }
 

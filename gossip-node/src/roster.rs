@@ -1,4 +1,4 @@
-//! Gives applications the members as the agent's history (its bounded log of events) has reported them.
+//! Gives applications the members as the agent's history has reported them.
 //!
 //! `Agent::members_now` lists them without waiting for the agent's task. `Agent::watch_members` begins with the same
 //! members, and then follows their changes.
@@ -21,7 +21,7 @@ pub(crate) struct MemberRecord {
     pub(crate) state: State,
     /// The member's generation, which distinguishes its runs at the same address.
     pub(crate) life: u32,
-    /// The version of the member's metadata.
+    /// The version of the member's metadata, or 0 if none have arrived.
     pub(crate) metadata_version: u32,
     /// The encoded name and tags.
     pub(crate) metadata: Arc<[u8]>,
@@ -107,7 +107,6 @@ impl Agent {
     #[must_use]
     pub fn watch_members(&self) -> MemberWatch {
         let mut watch = MemberWatch {
-            // With `None`, the reader begins at the present end of the history.
             events: self.events(None),
             seen: BTreeMap::new(),
             changes: VecDeque::new(),

@@ -1,11 +1,7 @@
 //! Joins a cluster through seeds, which are the names or addresses of possible members.
 //!
-//! The [`SeedBook`] decides which seeds to resolve and to call, where to call means to send a `Join`. This file has the
-//! agent's methods for joining, and the background task that carries out the book's decisions. `found` adds the seeds
-//! from the snapshot, and those from the program's function, which `source` asks.
-//!
-//! The `Driver` is the agent's inner state, which owns the socket and the protocol core. `Agent::with` runs a closure
-//! on it. `network.paths` holds what the agent knows about the network paths to other agents.
+//! The [`SeedBook`] decides which seeds to resolve and to call. This file has the agent's methods for joining, and the
+//! background task that carries out the book's decisions.
 
 mod book;
 mod found;
@@ -265,8 +261,7 @@ impl Driver {
         while self.network.lookups.try_join_next().is_some() {}
 
         let (network, view) = self.network_and_view(now);
-        // To greet is to start a handshake with an address at which a `Join` has found no live member. `paths` only
-        // queues that work, and `drain_path_outputs` carries it out.
+        // `paths` only queues the greetings, and `drain_path_outputs` carries them out.
         network.seed_book.greet_seeds(view, &mut network.paths);
         self.call_seeds();
         self.drain_path_outputs();

@@ -2,7 +2,6 @@
 //!
 //! The agent sends each member its own item of an inventory (see `sync`), which has the versions of all that. The
 //! member responds with one byte that says whether its readers see these versions, and fetches a state that it lacks.
-//! The `Driver` is the task that owns the agent's state, and `with` runs a closure in that task.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -1,7 +1,4 @@
 //! Starts an agent: checks its configuration, opens its socket, and spawns its tasks. `birth` restores its snapshot.
-//!
-//! The main task is the driver, which owns the protocol's state machine (the node) and does its IO. A `Hook` observes
-//! the node's steps, and may adjust its time.
 
 mod birth;
 
@@ -55,7 +52,6 @@ pub(crate) struct StartInputs {
 impl Default for StartInputs {
     fn default() -> Self {
         Self {
-            // `()` is the hook that does nothing.
             hook: Box::new(()),
             transport: None,
             keys: None,
@@ -149,7 +145,6 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
 
     let setup = Setup {
         seed: config.seed.map_or_else(&mut random, Ok)?,
-        // This number tells the present start of the node from its earlier ones.
         life: random()?,
         metadata: &metadata,
         keyring: keyring.as_ref(),
@@ -173,9 +168,8 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
 
     log_start(&socket_config, own_addresses, exposure, &socket, &warnings);
 
-    // `Paths` hides address translation from the node. From this secret it derives the tickets with which senders prove
-    // their addresses. An address is mapped if datagrams to it need translation to reach the socket. That does
-    // not matter with TLS, where each connection states the advertised address.
+    // From this secret `Paths` derives its tickets. Whether the address is mapped does not matter with TLS, where each
+    // connection states the advertised address.
     let paths_secret = [random()?, random()?];
     let is_mapped = own_addresses.is_mapped() && !config.uses_tls();
     let network = Network {
@@ -262,7 +256,6 @@ fn launch_driver(
     folder_lock: Option<DataFolderLock>,
 ) -> Result<(Agent, Events), Error> {
     let local = driver.node.local();
-    // This raises the node's limit on the stored queries of other members.
     driver.request(Request::KeepQueries { max: INCOMING_QUERIES_MAX })?;
     // This starts the first lookups of the seeds, and the first calls to them.
     driver.serve_seeds();
@@ -279,7 +272,7 @@ fn launch_driver(
 }
 
 /// Returns the agent's source of random numbers. They can be repeatable only on a `MemoryNetwork`: on a real network, a
-/// restart with the same `seed` must still be recognisable as a new life (run) of the node.
+/// restart with the same `seed` must still be recognisable as a new life of the node.
 fn random_source(memory: Option<&MemoryNetwork>, seed: Option<u64>) -> impl FnMut() -> Result<u64, Error> + use<> {
     let mut repeatable = memory.and_then(|network| network.agent_rng(seed));
     move || match &mut repeatable {

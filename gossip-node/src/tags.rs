@@ -3,8 +3,6 @@
 //! Tags normally travel in a member's metadata. If they exceed its size limit, they are *long tags*: the metadata then
 //! hold the tags that fit, and a *marker* that identifies the whole set. Other agents fetch the whole set from the
 //! member in parts, and each request consists of the part's number and the marker.
-//!
-//! The `Driver` is the task that owns the agent's state, and `with` runs a closure in that task.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -11,6 +11,5 @@ mod request;
 type Tags = std::collections::BTreeMap<String, String>;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
-    // This asserts that a parsed request ignores the bytes after it, and is incomplete without its last byte.
     request::check(data);
 });

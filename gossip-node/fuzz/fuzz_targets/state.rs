@@ -6,6 +6,5 @@
 mod wire;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
-    // This asserts that decoding accepts only bytes that encoding would produce.
     wire::check(data);
 });

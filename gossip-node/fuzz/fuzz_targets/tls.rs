@@ -6,6 +6,5 @@
 mod wire;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
-    // This decodes the bytes whole and in pieces, and asserts that writing the frames gives the same bytes again.
     wire::check(data);
 });

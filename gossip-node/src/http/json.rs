@@ -80,7 +80,7 @@ struct LineJson<'a> {
     /// member by that name.
     #[serde(skip_serializing_if = "Option::is_none")]
     from: Option<SocketAddr>,
-    /// The member's generation, which rises with each restart that the cluster notices.
+    /// The member's generation.
     #[serde(skip_serializing_if = "Option::is_none")]
     generation: Option<u32>,
 }

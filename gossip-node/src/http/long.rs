@@ -1,5 +1,5 @@
-//! The HTTP routes that send and receive long messages, which travel reliably to one member over TCP. The payload is
-//! the raw body of the request or response, not JSON.
+//! The HTTP routes that send and receive long messages. The payload is the raw body of the request or response, not
+//! JSON.
 
 use std::time::Duration;
 

@@ -1,7 +1,4 @@
 //! The HTTP routes that start queries and requests, and answer those of other members.
-//!
-//! A query goes to many members and collects their short answers. A request goes to one member, and its response may be
-//! long or an error.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

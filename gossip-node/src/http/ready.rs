@@ -1,5 +1,4 @@
-//! The HTTP routes that report whether the agent is ready, and wait until it is synced or its writes are seen. An agent
-//! is synced once it has caught up with the cluster's members, tags and state.
+//! The HTTP routes that report whether the agent is ready, and wait until it is synced or its writes are seen.
 
 use std::time::Duration;
 

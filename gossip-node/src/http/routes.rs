@@ -179,7 +179,6 @@ async fn list_members(
 
     // The id is read before the list, so that a stream which starts after this id misses no change.
     let last_event_id = app.agent.last_event_id();
-    // A member's generation rises with each restart that the cluster notices.
     let mut members = app.agent.members_with_generations().await?;
     members.retain(|(member, _)| wanted_states.is_empty() || wanted_states.contains(&state_label(member.state)));
 

@@ -1,5 +1,4 @@
-//! Serves the agent's history over HTTP, as a list or as a stream of server-sent events. The history is the log of
-//! events, queries, messages and changes of membership, and its numbered entries are called lines.
+//! Serves the agent's history over HTTP, as a list or as a stream of server-sent events.
 //!
 //! The helpers for streams are also used by the routes for queries and state.
 
@@ -71,7 +70,6 @@ pub(super) async fn events(
         .filter(|limit| (1..=LIST_LINES_MAX).contains(limit));
     let limit = limit.ok_or_else(|| Problem::invalid_field("limit", format!("it must be 1 to {LIST_LINES_MAX}")))?;
 
-    // `Some(0)` begins at the oldest line that is still kept.
     let mut events = app.agent.events(after.or(Some(0)));
     let mut lines = VecDeque::new();
     while let Some(event) = events.try_next() {

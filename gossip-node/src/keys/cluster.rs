@@ -1,8 +1,7 @@
 //! Lists and changes the encryption keys of all live members, on behalf of Serf's RPC.
 //!
-//! This is the side of the coordinator, the agent that starts the operation. A change first reserves every member under
-//! a random ticket. It is applied only if all members respond and none objects. A member responds with its
-//! *inventory*: the id of each of its keys, and a *fingerprint* that identifies the secret without revealing it.
+//! This is the side of the coordinator. A change first reserves every member under a random ticket. It is applied only
+//! if all members respond and none objects. A member responds with its inventory of keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -150,7 +149,6 @@ async fn try_change(agent: &Agent, ticket: u64, action: KeyAction, key: &Key) ->
     }
     report.fail_newcomers(&members, live_members(agent).await?);
 
-    // `plan` returns the edit for all members, or the index and the reason of each member that prevents the change.
     match plan(action, key, &inventories) {
         Ok(edit) if report.failures.is_empty() => return apply_edit(agent, &members, ticket, edit).await,
         Ok(_) => {}

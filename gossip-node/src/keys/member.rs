@@ -1,9 +1,6 @@
-//! Serves the calls with which another agent, the coordinator, lists or changes this agent's encryption keys.
+//! Serves the calls with which the coordinator lists or changes this agent's encryption keys.
 //!
-//! A change first reserves this agent under a ticket, a random number that identifies the change. A second call then
-//! applies it.
-//!
-//! The `Driver` is the task that owns the agent's state, and `agent.with` runs a closure in that task.
+//! A change first reserves this agent under a ticket. A second call then applies it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The wire format of the calls that list and change encryption keys.
 //!
-//! A ticket is a random number that identifies one change, and a fingerprint identifies a secret without revealing it.
-//! Both have eight bytes and are big-endian. A secret has 32 bytes.
+//! A ticket is a random number that identifies one change. Tickets and fingerprints have eight bytes and are
+//! big-endian. A secret has 32 bytes.
 //!
 //! ```text
 //!   request    0                           list

@@ -3,11 +3,6 @@
 //! The agent that starts a change is its coordinator. A change takes two rounds of calls. In the first, the coordinator
 //! reserves every live member and learns which keys it holds. If `plan` finds the change safe for all members, each of
 //! them saves and applies it in the second round.
-//!
-//! `cluster` is the coordinator's side of these calls, and `member` is the side that serves them. `secret` converts
-//! between Serf's keys and the protocol's keys.
-//!
-//! The *driver* is the task that runs the agent's protocol, and `Agent::with` runs a function in that task.
 
 // Every agent takes part in a change, but only Serf's RPC starts one.
 #![cfg_attr(not(feature = "serf"), allow(dead_code))]

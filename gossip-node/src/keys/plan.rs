@@ -1,8 +1,6 @@
 //! Decides whether a change of encryption keys is safe for all members, and applies a change to one keyring.
 //!
-//! The decision is based on each member's inventory, which lists its keys as pairs of an id and a fingerprint, with the
-//! primary key first. Its `stores_ids` says whether the member's key file stores the ids, which must then be unique.
-//! Serf's format does not store them. This module does no IO.
+//! The decision is based on each member's inventory. This module does no IO.
 
 use gossip_core::keyring::KEYS_MAX;
 use gossip_core::{Key, Keyring};
@@ -114,7 +112,7 @@ impl KeyringEdit {
             Self::Remove(unwanted) => keys.retain(|key| fingerprint(key) != unwanted),
         }
 
-        // The new keyring keeps the old one's rule for plain, that is unencrypted, datagrams.
+        // The new keyring keeps the old one's rule for plain datagrams.
         Ok(Keyring::with_shared_ids(&keys)
             .map_err(|error| error.to_string())?
             .with_plain(keyring.plain()))

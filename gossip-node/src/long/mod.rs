@@ -2,10 +2,6 @@
 //!
 //! Each message has its own TCP connection, which is encrypted with the Noise protocol. If the agent gossips over TLS,
 //! all of that runs inside TLS.
-//!
-//! This file has the public methods and the sending side; `serve` has the receiving side. `link` has the connections,
-//! `protocol` the state machines of a transfer, and `inbox` the received messages that wait for the application.
-//! `relay` gets around a blocked link.
 
 mod inbox;
 mod link;
@@ -165,7 +161,6 @@ impl Agent {
             Err(reason) => return Err(Error::NotDelivered { member, reason }),
         };
 
-        // `on_receipt` returns the receiver's verdict, or `None` if the frame cannot be authenticated.
         let receipt = link.read(SHORT_FRAME_MAX, RECEIPT_TIMEOUT).await;
         match receipt.map(|frame| sending.on_receipt(&frame)) {
             Ok(Some(Ok(()))) => Ok(()),

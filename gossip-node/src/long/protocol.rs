@@ -11,8 +11,7 @@
 //!   receiver   receipt   a Noise message: 0, or a refusal u8
 //! ```
 //! The first seven bytes of the hello are the Noise prologue. The pre-shared key is one of the cluster's keys, or all
-//! zeros if there is none. The contents of the first Noise message are called the envelope. The cluster tag is the
-//! number that keeps clusters on one network apart.
+//! zeros if there is none. The contents of the first Noise message are called the envelope.
 
 use std::net::SocketAddr;
 

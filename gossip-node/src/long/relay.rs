@@ -2,7 +2,7 @@
 //! gets around a blocked link by way of a third member.
 //!
 //! The upload ends when the receiving agent has the whole message. The sender then keeps asking whether the application
-//! there has taken it. The `Driver` is the task that owns the agent's state, and `with` runs a closure in that task.
+//! there has taken it.
 
 use std::net::SocketAddr;
 use std::time::Duration;

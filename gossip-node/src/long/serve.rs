@@ -1,7 +1,5 @@
-//! The receiving side of long messages, which go reliably to one member over TCP. It accepts connections, limits their
-//! number and memory, and passes each message to the inbox from which the application takes it.
-//!
-//! `agent.with` runs a closure in the *driver*, the task that owns the agent's socket and the protocol's state.
+//! The receiving side of long messages. It accepts connections, limits their number and memory, and passes each message
+//! to the inbox from which the application takes it.
 
 use std::io;
 use std::sync::Arc;

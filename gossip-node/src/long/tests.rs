@@ -1,8 +1,5 @@
 //! Tests the protocol for long messages by passing frames directly between a sender and a receiver, without a
 //! connection.
-//!
-//! `Plain` is a keyring's rule for unencrypted traffic: it is `Refused`, `Accepted`, or accepted and also `Sent`.
-//! `check` is the fuzz target of the protocol.
 
 use bytes::Bytes;
 use gossip_core::{ClusterTag, Key, Keyring, Plain};

@@ -1,12 +1,9 @@
-//! Translates the protocol's membership events into lines (entries) of the history that applications read.
+//! Translates the protocol's membership events into lines of the history that applications read.
 //!
-//! A life is one run of a member's process, and its name and tags (the metadata) may arrive after the news that it is
-//! alive. Such a life is a *newcomer*: its line is held back until the metadata arrive or a timeout expires, and is
-//! then *introduced*. What the lines so far have said about a member is its *shown* record. If another name appears at
-//! an address, the former member is reported as gone, and the new one as a different member.
-//!
-//! The `Driver` is the task that owns an agent's state, and the *core* is its protocol state machine, `self.node`. A
-//! `metadata_version` of 0 means that no metadata have arrived.
+//! The name and tags (the metadata) of a member's new life may arrive after the news that it is alive. Such a life is a
+//! *newcomer*: its line is held back until the metadata arrive or a timeout expires, and is then *introduced*. What the
+//! lines so far have said about a member is its *shown* record. If another name appears at an address, the former
+//! member is reported as gone, and the new one as a different member.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -53,7 +50,6 @@ impl Driver {
         match state {
             // The core sends no separate event for metadata that change together with the state.
             MemberState::Alive if was_live && !self.is_newcomer(address) => self.on_metadata(at, address),
-            // `refresh_tags` returns true if tags that do not fit into the metadata are still to be fetched.
             MemberState::Alive | MemberState::Suspect if was_live => drop(self.refresh_tags(address)),
             MemberState::Alive | MemberState::Suspect => {
                 self.reporting.arrivals.returned = Some(address);

@@ -1,12 +1,9 @@
 //! Keeps a virtual address, such as that of a load balancer, from becoming a member.
 //!
-//! An agent answers a `Join` with a `Prove`, and the core (the protocol's state machine) then admits the source address
-//! of that `Prove` as a member. Without encryption, nothing in the datagram shows whether its source was rewritten. So
-//! the `Prove` is held back until its sender has stated its own address, either in the handshake or, for a node without
-//! the handshake, in its member list.
-//!
-//! The handshake asks which agent is at an address, and to *greet* is to start it. `Paths::identities` holds the
-//! answers. An *envelope* wraps a datagram with its sender's advertised address.
+//! An agent answers a `Join` with a `Prove`, and the core then admits the source address of that `Prove` as a member.
+//! Without encryption, nothing in the datagram shows whether its source was rewritten. So the `Prove` is held back
+//! until its sender has stated its own address, either in the handshake or, for a node without the handshake, in its
+//! member list.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -57,7 +54,6 @@ impl Paths {
             // `to` is this agent's address as the sender sees it.
             Message::Prove { to, .. } if to != view.node.local() => {
                 if is_proof() || view.is_live(from) {
-                    // The flag says that addresses are translated between the two agents, so that they use envelopes.
                     self.greet_in_response(view, from, FLAG_TRANSLATED, bytes.len());
                 }
                 true
@@ -89,7 +85,6 @@ impl Paths {
         self.held_proves
             .insert(now, from, HeldProve { prove: prove.to_vec(), first_held_at });
 
-        // With `SendRoute::Advertised`, a datagram leaves from the advertised address, if this machine has it.
         self.greet(view, from, SendRoute::Advertised);
         if now.since(first_held_at) >= WELCOME_TIMEOUT {
             self.outputs

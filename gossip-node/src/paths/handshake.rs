@@ -1,4 +1,5 @@
-//! The handshake that finds out which agent is at an address, and whether the path to it translates addresses.
+//! The handshake that finds out which agent is at an address, and whether the path to it translates addresses. To
+//! *greet* an address is to start a handshake with it.
 //!
 //! The caller sends a `Hello`. The called agent responds with a `Welcome` to the caller's advertised address and, if an
 //! address was rewritten, with a `Seen` to the packet's source. The `Welcome` has a ticket, with which the caller can
@@ -7,11 +8,6 @@
 //! Nonces and tickets are keyed hashes of an address. So nothing is stored, and nothing is repeated, for an address
 //! that has not responded. Once an address has responded, `Paths::identities` maps it to the advertised address of the
 //! agent there.
-//!
-//! A message names the address to which the `Hello` was sent (`called`), and the source with which it arrived (`seen`).
-//! It has three flags. `FLAG_TRANSLATED` says that addresses are translated between the two agents. `FLAG_INDIRECT`
-//! says that the `Hello` was deliberately not sent from the advertised address, and `FLAG_REDIRECTED` that it goes to
-//! an address which an earlier response named.
 
 use std::hash::{Hash as _, Hasher as _};
 use std::net::SocketAddr;
@@ -112,7 +108,6 @@ impl Paths {
 
     /// Returns `FLAG_TRANSLATED` if the path to `peer` is already known to be translated, and otherwise no flags.
     fn flags_for(&self, peer: SocketAddr) -> u8 {
-        // This agent is mapped if its advertised address is not that of its socket.
         if self.is_mapped || self.tickets.get(peer).is_some() {
             FLAG_TRANSLATED
         } else {
@@ -164,8 +159,7 @@ impl Paths {
         match (message.kind, refusal_reason(view, &message, bytes, code)) {
             (HandshakeKind::Hello, Some(HandshakeKind::SameAddress)) if has_own_nonce => {
                 // This agent has received its own `Hello`. A load-balanced address also leads to other agents, so this
-                // does not replace another agent that is known to be there. `target` returns that agent's advertised
-                // address, or `called` if there is none.
+                // does not replace another agent that is known to be there.
                 if [called, message.from].contains(&self.target(view, called)) {
                     self.identities.insert(now, called, message.from);
                 }
@@ -198,7 +192,6 @@ impl Paths {
     /// key.
     fn send_refusal(&mut self, view: AgentView<'_>, source: SocketAddr, refusal: Handshake) {
         self.counts.handshakes_refused += 1;
-        // With `Routed`, the kernel chooses the source address.
         self.send_handshake(view, SendRoute::Routed, source, refusal, usize::MAX);
         if refusal.flags & FLAG_INDIRECT == 0 {
             self.outputs
@@ -255,7 +248,6 @@ impl Paths {
         }
 
         self.failures.remove(called);
-        // A `Prove`, the answer to a `Join`, is held back from the protocol until its sender's address is confirmed.
         let held = self.held_proves.remove(called);
         if from != called {
             // The agent advertises a different address than the called one. That address has to respond to a `Hello`

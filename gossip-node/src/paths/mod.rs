@@ -1,17 +1,14 @@
-//! Hides network address translation from the core, which is the protocol's state machine. `Paths` sits between the
-//! socket and the core, and does no IO itself.
+//! Hides network address translation from the core. `Paths` sits between the socket and the core, and does no IO
+//! itself.
 //!
 //! The core identifies a sender by its address. Where the network rewrites addresses, an agent therefore wraps each
-//! datagram in an *envelope* that states its advertised address. The envelope also has a *ticket*, which proves that
-//! the sender receives datagrams at that address. Agents exchange tickets in `handshake`, and to *greet* is to
-//! start a handshake.
+//! datagram in an *envelope* that states its advertised address. The envelope also has a *ticket*, a keyed hash of that
+//! address, which proves that the sender receives datagrams there. Agents exchange tickets in `handshake`.
 //!
 //! A *called* address is one that this agent contacts, such as a seed. It may be a virtual address that leads to an
 //! agent with another address, and `admission` keeps such an address from becoming a member.
 //!
-//! A `Prove` message asks a non-member to show that it receives datagrams at its address. In a handshake,
-//! `FLAG_TRANSLATED` says that two agents need envelopes. Envelopes leave from a *second port* that nobody sends to, so
-//! that a NAT never mistakes them for responses.
+//! Envelopes leave from a *second port* that nobody sends to, so that a NAT never mistakes them for responses.
 
 mod admission;
 mod handshake;
@@ -173,7 +170,6 @@ impl Paths {
                 is_valid.then_some(InboundDatagram { from, bytes: datagram, is_stale: false })
             }
 
-            // `code` is the message's authentication code, which is empty without encryption.
             Some(Packet::Handshake(message, code)) => {
                 let without_code = &bytes[..bytes.len() - code.len()];
                 self.on_handshake(view, source, message, without_code, code);
@@ -221,7 +217,6 @@ impl Paths {
             // This agent has no keys at all, refuses unencrypted datagrams, or lacks the datagram's key.
             DecodeError::Sealed | DecodeError::Plain | DecodeError::UnknownKey(_) => Trouble::OtherKeys(from),
             DecodeError::Version(version) if version < VERSION => Trouble::OldPeer(from),
-            // `Forged` means that decryption failed.
             DecodeError::Forged => {
                 let flags = 0;
                 return self.greet_in_response(view, from, flags, bytes.len());

@@ -1,5 +1,4 @@
-//! A bounded map from addresses to values, which records when each value was inserted. `Paths`, which hides network
-//! address translation from the protocol, keeps what it knows about other addresses in such tables.
+//! A bounded map from addresses to values, which records when each value was inserted.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,12 +1,7 @@
-//! Tests how one agent's `Paths`, the layer that hides address translation from the core, handles spoofed and damaged
-//! datagrams and those of members without the handshake. `tests/agents/addresses.rs` tests whole clusters.
+//! Tests how one agent's `Paths` handles spoofed and damaged datagrams and those of members without the handshake.
+//! `tests/agents/addresses.rs` tests whole clusters.
 //!
-//! An envelope wraps a datagram with its sender's advertised address. A ticket, which a handshake issues, proves that
-//! address. Agents of wire version 1 know neither.
-//!
-//! A handshake begins with a `Hello`. It is answered by a `Welcome` with a ticket, which goes to the advertised
-//! address. If an address was rewritten, a `Seen` without a ticket also goes to the source address. `Grant` gives the
-//! called agent its ticket, and `OtherKeys` refuses an agent whose encryption keys differ.
+//! Agents of wire version 1 know neither envelopes nor tickets.
 
 use gossip_core::raw::{Command, Input, InputError, MemberTable, Setup};
 use gossip_core::wire::{Encoder, Item, Message, Sender, Update};
@@ -44,7 +39,6 @@ impl Host {
         // Each entry is an address, an incarnation and metadata.
         let table = MemberTable::new([local, member].map(|address| (address, 0, &b""[..])));
         let node = Node::with_members(NOW, Config::lan(), &setup, &table).unwrap();
-        // `is_mapped` says that the advertised address is not that of the socket.
         let secret = [1, 2];
         let is_mapped = true;
         let members_max = 8;
@@ -143,7 +137,6 @@ fn handshake(kind: HandshakeKind, from: SocketAddr, called: SocketAddr) -> Vec<u
     let cluster = Config::lan().cluster;
     let message = Handshake {
         kind,
-        // Addresses are translated between the two agents, so they use envelopes.
         flags: FLAG_TRANSLATED,
         cluster,
         from,
@@ -195,7 +188,6 @@ fn spoofed_and_damaged_packets_draw_at_most_three_times_their_bytes_and_change_n
             let mut damaged = packet.clone();
             damaged[at] ^= 2;
             for bytes in [&packet[..=at], &damaged] {
-                // This asserts that reading accepts only bytes that writing produces.
                 wire::check(bytes);
                 assert!(
                     host.receive(NOW, address(9), bytes).concat().len() <= 3 * bytes.len(),

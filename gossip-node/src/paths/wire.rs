@@ -1,8 +1,4 @@
 //! The wire format of the packets with which agents cross address translation. `docs/networks.md` shows the layout.
-//!
-//! An envelope carries a datagram of the protocol together with its sender's advertised address. A handshake finds out
-//! which agent is at an address, and issues *tickets*. A ticket is a keyed hash of an address, with which an
-//! envelope proves that its sender receives datagrams there.
 
 use std::net::SocketAddr;
 

@@ -7,8 +7,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-/// The first label of a request, which is a query to one member whose response may be long. No member can have this
-/// name.
+/// The first label of a request. No member can have this name.
 pub(super) const REQUEST_LABEL: &str = "\x01";
 
 /// The first label of a request whose payload was uploaded before. The query's own payload is the upload's number.

@@ -1,8 +1,7 @@
 //! Answers queries and requests, and receives the responses to this agent's own requests.
 //!
 //! A short response is sent as an ordinary answer. A long response or an error goes to the asking agent in `parts`.
-//! Their `id` is the query's sequence number, and their `kind` is 1 for an error. The `Driver` is the task that owns
-//! the agent's state, and `with` runs a closure in that task.
+//! Their `id` is the query's sequence number, and their `kind` is 1 for an error.
 
 use std::net::SocketAddr;
 

@@ -1,7 +1,7 @@
 //! Sends requests. A request is a query to one member whose response may be long or an error.
 //!
 //! A payload that does not fit into a datagram is uploaded first (`uploads`), and the query then carries only the
-//! upload's number. The `Driver` is the task that owns the agent's state, and `with` runs a closure in that task.
+//! upload's number.
 
 use std::fmt::Display;
 use std::net::SocketAddr;

@@ -1,7 +1,7 @@
 //! Gives an application the requests of other members as a stream, each with the means to respond.
 //!
-//! The *driver*, which is the agent's main task, puts each request into a queue that all streams share. While no stream
-//! exists, it also appends the request to the history, where handlers and the HTTP API find it.
+//! The driver puts each request into a queue that all streams share. While no stream exists, it also appends the
+//! request to the history, where handlers and the HTTP API find it.
 
 use std::collections::VecDeque;
 use std::pin::Pin;

@@ -1,7 +1,7 @@
 //! Starts a query: chooses the members to ask, and splits the query if their names do not fit into one datagram.
 //!
 //! The asking agent resolves filters to names itself, so that members of any release act only on the queries that are
-//! meant for them. A *request* is a query to one member whose response may be long or an error.
+//! meant for them.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -220,8 +220,7 @@ impl Driver {
             Priority::Normal
         };
         let options = QueryOptions { priority, receipts };
-        // The stamp travels with the query. It has the Lamport time, and says whether the query is a request. With
-        // `coalesce`, handlers could skip an event for a later one of the same name.
+        // The stamp travels with the query. It has the Lamport time, and says whether the query is a request.
         let coalesce = false;
         let stamp = Stamp {
             request,
@@ -350,7 +349,6 @@ impl Driver {
             }
         };
         let groups = group_by_room(asked.into_iter().map(|member| (label(member), member)).collect(), room);
-        // `with_addresses` appends the members' addresses to their labels, if the whole list fits.
         let part = |(labels, asked)| Ok((encode(&addressees::with_addresses(labels, &asked, room))?, asked));
         groups.into_iter().map(part).collect()
     }

@@ -1,8 +1,7 @@
-//! Keeps track of an agent's seeds, the names or addresses through which it joins a cluster. It does no IO.
+//! Keeps track of an agent's seeds. It does no IO.
 //!
-//! The book decides when the names of seeds are resolved, which addresses the core (the protocol's state machine) calls
-//! by sending a `Join`, and which addresses are greeted. To greet is to start the handshake of `paths`, which finds out
-//! which agent is behind a translated address. `Paths::target` then returns that agent's advertised address.
+//! The book decides when the names of seeds are resolved, which addresses the core *calls* by sending a `Join`, and
+//! which addresses are greeted.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

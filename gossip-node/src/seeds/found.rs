@@ -1,6 +1,6 @@
 //! Keeps the seeds that an agent has found by itself, as opposed to those that were given to it. It does no IO.
 //!
-//! They come from its snapshot, and from a *source*, which is a function of the program that returns seeds.
+//! They come from its snapshot, and from the program's `source`.
 
 use std::net::SocketAddr;
 use std::time::Duration;

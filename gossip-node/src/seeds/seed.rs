@@ -1,8 +1,8 @@
-//! Tracks one seed, which is a name or address through which an agent joins a cluster. It keeps the addresses that the
-//! seed resolves to, and explains why they have not let the agent join.
+//! Tracks one seed. It keeps the addresses that the seed resolves to, and explains why they have not let the agent
+//! join.
 //!
-//! To *call* an address is to send it a `Join`. A member may answer at an address other than the one that it
-//! advertises, so `Paths::target` translates a called address into the address of that member.
+//! A member may answer at an address other than the one that it advertises, so `Paths::target` translates a called
+//! address into the address of that member.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -166,7 +166,6 @@ fn host_failure_causes(view: AgentView<'_>, paths: &Paths, host: &[SocketAddr]) 
         return Vec::new();
     }
 
-    // `Misadvertised` says that the seed responds, but not at the address that it advertises.
     let known = targets().filter_map(|(seed, member)| match paths.recent_failure(view.now, member) {
         None | Some(Trouble::SendFailed { .. }) if member != seed => Some(Trouble::Misadvertised { seed, member }),
         failure => failure.cloned(),

@@ -1,5 +1,4 @@
-//! Tests the `SeedBook`, which decides when an agent resolves its seeds and which addresses it calls (sends a `Join`
-//! to). The tests run in virtual time. The agent is 10.0.0.1:7946, and knows the member 10.0.0.2:7946.
+//! Tests the `SeedBook` in virtual time. The agent is 10.0.0.1:7946, and knows the member 10.0.0.2:7946.
 
 use std::net::SocketAddr;
 

@@ -11,8 +11,8 @@ const BURST_MS_MAX: u64 = 3_000;
 /// A burst also ends when it holds this many events.
 const HELD_EVENTS_MAX: usize = 1024;
 
-/// Holds events back until their burst ends. It uses the timestamps of the agent's history, not the time of reading, so
-/// a slow reader sees the same bursts as a fast one.
+/// Holds events back until their *burst*, a series of user events in quick succession, ends. It uses the timestamps of
+/// the agent's history, not the time of reading, so a slow reader sees the same bursts as a fast one.
 #[derive(Debug)]
 pub struct Coalescer<T> {
     /// The held events, each as a tuple of its name, its Lamport time and the event itself.

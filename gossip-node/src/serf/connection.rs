@@ -262,8 +262,7 @@ async fn execute_request(agent: Agent, seq: u64, request: RpcRequest, access: Ar
             Err(error) => encode_header(seq, &error.to_string()),
         },
         RpcRequest::Event(event) => {
-            // With `coalesce`, a later event of the same name may replace this one. `offer_event` refuses the event
-            // after a timeout if the agent is overloaded.
+            // `offer_event` refuses the event after a timeout if the agent is overloaded.
             let payload = event.payload.unwrap_or_default();
             status_response(seq, agent.offer_event(&event.name, payload, event.coalesce).await)
         }

@@ -5,12 +5,8 @@
 //! differences that `docs/from-serf.md` lists.
 //!
 //! Each connection is one task, which writes all answers and events itself. While a client does not read, its task
-//! waits. Meanwhile the agent's history (its bounded log of events) moves on, and the client misses events. A slow
-//! client therefore delays nobody, and costs no memory.
-//!
-//! `subscriptions` manages a client's event streams, and `stream` converts the history into their events. `coalesce`
-//! thins out a burst of user events to the newest ones of each name. `keys` manages the cluster's encryption keys.
-//! `users` decides who is admitted without a token.
+//! waits. Meanwhile the agent's history moves on, and the client misses events. A slow client therefore delays nobody,
+//! and costs no memory.
 
 mod coalesce;
 mod commands;

@@ -73,7 +73,6 @@ impl StartedQuery {
 
         while let Some(reply) = self.answers.next_reply().await {
             let _ = match reply {
-                // A receipt only says that the member has received the query.
                 QueryReply::Receipt(from) => send("ack", from, Bytes::new()).await,
                 QueryReply::Answer(answer) if !self.is_ping => send("response", answer.who, answer.payload).await,
                 QueryReply::Answer(_) | QueryReply::Failure(_) => continue,

@@ -1,5 +1,5 @@
 //! Converts the entries of the agent's history into the events of Serf's RPC, and filters them by the kinds that a
-//! client has asked for. The history is a bounded log of everything that happened at the agent.
+//! client has asked for.
 
 use super::messages::{SerfMember, StreamRecord};
 use crate::{Change, Event, EventKind, Stamp};

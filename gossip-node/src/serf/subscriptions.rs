@@ -1,6 +1,5 @@
 //! Manages the subscriptions of one client of Serf's RPC: its event streams, and its monitor of the log. They all share
-//! one reader of the agent's history, which is its bounded log of events. A *burst* is a series of user events in quick
-//! succession, which the coalescer holds back in order to deliver only the newest ones of each name.
+//! one reader of the agent's history.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
-//! Creates the node of a starting agent, which is the protocol's state machine, from the snapshot if there is a usable
-//! one.
+//! Creates the node of a starting agent, from the snapshot if there is a usable one.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,6 +1,4 @@
-//! Assembles the state (the keys and values) that one member owns, or the changes to it, from segments that may come
-//! from any members. A segment carries the records of a range of versions, and the *head* that identifies the sender's
-//! copy of the state. Versions count within an *epoch*, and a higher epoch replaces the whole state.
+//! Assembles the state that one member owns, or the changes to it, from segments that may come from any members.
 //!
 //! A segment omits the records that have been replaced in its sender's state. The result is therefore complete only
 //! when it reaches the newest head of all segments that went into it, and then it is exactly a state that the owner has

@@ -1,7 +1,5 @@
-//! Measures an agent's lag in replicating state, which is the keys and values that each member owns. The lag is how
-//! long the agent has known of a newer state of some owner without holding it.
-//!
-//! A *head* identifies one version of an owner's state, and its *rank* is greater for a newer state.
+//! Measures an agent's lag in replicating state. The lag is how long the agent has known of a newer state of some owner
+//! without holding it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

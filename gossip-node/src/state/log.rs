@@ -1,9 +1,7 @@
 //! Stores one owner's keys and values, indexed by key and by version, and cuts them into segments for transfers.
 //!
-//! The *owner* is the member that writes these keys. Other members hold replicas of its log.
-//!
-//! A log covers one *epoch*, a period in which the owner's versions only grow. Each change takes the next version, and
-//! a long value is split into records that take one version each. A *head* identifies one version of the whole state.
+//! A log covers one epoch. Each change takes the next version, and a long value is split into records that take one
+//! version each.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

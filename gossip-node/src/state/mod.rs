@@ -1,12 +1,8 @@
-//! Replicates state: the keys and values that each member owns, and that all members can read.
+//! Replicates *state*: the keys and values that each member owns, and that all members can read. Only that member, the
+//! *owner*, writes them, and the others hold *replicas*.
 //!
-//! This file and `watch` connect applications and the driver (the agent's main task) to the `replicator`, a state
-//! machine that makes all decisions. A *head* identifies one version of an owner's state, and a *life* is one run of a
-//! member.
-//!
-//! `own` keeps this agent's state and `store` the replicas of the others, each as a `log` of keys and versions. `fetch`
-//! assembles a state that arrives, and `pins` keeps the copies that are being sent. `naming` hides a state until the
-//! name of its writer is known.
+//! This file and `watch` connect applications and the driver to the `replicator`, a state machine that makes all
+//! decisions.
 
 mod fetch;
 mod lag;
@@ -426,8 +422,7 @@ impl Driver {
     pub(crate) fn serve_state(&mut self, now: Instant) -> Option<Instant> {
         let due = self.state.replicator.advance(NodeView { now, node: &self.node });
         while let Some((to, payload)) = self.state.replicator.poll_transmit() {
-            // `PostService` sends a service message that is not acknowledged. The error is ignored, because a refused
-            // datagram is no worse than a lost one.
+            // The error is ignored, because a refused datagram is no worse than a lost one.
             let _ = self.request(Request::PostService { to, payload: payload.into() });
         }
 

@@ -1,9 +1,8 @@
-//! Hides a member's state (its keys and values) until the name of the process that wrote it is known.
+//! Hides a member's state until the name of the process that wrote it is known.
 //!
 //! State and membership travel separately, so either can arrive first. Readers would otherwise see a new process's keys
-//! under the name of its predecessor at that address, or under the bare address. A *life* is one run of a member.
-//! A *head* identifies one version of a state, and has the life that wrote it. A wait for the news of that life lasts
-//! at most `SUCCESSION_TIMEOUT`.
+//! under the name of its predecessor at that address, or under the bare address. A wait for the news of the writer's
+//! life lasts at most `SUCCESSION_TIMEOUT`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

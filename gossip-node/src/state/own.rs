@@ -1,7 +1,4 @@
-//! Keeps the state that this agent owns: the keys and values that only it changes, and that the other members
-//! replicate. It checks each change against the limits, and gives it the next version.
-//!
-//! Versions count within an *epoch*, and the *head* identifies the present state by its epoch and version.
+//! Keeps the state that this agent owns. It checks each change against the limits, and gives it the next version.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -70,7 +67,6 @@ impl OwnState {
         self.head.version = self
             .log
             .put(key, StateLogEntry { version: self.head.version + 1, value });
-        // The size is the estimated memory in bytes, including that of deleted keys.
         self.head.size = self.log.size() as u32;
     }
 

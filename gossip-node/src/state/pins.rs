@@ -1,11 +1,7 @@
-//! Keeps (pins) the copies of states that this agent is sending to other members, which are called readers here. A
-//! state is the keys and values that one member owns.
+//! Keeps (pins) the copies of states that this agent is sending to other members, which are called readers here.
 //!
 //! A reader gets the rest of the same copy that its transfer began with, so the transfer ends however often the owner
 //! writes.
-//!
-//! A *head* identifies one copy by its owner and its *rank*, which is the pair of epoch and version. Versions count
-//! within an *epoch*, and a higher epoch replaces the whole state.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -1,8 +1,4 @@
-//! Stores this agent's replicas of the other members' states (their keys and values), within a memory limit.
-//!
-//! A *head* identifies one version of an owner's state, and its *rank* is greater for a newer state. A *life* is one
-//! run of a member. Versions count within an *epoch*, and a higher epoch replaces the whole state. Members compare
-//! *digests* (hashes of their heads) to find out whether their replicas differ.
+//! Stores this agent's replicas of the other members' states, within a memory limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher as _;

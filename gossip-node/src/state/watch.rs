@@ -1,9 +1,7 @@
-//! Lets applications follow the changes of the members' state (their keys and values). The member to which a key
-//! belongs is its *owner*.
+//! Lets applications follow the changes of the members' state.
 //!
 //! Each watch compares snapshots by itself, so a slow reader skips intermediate values but always gets the final ones.
-//! For each watch, the driver (the agent's main task) notes the owners that have changed and that have, or had, a key
-//! with the watch's prefix.
+//! For each watch, the driver notes the owners that have changed and that have, or had, a key with the watch's prefix.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;

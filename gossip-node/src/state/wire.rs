@@ -1,5 +1,4 @@
-//! Encodes and decodes the messages with which members replicate their state (keys and values). The *owner* of a state
-//! is the member that publishes it.
+//! Encodes and decodes the messages with which members replicate their state.
 //!
 //! A datagram holds several messages, each of which begins with a byte for its kind. In this layout, `v` is a varint:
 //!
@@ -46,7 +45,7 @@ const FLAG_LAST: u8 = 2;
 /// higher version than the one before.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Epoch {
-    /// At least the number of the owner's life, which counts the runs of a member at its address.
+    /// At least the number of the owner's life.
     pub(super) life: u32,
     pub(super) number: u64,
 }

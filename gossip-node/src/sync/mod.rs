@@ -5,8 +5,7 @@
 //! until the usual replication has brought all of it. That member, the source, is *settled* if it has caught up itself
 //! or has run for long enough.
 //!
-//! The inventory is read in pages. In their layout, `v` is a varint, and a head identifies a version of a member's
-//! state:
+//! The inventory is read in pages. In their layout, `v` is a varint:
 //!
 //! ```text
 //!   request    nothing, or the address after which the page begins
@@ -125,7 +124,6 @@ impl Agent {
     }
 }
 
-// A `WeakHandle` refers to an agent without keeping it running. Its method `with` runs a closure in the driver's task.
 impl WeakHandle {
     pub(crate) async fn sync(&self, limit: Duration, scope: SyncScope) -> Result<(), Error> {
         let mut cause = "no member has responded yet".to_owned();
@@ -395,7 +393,7 @@ impl Driver {
         };
 
         let is_live = member.state.is_live() && !item.is_departed;
-        // A life is one run of a member, and follows from its incarnation. Versions of metadata count within a life.
+        // Versions of metadata count within a life.
         let is_same_life = member.life() == Member { incarnation: item.incarnation, ..member }.life();
         let has_older_metadata = is_same_life && member.metadata_version < item.metadata_version;
         // Long tags are fetched separately, and `missing_tags_marker` returns `Some` until they have arrived.
@@ -410,7 +408,6 @@ impl Driver {
         let Some(head) = item.head.filter(|_| scope == SyncScope::All) else {
             return Ok(None);
         };
-        // `obtain_state` starts to fetch a lacking state, and returns true once there is nothing left to wait for.
         let is_readable = self.obtain_state(head, item.source)? && !self.state_awaits_name(address);
         Ok((!is_readable).then_some("the state of"))
     }

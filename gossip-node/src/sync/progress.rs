@@ -1,6 +1,4 @@
 //! Keeps track of how far an agent has caught up with its cluster, and of whether it has a cluster to catch up with.
-//!
-//! The `Driver` is the task that owns the agent's state.
 
 use std::fmt;
 use std::net::SocketAddr;

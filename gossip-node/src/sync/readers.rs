@@ -1,6 +1,4 @@
 //! Holds back the readiness probe and the reads of the HTTP API until the agent has caught up with its cluster.
-//!
-//! The `Driver` is the task that owns the agent's state, and `with` runs a closure in that task.
 
 use std::time::Duration;
 

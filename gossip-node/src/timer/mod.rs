@@ -1,5 +1,5 @@
-//! The clock and the single timer of the driver, which is the agent's main task. On Linux they come from the kernel; on
-//! other systems and with an application's transport, they come from the tokio runtime.
+//! The clock and the single timer of the driver. On Linux they come from the kernel; on other systems and with an
+//! application's transport, they come from the tokio runtime.
 
 #[cfg(target_os = "linux")]
 mod boot;

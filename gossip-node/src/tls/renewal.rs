@@ -1,4 +1,4 @@
-//! Replaces an agent's credentials, which are its certificate, key and authorities, when their files change.
+//! Replaces an agent's credentials when their files change.
 //!
 //! The files are compared by their contents. That works however they are replaced: in place, by renaming, or by
 //! switching a symbolic link, as Kubernetes does.

@@ -1,8 +1,7 @@
 //! Carries bytes reliably to one member, in datagrams that get around a broken link. Such an *upload* is the payload of
 //! a long request, or a message that may be relayed.
 //!
-//! `parts` has the transfer itself, and `store` the receiver's memory. The `Driver` is the task that owns the agent's
-//! state, and `with` runs a closure in that task.
+//! `parts` has the transfer itself, and `store` the receiver's memory.
 
 mod store;
 

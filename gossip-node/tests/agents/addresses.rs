@@ -1,6 +1,5 @@
 //! Tests the forms in which addresses can be configured, joining through address translation (simulated by a proxy),
-//! and the causes that a failed join reports. An envelope is the wrapper that agents put around datagrams where
-//! addresses are translated. A line is an entry of an agent's history of events.
+//! and the causes that a failed join reports.
 
 use std::collections::HashMap;
 use std::io::Write as _;
@@ -61,7 +60,6 @@ fn key_file(byte: &str) -> NamedTempFile {
 
 /// Returns an agent's configuration with an optional key file and further settings.
 fn config_with(name: &str, keys: Option<&NamedTempFile>, settings: &[(&'static str, &str)]) -> Config {
-    // The agent gets an unused loopback address, and no seeds.
     let mut config = config(name, &[]);
     config.keyring = keys.map(|file| file.path().to_owned());
     settings.iter().for_each(|(key, text)| config.set(key, text).unwrap());

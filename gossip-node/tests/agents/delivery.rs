@@ -1,7 +1,5 @@
 //! Tests the delivery guarantee: an event that an agent has accepted reaches every member, or else the loss is
 //! reported, as a gap to the reader or as an error to the sender.
-//!
-//! A *reader* is an `Events` that goes through an agent's history, whose entries are called *lines*.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -1,7 +1,4 @@
 //! Tests the ways in which an agent can end (leaving, stopping, being dropped), and its return from a snapshot.
-//!
-//! `start_cluster` returns the agents n1, n2 and so on, each paired with a *reader* of its history of events. An entry
-//! of that history is called a *line*, and `events(None)` reads only the lines that are still to come.
 
 use std::time::{Duration, Instant};
 

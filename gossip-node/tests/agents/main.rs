@@ -1,10 +1,4 @@
 //! Tests of several agents in one process, over real sockets on loopback. This file has the shared helpers.
-//!
-//! Each agent keeps a history of member changes, events, queries and messages. An entry of that history is called a
-//! line, and a reader is an `Events` that goes through the lines.
-//!
-//! `news` tests what appears in the histories, and `delivery` that no event is lost silently. `ending` tests leaving
-//! and stopping, and `trouble` invalid configurations, unreachable seeds and similar problems.
 
 mod addresses;
 #[cfg(all(feature = "tls", target_os = "linux"))]

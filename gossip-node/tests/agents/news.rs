@@ -1,8 +1,5 @@
-//! Tests that events, messages, tags and member changes appear in the agents' histories. An entry of the history is
-//! called a line. As text, it begins with ten characters for the time of day, which the tests cut off.
-//!
-//! `start_cluster` returns the agents n1, n2 and so on, each paired with a reader of its history. `events(Some(id))`
-//! reads the lines after `id`, and `events(None)` only those that are still to come.
+//! Tests that events, messages, tags and member changes appear in the agents' histories. As text, a line begins with
+//! ten characters for the time of day, which the tests cut off.
 
 use std::time::Duration;
 

@@ -1,7 +1,4 @@
-//! Tests queries, which one agent sends to all or some members, and the answers to them.
-//!
-//! `start_cluster` returns the agents n1, n2 and so on, each paired with a reader of its history. An entry of that
-//! history is called a *line*, and `events(Some(0))` reads the lines from the start.
+//! Tests queries and the answers to them.
 
 use std::time::{Duration, Instant};
 

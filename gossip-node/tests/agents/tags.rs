@@ -1,4 +1,4 @@
-//! Tests long tags, which do not fit into a member's gossiped metadata and have to be fetched from that member.
+//! Tests long tags.
 
 use gossip_node::{Builder, Change, EventKind, Events, Tags};
 use hearsay_testing::until_async;
@@ -26,7 +26,6 @@ async fn wait_for_tags(events: &mut Events, expected: &Tags) -> Change {
 
 #[tokio::test]
 async fn long_tags_reach_members_and_newcomers_and_can_shrink_again() {
-    // The second argument of `config` lists the agents to join through.
     let (one, mut events) = Builder::from(config("n1", &[])).start().await.unwrap();
     let mut tagged_config = config("n2", &[&one]);
     tagged_config.tags = long_tags("a");

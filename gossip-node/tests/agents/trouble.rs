@@ -1,8 +1,5 @@
 //! Tests how an agent handles invalid configurations, unreachable seeds, a full queue of calls, invalid datagrams, and
 //! reloads of its configuration.
-//!
-//! `start_cluster` returns the agents n1, n2 and so on, each paired with a reader of its history. An entry of that
-//! history is called a *line*, and `events(Some(0))` reads the lines from the start.
 
 use std::net::UdpSocket;
 use std::os::unix::fs::OpenOptionsExt as _;

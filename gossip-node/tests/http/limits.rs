@@ -100,7 +100,6 @@ async fn an_event_without_room_is_refused_with_retry_after_and_never_sent() {
     // The seed never responds, so no event is confirmed, and 1,024 events use up all the room.
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let seeds = vec![silent.local_addr().unwrap()];
-    // The driver is the agent's task that owns the protocol's state machine.
     node.agent
         .with(|driver| driver.command(gossip_core::Command::Join { seeds }))
         .await

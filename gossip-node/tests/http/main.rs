@@ -32,6 +32,7 @@ struct TestNode {
 }
 
 impl TestNode {
+    /// Starts an agent with this name, which joins through `seeds`.
     async fn start(name: &str, seeds: &[&TestNode]) -> Self {
         let mut config = Config::new(loopback::unused_address());
         config.name = Some(name.to_owned());

@@ -1,6 +1,4 @@
 //! Tests the routes of the HTTP API, both with valid requests and with each kind of error.
-//!
-//! `TestNode::start` takes the agent's name, and the nodes through which it joins.
 
 use hearsay_testing::http::Request;
 use hearsay_testing::until_async;
@@ -135,7 +133,6 @@ async fn a_query_brings_its_answers_in_one_piece_or_as_a_stream() {
     };
 
     let (answers, ()) = tokio::join!(nodes[0].request("POST", query_path, body), answer_next(&mut queries));
-    // A member's generation rises with each restart that the cluster notices.
     let expected = json!({"who": "n2", "from": nodes[1].agent.address(), "generation": 0, "payload": "0.3"});
     assert_eq!(answers.json(), json!({"members": 1, "answers": [expected]}));
 

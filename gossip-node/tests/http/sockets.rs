@@ -1,6 +1,4 @@
 //! Tests where the HTTP API listens: how it treats the file of its Unix socket, and that it requires a token over TCP.
-//!
-//! The second argument of `TestNode::start` lists the nodes to join through.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixListener;

@@ -1,4 +1,4 @@
-//! Tests the routes for the members' replicated state (their keys and values), as JSON and as a stream.
+//! Tests the routes for the members' replicated state, as JSON and as a stream.
 
 use hearsay_testing::until_async;
 use serde_json::json;
@@ -38,7 +38,6 @@ async fn a_key_may_have_slashes_and_a_stream_begins_with_what_is_there() {
 
 #[tokio::test]
 async fn a_wrong_request_names_its_field_and_changes_nothing() {
-    // The node has no seeds, so it stays alone.
     let node = TestNode::start("n1", &[]).await;
     // JSON escapes this character as six bytes, so these are the longest possible bodies.
     let body_of_len = |len| json!({"value": "\u{1}".repeat(len)}).to_string();

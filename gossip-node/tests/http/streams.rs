@@ -1,5 +1,4 @@
-//! Tests `/api/events`, which returns the agent's history as a list or as a stream. An entry of the history is called a
-//! line.
+//! Tests `/api/events`, which returns the agent's history as a list or as a stream.
 
 use hearsay_testing::http::Request;
 use serde_json::{Value, json};

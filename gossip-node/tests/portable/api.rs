@@ -1,8 +1,5 @@
 //! Tests parts of the library's public API: events and answers as streams, serialisation with serde, the options of
 //! events, and custom transports.
-//!
-//! `builder(network, 3)` prepares the agent n3 at `address(3)`, and `S` makes a duration from seconds. An agent's
-//! `events(Some(0))` reads its history from the start, and `events(None)` only what is still to come.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,8 +1,7 @@
 //! Tests `ask` and the stream `requests`: their time under loss, long payloads, and many requests at once. It also
 //! tests relayed messages, which travel like a long payload.
 //!
-//! The agents are named n1, n2 and so on, and n2 is at `address(2)`. `S` and `MS` make durations from seconds and
-//! milliseconds. A round trip takes 2 ms.
+//! A round trip takes 2 ms.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Tests an agent together with a member that is built on `gossip-core` alone.
 //!
-//! The agent is n1, and the other member is "sensor" at `address(2)`. `S` makes a duration from seconds.
+//! The agent is n1, and the other member is "sensor" at `address(2)`.
 
 use std::future::poll_fn;
 use std::net::SocketAddr;

@@ -1,8 +1,5 @@
 //! Tests features for programs that embed an agent: keys that are passed in memory, a dedicated thread for the agent,
 //! and deterministic runs on a seeded network.
-//!
-//! `builder(network, 3)` prepares the agent n3 at `address(3)`, and `S` makes a duration from seconds. *Long tags* are
-//! tags that do not fit into a member's gossiped metadata, and have to be fetched from that member.
 
 use std::net::SocketAddr;
 

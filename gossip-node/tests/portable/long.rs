@@ -1,7 +1,4 @@
-//! Tests long messages, which travel over a connection of their own. Each is either acknowledged, or fails with an
-//! error that names the cause.
-//!
-//! `builder(network, 3)` prepares the agent n3, and `S` makes a duration from seconds.
+//! Tests long messages. Each is either acknowledged, or fails with an error that names the cause.
 
 use gossip_node::{Agent, CommandError, Error, LONG_MESSAGE_MAX, MemoryNetwork, SendOptions};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

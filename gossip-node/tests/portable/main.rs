@@ -1,8 +1,5 @@
 //! Tests of the library that need neither Unix nor any loopback address other than 127.0.0.1. Most run on a network in
 //! memory, with a paused clock. This file has the shared helpers.
-//!
-//! `long` tests long messages, and `overlaps` tests features in combination. `state` tests the members' replicated keys
-//! and values, `progress` that they spread while their owner keeps writing, and `sync` tests `wait_until_synced`.
 
 mod api;
 mod asking;

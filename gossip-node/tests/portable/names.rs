@@ -1,9 +1,5 @@
-//! Tests that a member's name and tags belong to one life (one run of its process), and that readers of an agent's
-//! history can tell the lives at one address apart. A member's *generation* is 0 in its first life, and grows with each
-//! restart.
-//!
-//! `builder(network, 3)` prepares the agent n3 at `address(3)`. `S` and `MS` make durations from seconds and
-//! milliseconds. An agent's `events(None)` reads the entries of its history that are still to come.
+//! Tests that a member's name and tags belong to one life, and that readers of an agent's history can tell the lives at
+//! one address apart.
 
 use futures_util::StreamExt as _;
 use gossip_node::{Agent, Builder, Config, EventKind, Events, MemberWatch, MemoryNetwork, Query, State};

@@ -1,9 +1,5 @@
 //! Tests of features in combination: state and a reused address, `wait_until_synced` and a restarted seed, answers and
 //! a leave, and requests and events.
-//!
-//! *State* is the keys and values that each member owns. The *first member* is the one that may found the cluster
-//! alone. `builder(network, 3)` prepares the agent n3 at `address(3)`, which joins through n1. `S` and `MS` make
-//! durations from seconds and milliseconds.
 
 use gossip_node::{Agent, EventKind, Events, MemoryNetwork, Protocol};
 use tokio::time::{Instant, sleep, timeout};
@@ -70,7 +66,6 @@ async fn a_seed_that_has_just_restarted_does_not_vouch_for_the_cluster() {
         n1.wait_until_synced(S(10)).await.unwrap();
         let (n6, _) = builder(&network, 6).state("k", "v").start().await.unwrap();
         n6.wait_until_synced(S(10)).await.unwrap();
-        // The empty prefix selects all keys of all live members.
         assert_eq!(n6.state("").await.unwrap().entries.len(), 6, "seed {seed}");
     }
 }
@@ -172,7 +167,6 @@ async fn requests_do_not_make_a_member_miss_events() {
 
     let mut delivered = 0;
     while let Ok(Some(event)) = timeout(S(30), events.next()).await {
-        // A `Gap` would report missed events.
         assert!(!matches!(event.what, EventKind::Gap { .. }), "{event:?}");
         delivered += usize::from(matches!(event.what, EventKind::Event { .. }));
     }

@@ -1,7 +1,4 @@
 //! Tests who owns a key, draining, and the wait until the members have seen a write.
-//!
-//! The agents are named n1, n2 and so on, and n2 is at `address(2)`. `S` and `MS` make durations from seconds and
-//! milliseconds.
 
 use std::collections::BTreeMap;
 

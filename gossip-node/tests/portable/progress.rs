@@ -1,8 +1,4 @@
-//! Tests that a member's state (its keys and values) reaches the other members while its owner keeps writing, and
-//! before the owner leaves.
-//!
-//! `builder(network, 3)` prepares the agent n3 at `address(3)`. `S` and `MS` make durations from seconds and
-//! milliseconds. `size(small, full)` chooses a number by whether this is a small or a full run of the tests.
+//! Tests that a member's state reaches the other members while its owner keeps writing, and before the owner leaves.
 
 use std::time::Duration;
 
@@ -20,7 +16,6 @@ fn numbered_value(number: u32, len: usize) -> Vec<u8> {
 /// Returns the number of the write that a reader sees, or `None` if it has no state yet. Checks that both keys come
 /// from that same write.
 async fn visible_write(reader: &Agent) -> Option<u32> {
-    // The empty prefix selects all keys.
     let entries = reader.state("").await.unwrap().entries;
     let number = u32::from_be_bytes(entries.first()?.value[..4].try_into().unwrap());
     assert!(

@@ -1,8 +1,5 @@
-//! Tests queries that go directly to a few members, and requests, which ask one member for a response of any length.
-//! Both must also work across a broken link, by way of a third member.
-//!
-//! The agents are named n1, n2 and so on, and n2 is at `address(2)`. `S` and `MS` make durations from seconds and
-//! milliseconds.
+//! Tests queries that go directly to a few members, and requests. Both must also work across a broken link, by way of a
+//! third member.
 
 use futures_util::StreamExt as _;
 use gossip_node::{Agent, CommandError, Error, EventKind, MemoryNetwork, Query, RESPONSE_MAX};
@@ -15,7 +12,6 @@ use crate::{MS, S, address, datagrams_sent, patterned_bytes, start_cluster};
 /// others. The task ends when responding fails, and returns that error.
 fn spawn_responder(agent: &Agent) -> JoinHandle<Error> {
     let agent = agent.clone();
-    // With `None`, the stream has only what happens from now on.
     let mut events = agent.events(None);
     tokio::spawn(async move {
         loop {
@@ -48,7 +44,6 @@ fn one_byte_query(to: &[&str]) -> Query {
 
 #[tokio::test(start_paused = true)]
 async fn a_query_to_one_of_many_members_takes_five_datagrams() {
-    // The greater size is for a full run of the tests.
     let size = hearsay_testing::size(30, 100);
     let agents = crate::start_cluster_of_size(size, &MemoryNetwork::seeded(1), |builder| builder).await;
     spawn_responder(&agents[6]);

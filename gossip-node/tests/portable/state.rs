@@ -1,6 +1,4 @@
-//! Tests the members' replicated state (their keys and values) through the public API.
-//!
-//! `builder(network, 3)` prepares the agent n3, which joins through n1, and `S` makes a duration from seconds.
+//! Tests the members' replicated state through the public API.
 
 use futures_util::StreamExt as _;
 use gossip_node::{Agent, Error, MemoryNetwork, StateWatch};
@@ -94,7 +92,6 @@ async fn a_watch_mirrors_the_state_through_partitions_and_restarts() {
 #[tokio::test(start_paused = true)]
 async fn limits_are_errors_and_never_a_silent_gap() {
     let network = MemoryNetwork::new();
-    // `state_max` limits the bytes of an agent's own state, and `state_memory` those of all other members' states.
     let [n1, n2] = start_cluster(&network, |builder| builder.state_max(1 << 20).state_memory(100_000)).await;
     let error = n1.set_state("k", vec![0; 1 << 20]).await.unwrap_err();
     assert!(

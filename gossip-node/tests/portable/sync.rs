@@ -1,9 +1,4 @@
-//! Tests `wait_until_synced`, which waits until an agent knows the members, tags and state of its cluster, and the
-//! result of an explicit join. A member's *state* is the keys and values that it owns.
-//!
-//! `builder(network, 3)` prepares the agent n3 at `address(3)`, which joins through n1. `S` and `MS` make durations
-//! from seconds and milliseconds. An agent's `state("")` returns all keys of all live members, because its argument is
-//! a prefix.
+//! Tests `wait_until_synced`, and the result of an explicit join.
 
 use gossip_node::{Agent, Error, MemoryNetwork};
 use tokio::time::{Instant, sleep};
@@ -13,7 +8,6 @@ use crate::{MS, S, address, builder, start_cluster, start_cluster_of_size};
 #[tokio::test(start_paused = true)]
 async fn after_the_wait_an_agent_knows_all_members_tags_and_state() {
     let network = MemoryNetwork::seeded(1);
-    // The greater size is for a full run of the tests.
     let size = hearsay_testing::size(40, 100);
     let agents = start_cluster_of_size(size, &network, |builder| {
         builder.tag("role", "web").state("k", [7; 1_000])

@@ -1,6 +1,4 @@
 //! Tests the key commands of Serf's RPC, which install, use, remove and list encryption keys across the whole cluster.
-//!
-//! `cluster.client(2)` connects to the agent n2, and `map` builds the MessagePack body of a request.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};

@@ -1,10 +1,7 @@
 //! Tests the streaming commands of Serf's RPC: the coalescing and the Lamport times of events, the addressees of
-//! queries, and the log monitor. Also tests `join` and pruning. Coalescing delivers only the last of several events
-//! with the same name, and pruning makes all members forget a departed one.
+//! queries, and the log monitor. Also tests `join` and pruning.
 //!
-//! `cluster.client(2)` connects to the agent n2. A client's `request` returns the error text, which is empty on
-//! success, and `seq` is the sequence number of its last request. The agents do not answer queries named `silent`.
-//! `cluster.agents` holds each agent together with its RPC server.
+//! The agents do not answer queries named `silent`.
 
 use std::net::UdpSocket;
 

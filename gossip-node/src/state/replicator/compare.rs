@@ -1,8 +1,7 @@
-//! Anti-entropy for state, which is the keys and values that each member owns. Two members compare digests to find the
-//! owners of which one of them has a newer state.
+//! Anti-entropy for state. Two members compare digests to find the owners of which one of them has a newer state.
 //!
-//! A digest covers the *heads*, each of which identifies one version of an owner's state. To narrow down a difference,
-//! the owners are hashed into buckets. The members A and B exchange these messages:
+//! A digest covers the heads of the live members' states. To narrow down a difference, the owners are hashed into
+//! buckets. The members A and B exchange these messages:
 //!
 //! ```text
 //!   A: Digest    B: Buckets, if its digest differs    A: Have for those that differ, List    B: Have
@@ -39,8 +38,8 @@ impl Replicator {
         } else if *self.next_digest.get_or_insert(next) <= view.now {
             self.next_digest = Some(next);
             self.store.sweep(view.now, view.node);
-            // A pin is a copy of a state that is kept for a member that is fetching it. It lasts one gossip interval
-            // for each of the `FAILURES_MAX` fruitless requests after which a transfer is abandoned.
+            // A pin lasts one gossip interval for each of the `FAILURES_MAX` fruitless requests after which a transfer
+            // is abandoned.
             let pin_lifetime = view.node.config().gossip_interval * u32::from(FAILURES_MAX);
             self.pins.expire(view.now - pin_lifetime);
 
@@ -66,7 +65,6 @@ impl Replicator {
     /// Asks a peer for newer states of some departed members, if this agent keeps such states. Digests omit them,
     /// because members that joined later do not know the departed ones.
     fn ask_for_departed(&mut self, view: NodeView<'_>, peer: SocketAddr) {
-        // A rank orders the states of one owner. `Want` asks for a state that is newer than the rank `after`.
         let departed = self.store.departed_ranks(view.node);
         if !departed.is_empty() {
             let first = self.rng.next_u32() as usize % departed.len();

@@ -1,11 +1,7 @@
-//! Confirms that the other members hold an agent's last state (its keys and values) before the agent leaves.
+//! Confirms that the other members hold an agent's last state before the agent leaves.
 //!
 //! The agent asks each member for the last record of that state, until the member sends it back. Only a member that
 //! holds the state can do so, whereas digests and lists also cover states that did not fit into memory.
-//!
-//! A *head* identifies one version of a state. `Have` announces a head, with `is_news` if the receiver should forward
-//! it, and `Want` asks for the records after a version. Versions count within an *epoch*, and a state with a higher
-//! epoch replaces all keys.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -37,7 +33,6 @@ impl Replicator {
     /// Starts the handover. It is skipped if this agent has no state, or if some member holds the state and there has
     /// been time for it to spread.
     pub(in crate::state) fn begin_handover(&mut self, view: NodeView<'_>) {
-        // `written_at` is the time of the last change of this agent's own state.
         let has_spread = view.now.since(self.written_at) > view.node.config().probe_interval * SPREAD_PERIODS;
         if self.handover.is_none() && self.own.is_some() && !(has_spread && self.is_handed_over()) {
             let turns: VecDeque<_> = self.random_peers(view).map(|member| (view.now, member)).collect();

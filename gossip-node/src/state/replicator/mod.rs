@@ -1,11 +1,8 @@
-//! Replicates each member's state (its keys and values) to all other members. The replicator is a state machine without
-//! IO, which runs beside the core and reads the core's member table.
+//! Replicates each member's state to all other members. The replicator is a state machine without IO, which runs beside
+//! the core and reads the core's member table.
 //!
 //! `news` forwards changes at once, `compare` finds the changes that forwarding has missed, and `transfer` fetches them
 //! from `serve`. `handover` confirms that others hold the state of an agent that leaves.
-//!
-//! A *head* identifies one version of an owner's state. A state with a higher *epoch* replaces the whole earlier one,
-//! and a *life* is one run of a member. A head's *rank* is its epoch and version, and is greater for a newer state.
 
 mod compare;
 mod handover;
@@ -176,8 +173,7 @@ impl Replicator {
             .map(drop)
     }
 
-    /// Handles the messages in a datagram from a live member. `Have` announces that the sender holds a state, which
-    /// with `is_news` is to be fetched and forwarded. A `Segment` carries records of a state.
+    /// Handles the messages in a datagram from a live member.
     fn receive(&mut self, view: NodeView<'_>, from: SocketAddr, bytes: &[u8]) {
         let mut reader = Reader::new(bytes);
         while !reader.rest().is_empty() {
@@ -208,8 +204,8 @@ impl Replicator {
             _ if self.is_unused() => return,
             Event::MemberChanged { addr, state, reported_by, .. } => {
                 self.successor = None;
-                // The digest is a hash of the heads that this agent holds. Without `reported_by`, this agent has
-                // noticed the member itself, so it does not leave the greeting to chance.
+                // Without `reported_by`, this agent has noticed the member itself, so it does not leave the greeting to
+                // chance.
                 if state == MemberState::Alive {
                     self.greet_with_digest(view, addr, reported_by.is_none());
                 }

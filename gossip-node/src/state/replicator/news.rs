@@ -1,8 +1,5 @@
-//! Forwards changes of state in the same way as events: at once, to random members and to the successor, which is the
-//! next member on the ring of addresses.
-//!
-//! A *state* is the keys and values that one member owns, and a *head* identifies one version of it. Versions count
-//! within an *epoch*. A `Segment` carries a change itself, whereas `Have` only announces the new head.
+//! Forwards changes of state in the same way as events: at once, to random members and to the successor on the ring of
+//! addresses.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -72,7 +69,7 @@ impl Replicator {
             let from = if epoch == head.epoch { version } else { 0 };
             let has_room = len < CHANGE_DATAGRAMS_MAX * view.message_room();
             let segment = has_room.then(|| log.segment_after(head, from, view.message_room()));
-            // A segment is sent only if it holds the whole change. `is_news` asks the receiver to forward the change.
+            // A segment is sent only if it holds the whole change.
             let message = match segment.filter(|segment| segment.to == head.version) {
                 Some(segment) => StateMessage::Segment(Segment { is_news: true, ..segment }),
                 None => StateMessage::Have { head, is_news: true },

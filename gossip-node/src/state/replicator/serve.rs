@@ -1,11 +1,4 @@
 //! Responds to other members' requests for digests, lists and records of state, at a bounded rate.
-//!
-//! A *state* is the keys and values that one member owns, and a *head* identifies one version of it. Versions count
-//! within an *epoch*, and a *rank* is the pair of both. A `Want` asks for the records after a rank, which are sent in
-//! *segments* of one datagram each. A *pin* is a copy of a state that is kept until its transfer ends.
-//!
-//! A `Digest` covers the heads of the live members' states. If it differs, the response has one digest for each
-//! *bucket* of owners, and a `List` then asks for the heads in some of these buckets.
 
 use std::net::SocketAddr;
 
@@ -95,7 +88,6 @@ impl Replicator {
         // If the pinned copy that was just completed is outdated, the newer state is announced. A busy agent skips
         // this, and leaves it to the changes that other members forward.
         if is_outdated && self.responses_sent < RESPONSES_MAX / 2 {
-            // With `is_news`, the receiver fetches the announced state and then forwards it.
             self.send(view, to, &StateMessage::Have { head, is_news: true });
         }
     }

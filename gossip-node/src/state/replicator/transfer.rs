@@ -1,12 +1,5 @@
 //! The receiver's side of a transfer of state: it requests one burst of segments after another, and repeats requests
 //! that fail. The sender's side is in `serve`.
-//!
-//! A *state* is the keys and values that one member owns, and a *segment* carries a range of its versions. A *head*
-//! identifies one version, and its *rank* is greater for a newer state. A higher *epoch* replaces the whole state. An
-//! *offer* announces that a member holds a head, and is *news* if the receiver should forward the change.
-//!
-//! `store.admit` decides whether a head is worth fetching. It returns the version after which to fetch, or `None` if
-//! the state is not new or does not fit into memory.
 
 use std::net::SocketAddr;
 use std::time::Duration;

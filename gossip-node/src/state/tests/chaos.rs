@@ -1,10 +1,5 @@
-//! Tests state replication with random writes under random faults. The owner of a state is the member that writes it,
-//! and the readers are the members that hold a copy. Set `HEARSAY_STATE_SEEDS=0..3000`, for example, to run other
-//! seeds.
-//!
-//! `World` is a simulated cluster of numbered hosts. `start(host, &[0])` starts a host that joins through host 0,
-//! `settle(step)` runs in such steps until all readers are up to date, and `traffic` counts the messages about state
-//! and their bytes.
+//! Tests state replication with random writes under random faults. Set `HEARSAY_STATE_SEEDS=0..3000`, for example, to
+//! run other seeds.
 
 use std::panic::catch_unwind;
 use std::time::Duration;
@@ -21,7 +16,6 @@ const MS: fn(u64) -> Duration = Duration::from_millis;
 
 #[test]
 fn after_faults_all_hold_the_last_states_and_follow_a_busy_owner() {
-    // The second range is for a full run of the tests.
     let default_range = hearsay_testing::size("0..6", "0..40");
     let range = std::env::var("HEARSAY_STATE_SEEDS").unwrap_or_else(|_| default_range.to_owned());
     let (first, end) = range.split_once("..").expect("HEARSAY_STATE_SEEDS is FIRST..END");

@@ -19,10 +19,9 @@ pub(super) type StateContents = BTreeMap<String, Bytes>;
 /// The true history of one host's state, across its restarts.
 #[derive(Default)]
 struct OwnerHistory {
-    /// All states so far, each with the number of the process (the run of the host) that had it.
+    /// All states so far, each with the number of the process that had it.
     history: Vec<(usize, StateContents)>,
-    /// The highest life of the former processes. A life is the number by which other members tell the runs of a member
-    /// apart.
+    /// The highest life of the former processes.
     former_life_max: Option<u32>,
     /// The life of the running process.
     life: u32,
@@ -35,8 +34,8 @@ pub(super) struct ConsistencyChecker {
     /// Disables the checks, for tests in which members send forged messages.
     pub(super) is_off: bool,
     owners: Vec<OwnerHistory>,
-    /// For each pair of reader and owner, the head (version) of the state that the reader saw last, and its index in
-    /// the owner's history.
+    /// For each pair of reader and owner, the head of the state that the reader saw last, and its index in the owner's
+    /// history.
     seen: BTreeMap<(usize, usize), (StateHead, usize)>,
 }
 

@@ -1,12 +1,4 @@
-//! Tests the replicator, which copies each member's state (its keys and values) to all other members. The replicators
-//! run with real protocol cores in a simulated `World`, in virtual time.
-//!
-//! The hosts are numbered. `start(host, &[0])` starts a host that joins through host 0, and `replica_at(reader, owner)`
-//! is one host's copy of another's state. `settle(step)` runs in such steps until all copies are up to date, and
-//! returns the time that this took. `traffic` counts the messages about state and their bytes.
-//!
-//! The submodule `chaos` tests random writes under random faults, and `wire` the encoding of the messages. While a
-//! world runs, `checker` checks that readers see only states that the owner has had, and never go back to older ones.
+//! Tests the replicators, which run with real protocol cores in a simulated `World`, in virtual time.
 
 mod chaos;
 mod checker;

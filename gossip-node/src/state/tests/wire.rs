@@ -14,7 +14,6 @@ const CORPUS: &[u8] = include_bytes!("../../../tests/fuzz/corpus/state/all");
 
 #[test]
 fn messages_have_their_documented_bytes() {
-    // A head identifies one state of its owner, the member that writes it. A higher epoch replaces all keys.
     let head = StateHead {
         owner: address(0),
         epoch: Epoch { life: 1, number: 2 },
@@ -72,7 +71,6 @@ fn damaged_messages_are_counted_and_the_owner_prevails() {
             };
         }
 
-        // This asserts that whatever can be decoded is encoded as the same bytes again.
         check(&bytes[1..]);
         let request = Request::PostService {
             to: address(world.rng.random_range(0..2)),

@@ -1,7 +1,5 @@
 //! A simulator for the tests of state replication. It runs protocol cores and their replicators on a faulty network, in
 //! virtual time. A run depends only on its seed.
-//!
-//! A *state* is the keys and values that one member owns. A member's *replicator* exchanges states with the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -95,7 +93,6 @@ impl World {
     pub(super) fn start(&mut self, host: usize, seeds: &[usize]) {
         let setup = Setup {
             seed: self.rng.next_u64(),
-            // This number tells the present process from the host's earlier ones.
             life: self.rng.next_u64(),
             ..Setup::zeroed(address(host))
         };
@@ -232,7 +229,7 @@ impl World {
         while let Some((to, payload)) = replicator.poll_transmit() {
             self.traffic.0 += 1;
             self.traffic.1 += payload.len();
-            // `PostService` sends a message that the receiver does not acknowledge. The rate limit may refuse it.
+            // The rate limit may refuse the message.
             let result = node.request(now, Request::PostService { to, payload: payload.into() });
             assert!(!matches!(result, Err(gossip_core::CommandError::PayloadTooLong { .. })));
         }
