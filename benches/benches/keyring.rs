@@ -1,5 +1,4 @@
-//! Benchmarks sealed (encrypted and authenticated) datagrams: a node's work with and without sealing, and the cost of
-//! sealing and opening per byte.
+//! Benchmarks sealed datagrams: a node's work with and without sealing, and the cost of sealing and opening per byte.
 
 use std::hint::black_box;
 use std::net::SocketAddr;
@@ -55,8 +54,7 @@ fn bench_ping(criterion: &mut Criterion) {
 /// Measures the derivation of a sender's key, and the sealing and opening of payloads of several lengths.
 fn bench_sealing(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("seal");
-    // A sender's key is derived from the shared key, its address and its session, which identifies one run of the
-    // sender. The session is 1 throughout.
+    // A sender's key is derived from the shared key, its address and its session. The session is 1 throughout.
     let v6: SocketAddr = "[2001:db8::1]:7400".parse().expect("an address");
     for (name, from) in [("IPv4", address(1)), ("IPv6", v6)] {
         group.bench_function(BenchmarkId::new("the key of a sender", name), |bencher| {

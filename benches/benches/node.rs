@@ -1,9 +1,5 @@
 //! Benchmarks single steps of a `gossip-core` node at several cluster sizes. The cost of a step must not grow with the
 //! number of members.
-//!
-//! A *settled* node has finished gossiping about its members, and its *digest* summarises the live members and events
-//! that it knows. `update(index, incarnation)` says that a member is alive. `datagram` returns the encoded bytes and
-//! the number of items that fit. `Gossip { answer: false }` asks the receiver for no news in return.
 
 use benches::{SIZES, address, datagram, drain, settled_node, update};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};

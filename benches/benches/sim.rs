@@ -18,7 +18,6 @@ fn bench_datagrams(criterion: &mut Criterion) {
     for size in [1_000, 10_000] {
         let mut cluster = None;
         group.bench_function(format!("N = {size}"), |bencher| {
-            // `loaded` starts a cluster under load, in which the applications send messages to random members.
             let cluster = cluster.get_or_insert_with(|| loaded(size));
             // Each node sends one message per 100 ms, so the cluster sends one iteration's messages in this span.
             let span = Duration::from_millis(100) * MESSAGES_PER_ITERATION / size;

@@ -1,7 +1,4 @@
 //! Benchmarks the encoding and decoding of `gossip-core`'s datagrams.
-//!
-//! An `update` says that a member is alive, and a `rumor` carries an event with a payload of 64 bytes. `datagram`
-//! encodes as many of these items as fit, and returns the bytes and the number of items.
 
 use std::hint::black_box;
 use std::net::SocketAddr;
@@ -18,7 +15,6 @@ fn bench_wire(criterion: &mut Criterion) {
     let incarnation_of = |index: u32| index % 3;
     let updates = || (1..1_000).map(|index| update(index, incarnation_of(index)));
     let rumors = || (0..1_000).map(rumor);
-    // `answer` asks the receiver to reply with the news that the sender lacks.
     let gossip = Message::Gossip { answer: true };
     let (ping, _) = datagram(SENDER, &Message::Ping { seq: 77 }, []);
     let (full_of_updates, update_count) = datagram(SENDER, &gossip, updates());

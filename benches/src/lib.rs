@@ -1,6 +1,4 @@
 //! Helpers for the benchmarks: they build `gossip-core` nodes that know many members, and datagrams for those nodes.
-//! The module `sim` serves the benchmarks of the simulator, and `watch` records deaths and deliveries in a simulated
-//! cluster.
 
 pub mod sim;
 pub mod watch;
@@ -72,7 +70,7 @@ pub fn datagram(
     (buffer, count)
 }
 
-/// Builds a sealed (encrypted) datagram to the measured node, as `from` would send it with this counter in session 1.
+/// Builds a sealed datagram to the measured node, as `from` would send it with this counter in session 1.
 #[must_use]
 pub fn sealed(key: &Key, from: SocketAddr, counter: u64, sender: Sender, message: &Message<'_, SocketAddr>) -> Vec<u8> {
     let mut buffer = vec![0; 1400];
@@ -118,7 +116,6 @@ pub fn introduce(node: &mut Node<SocketAddr>, now: Instant, from: SocketAddr) {
 #[must_use]
 pub fn settled_node(size: u32) -> Node<SocketAddr> {
     let start = Instant::from_millis(1);
-    // `life` identifies this start of the node's process.
     let mut node = Node::new(
         start,
         Config::lan(),
@@ -130,7 +127,6 @@ pub fn settled_node(size: u32) -> Node<SocketAddr> {
     let mut index = 1;
     while index < size {
         let sender = Sender { incarnation: 0, digest: 0 };
-        // A `Members` message answers a join, and lists members of the cluster.
         let (bytes, count) = datagram(sender, &Message::Members, (index..size).map(|index| update(index, 0)));
         node.handle(start, Input::Datagram { from: address(1), bytes: &bytes })
             .expect("a valid datagram");

@@ -30,7 +30,6 @@ pub fn joining(size: u32, seed: u64, config: &Config) -> Watched {
 #[must_use]
 pub fn converged(size: u32, seed: u64, config: &Config) -> Watched {
     let mut cluster = joining(size, seed, config);
-    // A cluster is full when every live node counts as many live members as there are live nodes.
     cluster
         .run_until(Duration::from_secs(300), Watched::is_full)
         .expect("all find together");

@@ -1,10 +1,7 @@
 //! Tests how `gossip-core` uses the heap: a node allocates nothing in its steady state, and needs little memory per
 //! member.
 //!
-//! The measured node has `address(0)`. `update(index, incarnation)` says that a member is alive, and `datagram` returns
-//! the encoded bytes and the number of items that fit. A `rumor` carries an event, and `answer` in a `Gossip` message
-//! asks for news in return. A *settled* node has finished gossiping about its members. A *sealed* datagram is an
-//! encrypted one.
+//! The measured node has `address(0)`.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -234,7 +231,7 @@ fn nodes_that_share_a_table_cost_little_until_they_learn_something_else() {
 
 const KEY: Key = Key::new(1, [7; 32]);
 
-/// The number of each node's life (the run of its process), from which the key for its datagrams is derived.
+/// The number of each node's life, from which the key for its datagrams is derived.
 const SESSION: u64 = 1;
 
 /// Takes all output of a node with a keyring, and answers its probes with encrypted datagrams. `counter` is the counter

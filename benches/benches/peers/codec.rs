@@ -1,5 +1,4 @@
-//! A binary codec for foca, the SWIM library with which these benchmarks compare `gossip-core`. A member takes 6 bytes
-//! for its address, 2 for its incarnation and 1 for its state.
+//! A binary codec for foca. A member takes 6 bytes for its address, 2 for its incarnation and 1 for its state.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 

@@ -56,7 +56,6 @@ fn bench_peers(criterion: &mut Criterion) {
 
         let chosen = members_to_update(size);
         group.throughput(Throughput::Elements(chosen.len() as u64));
-        // Each update says that a member is alive in incarnation 0, which the node knows already.
         let updates = chosen.iter().map(|&index| update(index, 0));
         let (known_updates, _) = datagram(sender, &Message::Gossip { answer: false }, updates);
         group.bench_function(BenchmarkId::new("known updates: gossip-core", size), |bencher| {

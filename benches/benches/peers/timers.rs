@@ -174,7 +174,6 @@ impl CoreHarness {
         let updates = members
             .iter()
             .map(|&index| update(index, self.incarnations[index as usize]));
-        // `answer: false` means that the sender wants no news in return.
         let (bytes, _item_count) = datagram(self.sender(), &Message::Gossip { answer: false }, updates);
         self.node
             .handle(self.now, Input::Datagram { from: address(1), bytes: &bytes })

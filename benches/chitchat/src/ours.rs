@@ -13,7 +13,6 @@ impl Member for AgentMember {
             .bind(address(index))
             .join(address(0));
         let (agent, _) = builder.start().await?;
-        // `keys` yields the keys and values with which a member starts.
         agent
             .update_state(keys(index).map(|(key, value)| (key, Some(value))))
             .await?;

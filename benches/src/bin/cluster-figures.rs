@@ -7,9 +7,6 @@
 //! The clusters have a one-way latency of 1 ms and the preset `lan`, and use only datagrams. All nodes join through one
 //! seed node within one second, and a cluster is *full* once all nodes know each other. Byte counts are the UDP payload
 //! sent per node.
-//!
-//! A `Watched` cluster records deaths and deliveries with its observer, a `Watch`. `joining` creates one whose nodes
-//! have yet to join, and `converged` one in which they all know each other.
 
 use std::time::Duration;
 

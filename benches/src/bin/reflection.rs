@@ -23,8 +23,6 @@ const RELAY_BODY: &[u8] = &[1, 4, 10, 0, 0, 1, 0x1c, 0xe8, 7, 0, 0, 0, 0, 0, 1];
 
 /// Returns the messages to forge, each with its name in the table.
 fn forged_messages() -> Vec<(&'static str, Message<'static, SocketAddr>)> {
-    // The `Sync` messages belong to anti-entropy, which divides what a node knows into 2^`bits` buckets. `buckets` is a
-    // bit mask that selects some of them, and `first` is the index of the first symbol of their sketch.
     let bits = 0;
     let buckets = 1;
     let first = 0;
@@ -36,7 +34,6 @@ fn forged_messages() -> Vec<(&'static str, Message<'static, SocketAddr>)> {
         ("Gossip", Message::Gossip { answer: true }),
         ("Answer", Message::Answer),
         ("Join", Message::Join { seq: 1 }),
-        // `Prove` asks a node to show that it receives at its address. `echo` is the number of the message it answers.
         ("Prove", Message::Prove { seq: 1, echo: 1, to: address(0) }),
         ("Members", Message::Members),
         ("Leave", Message::Leave),

@@ -168,7 +168,7 @@ fn quiet_node(local: u32, peer: u32, members: impl Iterator<Item = u32>) -> Node
     let members: Vec<u32> = members.collect();
     let mut rest = &members[..];
     loop {
-        // Each update says that a member is alive in incarnation 0. `count` is how many of them fit into the datagram.
+        // `count` is how many of them fit into the datagram.
         let sender = Sender { incarnation: 0, digest: 0 };
         let (bytes, count) = datagram(sender, &Message::Members, rest.iter().map(|&index| update(index, 0)));
         node.handle(start, Input::Datagram { from: address(peer), bytes: &bytes })
