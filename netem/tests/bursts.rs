@@ -1,4 +1,4 @@
-//! Tests the model of loss in bursts, in which consecutive datagrams are lost together.
+//! Tests the model of loss in bursts.
 
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
 //! Tests the fault models together through `Netem`, as a node or the simulator uses it: the rates of faults, the order
-//! in which the models apply, determinism, and the ends of faults. A *fate* is the decision about one datagram: it is
-//! dropped, or delivered after a delay.
+//! in which the models apply, determinism, and the ends of faults.
 //!
 //! The bounds on random counts allow 3.5 standard deviations.
 
