@@ -49,8 +49,15 @@ pub fn normalise(bytes: &[u8]) -> String {
 }
 
 fn decode(bytes: &[u8]) -> String {
-    // Comments may have any encoding. A chain that `cat` has joined has a byte order mark for each of its files.
-    text::decode_lossy(bytes).replace(text::BYTE_ORDER_MARK, "")
+    let text = if text::is_utf_16(bytes) {
+        text::decode(bytes).unwrap_or_default()
+    } else {
+        // PEM is ASCII. The comments around it are never used, and so may have any encoding.
+        text::unify_line_ends(&String::from_utf8_lossy(bytes))
+    };
+
+    // A chain that `cat` has joined has a byte order mark for each of its files.
+    text.replace(text::BYTE_ORDER_MARK, "")
 }
 
 /// Restores the line break between two sections that `cat` has joined, if the first file had no final line end.

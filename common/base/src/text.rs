@@ -43,39 +43,19 @@ pub fn decode(bytes: &[u8]) -> Result<String, DecodeError> {
 
 /// Returns the text without its byte order mark.
 pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, DecodeError> {
-    // If the bytes are not valid UTF-8, `text` is their valid prefix, which gives the line number of the error.
-    let (text, is_whole) = match utf_16_units(bytes) {
-        Some(units) => {
-            let text = String::from_utf16(&units)
-                .ok()
-                .filter(|_| bytes.len().is_multiple_of(2));
-            (text.ok_or(DecodeError { line: 1, reason: BAD_UTF_16 })?, true)
-        }
-        None => {
-            let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-            (valid.to_owned(), valid.len() == bytes.len())
-        }
+    let damaged_utf_16 = |_| DecodeError { line: 1, reason: BAD_UTF_16 };
+    let text = match bytes {
+        [0xff, 0xfe, units @ ..] => String::from_utf16le(units).map_err(damaged_utf_16)?,
+        [0xfe, 0xff, units @ ..] => String::from_utf16be(units).map_err(damaged_utf_16)?,
+        _ => str::from_utf8(bytes)
+            .map_err(|error| DecodeError::after(&bytes[..error.valid_up_to()], NOT_UTF_8))?
+            .to_owned(),
     };
 
-    let error_after = |before: &str, reason| DecodeError {
-        line: unify_line_ends(before).matches('\n').count() + 1,
-        reason,
-    };
     match text.split_once('\0') {
-        Some((before, _)) => Err(error_after(before, HAS_NUL)),
-        None if is_whole => Ok(strip_bom(&text).to_owned()),
-        None => Err(error_after(&text, NOT_UTF_8)),
+        Some((before, _)) => Err(DecodeError::after(before.as_bytes(), HAS_NUL)),
+        None => Ok(strip_bom(&text).to_owned()),
     }
-}
-
-/// Like [`decode`], but never fails: it replaces damaged UTF-16, and reads anything else that is not UTF-8 as Latin-1.
-pub fn decode_lossy(bytes: &[u8]) -> String {
-    let bytes = strip_utf_8_mark(bytes);
-    let text = match utf_16_units(bytes) {
-        Some(units) => String::from_utf16_lossy(&units),
-        None => String::from_utf8(bytes.to_vec()).unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect()),
-    };
-    unify_line_ends(strip_bom(&text))
 }
 
 /// Removes the byte order mark from a text that is already decoded, such as the value of a flag.
@@ -111,26 +91,21 @@ pub fn check_script(name: &str, start: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the UTF-16 code units, including the byte order mark and ignoring an odd last byte. Returns `None` if the
-/// bytes do not begin with such a mark.
-fn utf_16_units(bytes: &[u8]) -> Option<Vec<u16>> {
-    is_utf_16(bytes).then(|| {
-        let unit = if bytes[0] == 0xff {
-            u16::from_le_bytes
-        } else {
-            u16::from_be_bytes
-        };
-        bytes.as_chunks().0.iter().copied().map(unit).collect()
-    })
-}
-
 /// Converts CRLF or CR line endings to LF.
-fn unify_line_ends(text: &str) -> String {
+pub(crate) fn unify_line_ends(text: &str) -> String {
     // In a text that has line feeds, a lone CR is intentional and not a line ending.
     if text.contains('\n') {
         text.replace("\r\n", "\n")
     } else {
         text.replace('\r', "\n")
+    }
+}
+
+impl DecodeError {
+    /// Returns the error for a problem that follows the text `before`.
+    fn after(before: &[u8], reason: &'static str) -> Self {
+        let line_ends = unify_line_ends(&String::from_utf8_lossy(before)).matches('\n').count();
+        Self { line: line_ends + 1, reason }
     }
 }
 
@@ -166,7 +141,6 @@ mod tests {
             .chain([utf_16(windows, u16::to_le_bytes), utf_16(windows, u16::to_be_bytes)])
         {
             assert_eq!(decode(&bytes).unwrap(), "ä\n😀\n");
-            assert_eq!(decode_lossy(&bytes), "ä\n😀\n");
         }
 
         assert_eq!(
@@ -186,7 +160,7 @@ mod tests {
             (&b"a\r\n\xe4\n"[..], 2, NOT_UTF_8),
             (b"a\rb\r\xe4", 3, NOT_UTF_8),
             (b"a\n\0", 2, HAS_NUL),
-            (b"a\0\xe4\0", 1, HAS_NUL),
+            (b"a\0b\0", 1, HAS_NUL),
             (b"\xff\xfe\0\0a\0\0\0", 1, HAS_NUL),
             (b"\xff\xfea\0b", 1, BAD_UTF_16),
             (b"\xfe\xff\xd8\x00", 1, BAD_UTF_16),
@@ -198,12 +172,6 @@ mod tests {
                 bytes.escape_ascii()
             );
         }
-    }
-
-    #[test]
-    fn the_lossy_reading_takes_latin_1_and_damaged_utf_16() {
-        assert_eq!(decode_lossy(b"\xef\xbb\xbf\xe4\r\n"), "ä\n");
-        assert_eq!(decode_lossy(b"\xff\xfea\0\x00\xd8\x1a"), "a\u{fffd}");
     }
 
     #[test]

@@ -54,7 +54,7 @@ impl JoinCommand {
             .and_then(|output| parse_seeds(&output));
 
         let message = if result.is_err() {
-            hearsay_base::text::decode_lossy(&message)
+            String::from_utf8_lossy(&message).into_owned()
         } else {
             String::new()
         };
