@@ -19,14 +19,14 @@ use crate::exposure::Exposure;
 use crate::handle::DriverCall;
 use crate::history::History;
 use crate::hook::{Hook, Step, Way};
+use crate::leave::Leaving;
 use crate::network::Network;
 use crate::news::ReportingState;
-use crate::publish::Handover;
 use crate::queries::Queries;
 use crate::socket::{DATAGRAM_MAX, receive_buffer_overflows};
 use crate::stamp::LamportClock;
 use crate::state::Replication;
-use crate::sync::SyncProgress;
+use crate::sync::{BackgroundSync, SyncProgress};
 use crate::tags::LongTags;
 use crate::timer::{Time, Timer};
 use crate::uploads::UploadStore;
@@ -82,6 +82,7 @@ pub struct Driver {
     pub(crate) long_messages: crate::long::LongMessages,
     /// The agent's progress in catching up with the cluster.
     pub(crate) sync: SyncProgress,
+    pub(crate) background_sync: BackgroundSync,
     /// The monotonic clock.
     time: Time,
     /// The wall clock.
@@ -89,7 +90,7 @@ pub struct Driver {
     /// The Lamport clock that stamps events and queries.
     pub(crate) lamport_clock: LamportClock,
     /// Set once the agent has begun to hand its last events, answers and state over before it leaves.
-    pub(crate) handover: Option<Handover>,
+    pub(crate) leaving: Option<Leaving>,
     pub(crate) warnings: Warnings,
     /// The seeds, as the user wrote them.
     pub(crate) seeds: Vec<String>,
@@ -156,10 +157,11 @@ impl Driver {
             #[cfg(feature = "long-messages")]
             long_messages: parts.long,
             sync: SyncProgress::new(parts.has_former_members),
+            background_sync: BackgroundSync::default(),
             time,
             wall_clock: wall,
             lamport_clock: LamportClock::default(),
-            handover: None,
+            leaving: None,
             _tasks: tasks,
         };
 

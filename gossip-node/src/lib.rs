@@ -60,6 +60,7 @@ mod hook;
 pub mod http;
 pub mod keyring_file;
 mod keys;
+mod leave;
 #[cfg(feature = "long-messages")]
 mod long;
 mod members;
@@ -119,13 +120,13 @@ pub use gossip_core::{Bytes, CommandError, EventOptions, Priority};
 pub use hearsay_base::text::read as read_text;
 pub use history::{Change, Event, EventKind, Events};
 pub use hook::{Hook, Step, Way};
+pub use leave::LeaveOptions;
 #[cfg(feature = "long-messages")]
 pub use long::{LONG_MESSAGE_MAX, LongMessage};
 pub use members::{Member, Origin, State};
 pub use memory::{MemoryNetwork, MemoryTransport};
 pub use messages::SendOptions;
 pub use owners::{DRAINING_TAG, OwnerWatch, Owners};
-pub use publish::LeaveOptions;
 pub use queries::{Answer, Answers, Query, REQUEST_MAX, RESPONSE_MAX, Request, Requests};
 pub use reload::Reloaded;
 pub use roster::{MemberChange, MemberWatch};

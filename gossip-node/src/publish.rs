@@ -1,19 +1,12 @@
-//! Publishes this agent's events, and makes it leave the cluster gracefully.
-//!
-//! An event waits while too many earlier ones have not spread yet. A leave begins with a *handover*, in which the agent
-//! waits for other members to confirm its events, its answers and its key-value state. An event is *unconfirmed* while
-//! some live member has not confirmed it, and *not handed over* while no other member is known to have it.
+//! Publishes this agent's events. An event waits while too many earlier ones have not spread yet.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
 use gossip_core::raw::{Command, Outcome, Request};
-use gossip_core::{CommandError, EventOptions, Instant, MemberState};
-use tokio::sync::watch;
+use gossip_core::{CommandError, EventOptions};
 use tokio::time::{sleep, timeout_at};
-use tracing::warn;
 
 use crate::agent::check_name;
 use crate::handle::WeakHandle;
@@ -29,62 +22,11 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 #[cfg(any(feature = "http", feature = "serf"))]
 const OFFER_TIMEOUT: Duration = Duration::from_millis(4_900);
 
-/// The longest time that a leaving agent waits for at least one member to confirm its events and state, and for its
-/// answers to be confirmed.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest time that a leaving agent waits for all members to confirm its events and state.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
-
 /// The maximum number of members that a warning names.
-const WARNING_NAMES_MAX: usize = 8;
+pub(crate) const WARNING_NAMES_MAX: usize = 8;
 
 /// The interval between two checks for members that are out of contact.
 const CONTACT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Options for [`Agent::leave_with`]. The default behaves like [`Agent::leave`].
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct LeaveOptions {
-    allow_unconfirmed_state: bool,
-}
-
-impl LeaveOptions {
-    /// If true, the leave succeeds although no member has confirmed the last state. The agent
-    /// still tries to hand the state over for 5 s, and logs a warning. Unconfirmed events fail a leave in any case.
-    #[must_use]
-    pub const fn allow_unconfirmed_state(mut self, allow: bool) -> Self {
-        self.allow_unconfirmed_state = allow;
-        self
-    }
-}
-
-/// A handover in progress: the phase between the request to leave and the announcement to the cluster.
-#[derive(Debug)]
-pub(crate) struct Handover {
-    started_at: Instant,
-    /// Publishes what no member has confirmed. It holds `None` until the handover is over.
-    lost: watch::Sender<Option<HandoverLoss>>,
-}
-
-/// What a leaving agent could not hand over to any member.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct HandoverLoss {
-    /// The number of events that no member has confirmed.
-    events: u64,
-    /// True if no member has confirmed the last state.
-    is_state_lost: bool,
-}
-
-impl HandoverLoss {
-    /// Returns the error with which the leave fails, if any. Lost events take precedence over lost state.
-    const fn error(self) -> Option<Error> {
-        match self {
-            Self { events: 0, is_state_lost: false } => None,
-            Self { events: 0, is_state_lost: true } => Some(Error::StateNotHandedOver),
-            Self { events, .. } => Some(Error::NotHandedOver(events)),
-        }
-    }
-}
 
 impl Agent {
     /// Starts an event. Each member receives it, or reports that it missed it. Returns the id of the event's entry in
@@ -169,39 +111,6 @@ impl Agent {
 
         Err(Error::Overloaded)
     }
-
-    /// Leaves the cluster gracefully. It hands the accepted events and answers and the last state over to other
-    /// members, announces the leave, and ends the agent for all its handles.
-    ///
-    /// # Errors
-    /// [`Error::NotHandedOver`] or [`Error::StateNotHandedOver`] if no member has confirmed the events or the state
-    /// within 5 s; the agent has left all the same. [`Error::Ended`] if the agent had already ended.
-    pub async fn leave(self) -> Result<(), Error> {
-        self.leave_with(LeaveOptions::default()).await
-    }
-
-    /// Like [`leave`](Self::leave), with a choice of what counts as a failure.
-    ///
-    /// ```no_run
-    /// # use gossip_node::{Agent, Error, LeaveOptions};
-    /// # async fn example(agent: Agent) -> Result<(), Error> {
-    /// agent.leave_with(LeaveOptions::default().allow_unconfirmed_state(true)).await
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// The same as for [`leave`](Self::leave), except for those that the options allow.
-    pub async fn leave_with(self, options: LeaveOptions) -> Result<(), Error> {
-        let mut outcome = self.with(Driver::begin_handover).await?;
-        let lost = *outcome.wait_for(Option::is_some).await.map_err(|_| Error::Ended)?;
-        self.wait_until_ended().await;
-
-        match lost.and_then(HandoverLoss::error) {
-            Some(Error::StateNotHandedOver) if options.allow_unconfirmed_state => Ok(()),
-            Some(error) => Err(error),
-            None => Ok(()),
-        }
-    }
 }
 
 impl Driver {
@@ -220,7 +129,7 @@ impl Driver {
         options: EventOptions,
         coalesce: bool,
     ) -> Result<u64, Error> {
-        if self.handover.is_some() {
+        if self.leaving.is_some() {
             return Err(CommandError::Left.into());
         }
 
@@ -255,104 +164,6 @@ impl Driver {
     ) -> Result<Outcome<SocketAddr>, CommandError> {
         self.request(Request::Stamp { stamp: stamp.to_wire() })?;
         self.command(command)
-    }
-
-    /// Begins the handover, unless it is already running. The returned channel reports at the end what was not handed
-    /// over.
-    pub(crate) fn begin_handover(&mut self) -> watch::Receiver<Option<HandoverLoss>> {
-        if self.node.events_unconfirmed() + self.node.events_not_handed_over() > 0 {
-            // This fails only if the node is already leaving.
-            let _ = self.request(Request::Flush);
-        }
-
-        let now = self.now();
-        self.begin_state_handover(now);
-        let handover = self
-            .handover
-            .get_or_insert_with(|| Handover { started_at: now, lost: watch::Sender::new(None) });
-        handover.lost.subscribe()
-    }
-
-    /// Checks the handover, and announces the leave once everything is confirmed or the timeout has passed. The
-    /// timeouts need no timer, because gossip rounds wake the driver often enough.
-    pub(crate) fn continue_handover(&mut self, now: Instant) {
-        let Some(handover) = self
-            .handover
-            .as_ref()
-            .filter(|handover| handover.lost.borrow().is_none())
-        else {
-            return;
-        };
-
-        let lost = if self.expects_members(now) {
-            HandoverLoss {
-                events: self.node.events_not_handed_over(),
-                is_state_lost: self.is_state_at_risk(),
-            }
-        } else {
-            HandoverLoss::default()
-        };
-
-        let timeout = match lost.error() {
-            Some(_) => HANDOVER_TIMEOUT,
-            // An unconfirmed answer does not fail the leave, because an asker that has received it and closed its query
-            // sends no more confirmations.
-            None if self.answers_unconfirmed().next().is_some() => HANDOVER_TIMEOUT,
-            None if self.node.events_unconfirmed() > 0 || self.unconfirmed_state_holders(now).next().is_some() => {
-                CONFIRM_TIMEOUT
-            }
-            None => Duration::ZERO,
-        };
-
-        if now.since(handover.started_at) >= timeout {
-            if let Some(error) = lost.error() {
-                warn!("{error}");
-            } else {
-                self.warn_of_unconfirmed(self.node.members_unconfirmed(), "all events, and may miss some");
-                self.warn_of_unconfirmed(self.unconfirmed_state_holders(now), "the last state, and may miss it");
-            }
-
-            let askers: BTreeSet<SocketAddr> = self.answers_unconfirmed().collect();
-            self.warn_of_unconfirmed(askers.into_iter(), "an answer, and may miss it");
-            let unanswered = self.queries.unanswered_requests(now);
-            if unanswered > 0 {
-                warn!("leaving without a response to {unanswered} of the requests that this agent has received");
-            }
-
-            handover.lost.send_replace(Some(lost));
-            let _ = self.command(Command::Leave);
-        }
-    }
-
-    /// Returns the asker of each answer whose arrival has not been confirmed. A long answer is a response that is sent
-    /// in several parts.
-    fn answers_unconfirmed(&self) -> impl Iterator<Item = SocketAddr> {
-        self.node
-            .answers_unconfirmed()
-            .chain(self.queries.long_response_receivers())
-    }
-
-    fn warn_of_unconfirmed(&self, members: impl Iterator<Item = SocketAddr>, what: &str) {
-        let names: Vec<_> = members
-            .take(WARNING_NAMES_MAX)
-            .map(|member| self.member_name(member).escape_debug().to_string())
-            .collect();
-        if !names.is_empty() {
-            warn!("leaving, although {} did not confirm {what}", names.join(", "));
-        }
-    }
-
-    /// Returns false if this agent is the whole cluster: all others have left, or it was not told to join any.
-    fn expects_members(&self, now: Instant) -> bool {
-        let mut others = self
-            .node
-            .members()
-            .filter(|member| member.addr != self.node.local())
-            .peekable();
-        if others.peek().is_none() {
-            return self.awaits_seeds(now);
-        }
-        others.any(|member| member.state != MemberState::Left)
     }
 }
 

@@ -135,7 +135,7 @@ impl Driver {
 
         let now = self.now();
         // The new seeds may lead to more members, with which the agent has to catch up.
-        self.sync.restart(now);
+        self.restart_sync(now);
         self.network.seed_book.reset_seeds(now, &seeds);
 
         self.seeds.retain(|seed| !seeds.contains(seed));

@@ -332,7 +332,7 @@ impl Driver {
 
     /// Applies changes to this agent's own keys, unless the agent is leaving. Returns the number of keys that changed.
     pub(crate) fn change_state(&mut self, changes: StateUpdates) -> Result<usize, Error> {
-        let is_leaving = self.handover.is_some();
+        let is_leaving = self.leaving.is_some();
         if is_leaving {
             return Err(CommandError::Left.into());
         }

@@ -4,57 +4,34 @@
 //! The agent reads another member's *inventory*, a list of the members and of the versions of their data, and waits
 //! until the usual replication has brought all of it. That member, the source, is *settled* if it has caught up itself
 //! or has run for long enough.
-//!
-//! The inventory is read in pages. In their layout, `v` is a varint:
-//!
-//! ```text
-//!   request    nothing, or the address after which the page begins
-//!   response   flags u8 (1 = settled, 2 = more follow), items by address
-//!   item       address, incarnation v, version of the metadata v, flags u8 (1 = a head follows, 2 = departed), head
-//! ```
 
+mod catch_up;
+mod inventory;
 mod progress;
 #[cfg(feature = "http")]
 mod readers;
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::Bytes;
-use gossip_core::Member;
-use gossip_core::wire::{Reader, Writer};
-use tokio::time::{Instant, sleep, timeout};
+use gossip_core::{Instant, Member, MemberState};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
-use crate::calls::Service;
+use self::catch_up::{CatchUp, INVENTORY_INTERVAL, Situation, SyncStep};
+use self::inventory::{InventoryItem, InventoryItems, read_item};
+pub(crate) use self::progress::SyncProgress;
+use self::progress::{Isolation, Solitude};
 use crate::handle::WeakHandle;
-use crate::state::{StateHead, put_head, read_head};
-use crate::versions::PeerKind;
 use crate::{Agent, Driver, Error};
-pub(crate) use progress::SyncProgress;
-use progress::{AttemptStart, SyncedWith};
 
-/// The time after its own start or join at which an agent counts as settled, so that its inventory alone is enough.
-const SETTLED_AFTER: Duration = Duration::from_secs(10);
-
-/// The maximum number of agents that are asked for their inventory in one attempt.
-const CANDIDATES_MAX: usize = 16;
-/// The maximum number of inventories that are read in one attempt.
-const SOURCES_MAX: usize = 4;
-
-/// The interval at which a wait checks what is still lacking.
-const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// The interval at which the inventory is read again, in order to stop waiting for members that are gone.
-const INVENTORY_INTERVAL: Duration = Duration::from_secs(3);
-
-/// The time for which a cluster without a settled member must keep its size before the wait ends.
-const GROWTH_INTERVAL: Duration = Duration::from_secs(1);
-
-// The first two flags are those of a page, and the other two those of an item.
-const PAGE_SETTLED: u8 = 1;
-const PAGE_HAS_MORE: u8 = 2;
-const ITEM_HAS_HEAD: u8 = 1;
-const ITEM_DEPARTED: u8 = 2;
+/// The wait that a readiness check or a watch of the owners has started, if any.
+#[derive(Debug, Default)]
+pub(crate) struct BackgroundSync {
+    task: JoinSet<()>,
+    #[cfg_attr(not(feature = "http"), allow(dead_code))]
+    last_failure: String,
+}
 
 /// The data that a wait covers: only the members with their tags, or their state as well.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,49 +39,6 @@ pub(crate) enum SyncScope {
     #[cfg_attr(not(any(feature = "serf", feature = "http")), allow(dead_code))]
     Members,
     All,
-}
-
-/// One entry of an inventory: a member as the source knows it. The member is live, or the source keeps its state.
-#[derive(Debug, Clone, Copy)]
-struct InventoryItem {
-    source: SocketAddr,
-    incarnation: u32,
-    metadata_version: u32,
-    is_departed: bool,
-    head: Option<StateHead>,
-}
-
-impl InventoryItem {
-    /// Returns a value that is greater for an item with newer knowledge.
-    fn rank(&self) -> impl Ord + use<> {
-        (
-            self.head.map(StateHead::opaque_rank),
-            self.incarnation,
-            self.metadata_version,
-        )
-    }
-}
-
-type InventoryItems = BTreeMap<SocketAddr, InventoryItem>;
-
-/// The kind of members whose inventories were read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum InventorySources {
-    /// There is no other member.
-    None,
-    /// All sources have only just started or joined, or no other member is an agent.
-    Unsettled,
-    /// One source is settled.
-    Settled,
-}
-
-/// The result of asking a member for its inventory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum InventoryReading {
-    Settled,
-    Unsettled,
-    /// The member is built on `gossip-core` alone, so it has neither an inventory nor state.
-    NotAnAgent,
 }
 
 impl Agent {
@@ -126,232 +60,134 @@ impl Agent {
 
 impl WeakHandle {
     pub(crate) async fn sync(&self, limit: Duration, scope: SyncScope) -> Result<(), Error> {
-        let mut cause = "no member has responded yet".to_owned();
-        let result = timeout(limit, self.keep_syncing(scope, &mut cause)).await;
-        result.unwrap_or(Err(Error::NotSynced(cause)))
+        let mut wait = CatchUp::new();
+        let result = timeout(limit, self.catch_up(&mut wait, scope)).await;
+        result.unwrap_or_else(|_| Err(Error::NotSynced(wait.into_cause())))
     }
 
-    /// Waits until the agent is synced, and keeps the reason for waiting up to date in `cause`.
-    ///
-    /// Members that are not settled may be catching up themselves. Their inventories count only once the cluster has
-    /// stopped growing, and the former members of a restarted seed have had time to call it.
-    async fn keep_syncing(&self, scope: SyncScope, cause: &mut String) -> Result<(), Error> {
-        let mut size = 0;
-        let mut began = None;
-        let sources = loop {
-            let recall_left = self.recall_time_left(scope).await?;
-            let sources = self.catch_up(scope, cause, &mut began).await?;
-            let is_last_word = match sources {
-                InventorySources::Settled => true,
-                InventorySources::None => self.recall_time_left(scope).await?.is_zero(),
-                InventorySources::Unsettled => false,
-            };
-            if is_last_word {
-                break sources;
-            }
-
-            let present_size = self.with(|driver| driver.node.live_members()).await?;
-            let has_size_changed = present_size != size;
-            size = present_size;
-            if !has_size_changed && recall_left.is_zero() {
-                break sources;
-            }
-
-            "the members have only just started or joined, and may not know the whole cluster".clone_into(cause);
-            let pause = if has_size_changed {
-                GROWTH_INTERVAL
-            } else {
-                GROWTH_INTERVAL.min(recall_left)
-            };
-            sleep(pause).await;
-        };
-
-        self.with(move |driver| {
-            // An inventory from before a join says nothing about the cluster that was joined.
-            if scope == SyncScope::All && driver.sync.attempt_started_at == began {
-                let source = if sources == InventorySources::None {
-                    SyncedWith::Nobody
-                } else {
-                    SyncedWith::Member
-                };
-                driver.sync.synced = driver.sync.synced.max(Some(source));
-            }
-
-            driver.sync.knows_members |= scope == SyncScope::All;
-            let now = driver.now();
-            driver.review_sync(now);
-        })
-        .await
-    }
-
-    /// Returns the time for which former members may still call.
-    async fn recall_time_left(&self, scope: SyncScope) -> Result<Duration, Error> {
-        match scope {
-            SyncScope::All => self.with(Driver::recall_time_left).await,
-            // Serf's `join` promises only what the seed knows.
-            SyncScope::Members => Ok(Duration::ZERO),
-        }
-    }
-
-    /// Reads an inventory, and waits until this agent has everything in it. Returns the kind of its sources, and sets
-    /// `began` to [`SyncProgress::attempt_started_at`] at the time of reading.
-    async fn catch_up(
-        &self,
-        scope: SyncScope,
-        cause: &mut String,
-        began: &mut AttemptStart,
-    ) -> Result<InventorySources, Error> {
-        let mut lacking: Option<(InventoryItems, InventorySources)> = None;
+    async fn catch_up(&self, wait: &mut CatchUp, scope: SyncScope) -> Result<(), Error> {
         loop {
-            let latest = self.with(|driver| driver.sync.attempt_started_at).await?;
-            if *began != latest {
-                *began = latest;
-                lacking = None;
-            }
-
-            let listed = match self.collect_inventory().await {
-                Err(error @ (Error::NotJoined(_) | Error::NoResponse(_))) => {
-                    *cause = error.to_string();
-                    sleep(CHECK_INTERVAL).await;
-                    continue;
+            let situation = self.with(move |driver| driver.sync_situation(scope)).await?;
+            match wait.poll(situation) {
+                SyncStep::Sleep(pause) => sleep(pause).await,
+                SyncStep::ReadInventory => match self.collect_inventory().await {
+                    Ok((items, sources)) => wait.handle_inventory(items, sources),
+                    Err(error @ (Error::NotJoined(_) | Error::NoResponse(_))) => wait.handle_failure(error.to_string()),
+                    Err(Error::NotSynced(isolation)) => wait.handle_failure(isolation),
+                    Err(error) => return Err(error),
+                },
+                SyncStep::Check(items) => {
+                    let (lacking, first) = self.with(move |driver| driver.lacking_items(items, scope)).await??;
+                    wait.handle_lacking(lacking, first);
                 }
-                Err(Error::NotSynced(isolation)) => {
-                    *cause = isolation;
-                    sleep(CHECK_INTERVAL).await;
-                    continue;
+                SyncStep::Finish(success) => {
+                    let finish = move |driver: &mut Driver| {
+                        if scope == SyncScope::All {
+                            driver.sync.on_caught_up(success);
+                        }
+                        let now = driver.now();
+                        driver.review_sync(now);
+                    };
+                    return self.with(finish).await;
                 }
-                listed => listed?,
-            };
-
-            // A later inventory only removes items and never updates them, so that a busy owner cannot keep moving the
-            // goal.
-            let (mut items, sources) = lacking.take().unwrap_or_else(|| listed.clone());
-            items.retain(|address, _| listed.0.contains_key(address));
-
-            let reread_at = Instant::now() + INVENTORY_INTERVAL;
-            while Instant::now() < reread_at {
-                let (still_lacking, first) = self.with(move |driver| driver.lacking_items(items, scope)).await??;
-                items = still_lacking;
-                let Some(first) = first else { return Ok(sources) };
-                *cause = format!("it lacks {first} (members that are not fully known: {})", items.len());
-                sleep(CHECK_INTERVAL).await;
-            }
-            lacking = Some((items, sources));
-        }
-    }
-
-    /// Returns the inventory of a settled member or, if none is found, the merged inventories of several members.
-    async fn collect_inventory(&self) -> Result<(InventoryItems, InventorySources), Error> {
-        let mut items = InventoryItems::new();
-        let mut source_count = 0;
-        let mut failure_count = 0;
-        let mut failure = None;
-        let candidates = self.with(Driver::inventory_candidates).await??;
-        let is_alone = candidates.is_empty();
-
-        for member in candidates {
-            let error: fn(String) -> Error = match self.read_inventory(member, &mut items).await {
-                Ok(InventoryReading::Settled) => return Ok((items, InventorySources::Settled)),
-                Ok(InventoryReading::Unsettled) if source_count + 1 == SOURCES_MAX => {
-                    return Ok((items, InventorySources::Unsettled));
-                }
-                Ok(InventoryReading::Unsettled) => {
-                    source_count += 1;
-                    continue;
-                }
-                Ok(InventoryReading::NotAnAgent) => continue,
-                Err(Error::OldMember(_)) => Error::OldMember,
-                Err(Error::Ended) => return Err(Error::Ended),
-                Err(_) => Error::NoResponse,
-            };
-
-            // A silent member may respond to the next attempt, so that error takes precedence.
-            let error = error(self.with(move |driver| driver.member_name(member)).await?);
-            if failure.is_none() || matches!(error, Error::NoResponse(_)) {
-                failure = Some(error);
-            }
-            failure_count += 1;
-            if source_count + failure_count >= CANDIDATES_MAX {
-                break;
-            }
-        }
-
-        match failure {
-            Some(failure) if source_count == 0 => Err(failure),
-            _ if is_alone => Ok((items, InventorySources::None)),
-            _ => Ok((items, InventorySources::Unsettled)),
-        }
-    }
-
-    /// Reads a member's inventory, and merges it into `items`.
-    async fn read_inventory(&self, source: SocketAddr, items: &mut InventoryItems) -> Result<InventoryReading, Error> {
-        if self.peer_kind(source).await? == PeerKind::CoreOnly {
-            return Ok(InventoryReading::NotAnAgent);
-        }
-
-        let mut after = None;
-        let max = self.with(|driver| driver.node.config().members_max).await?;
-        loop {
-            let request = after.map_or_else(Vec::new, |after| encode_with(|writer| writer.address(&after)));
-            let response = self.call(source, Service::Inventory, request.into()).await?;
-            let page = read_page(source, after, &response).filter(|_| items.len() <= max);
-            let (flags, page) = page.ok_or_else(|| Error::NoResponse(source.to_string()))?;
-
-            after = page.last_key_value().map(|(&last, _)| last);
-            for (address, item) in page {
-                let known = items.entry(address).or_insert(item);
-                if item.rank() > known.rank() {
-                    *known = item;
-                }
-            }
-
-            if flags & PAGE_HAS_MORE == 0 || after.is_none() {
-                return Ok(if flags & PAGE_SETTLED == 0 {
-                    InventoryReading::Unsettled
-                } else {
-                    InventoryReading::Settled
-                });
             }
         }
     }
 }
 
 impl Driver {
+    /// Brings the progress up to date, and tells the watches of owners whether they can rely on the member list.
+    pub(crate) fn review_sync(&mut self, now: Instant) {
+        let solitude = self.solitude();
+        let awaits_seeds = solitude.is_some_and(|alone| !alone.may_found_cluster) && self.awaits_seeds(now);
+        if self.sync.misses_cluster(solitude, awaits_seeds) {
+            self.restart_sync(now);
+        }
+        self.sync.handle_time(now, solitude, self.recall_time());
+
+        let lacks_members = self.sync.lacks_members(self.has_seeds());
+        self.history.set_lacks_members(lacks_members);
+
+        // The others already count this agent as an owner, so a watch should get its keys as soon as possible.
+        if lacks_members && solitude.is_none() && self.history.is_watched_for_owners() {
+            self.sync_in_background();
+        }
+    }
+
+    /// Marks the agent as not synced from `now` on.
+    pub(crate) fn restart_sync(&mut self, now: Instant) {
+        self.sync.restart(now);
+        self.background_sync.task.abort_all();
+    }
+
+    /// Returns the reason why this agent must assume that it has been cut off from its cluster.
+    pub(crate) fn isolation(&self) -> Option<Isolation> {
+        self.sync.isolation(self.solitude()?)
+    }
+
+    /// Returns true if this agent, as the first member, counts as the whole cluster although its seeds have not
+    /// responded.
+    pub(crate) fn has_founded_cluster(&self, now: Instant) -> bool {
+        self.may_found_cluster() && self.sync.has_run_for(now, self.recall_time())
+    }
+
+    /// Returns `None` if another member is live.
+    fn solitude(&self) -> Option<Solitude> {
+        (self.node.live_members() < 2).then(|| Solitude {
+            may_found_cluster: self.may_found_cluster(),
+            knows_dead_members: self.node.members().any(|member| member.state == MemberState::Dead),
+        })
+    }
+
+    /// Returns true if this agent is the configured first member, and all other members that it knows have left.
+    fn may_found_cluster(&self) -> bool {
+        let is_first = self.config.first_member.is_some() && self.config.first_member == self.config.name;
+        let is_other =
+            |member: Member<'_, SocketAddr>| member.addr != self.node.local() && member.state != MemberState::Left;
+        is_first && !self.node.members().any(is_other)
+    }
+
+    /// Returns the recall time, within which the members of a running cluster call a seed that has restarted. Each
+    /// member calls a missing seed or former member at least in every fourth protocol period.
+    fn recall_time(&self) -> Duration {
+        self.node.config().probe_interval * 9 / 2
+    }
+
+    fn sync_situation(&mut self, scope: SyncScope) -> Situation {
+        let now = self.now();
+        let recall_time_left = match scope {
+            SyncScope::All => self.recall_time().saturating_sub(self.sync.age(now)),
+            // Serf's `join` promises only what the seed knows.
+            SyncScope::Members => Duration::ZERO,
+        };
+        Situation {
+            now,
+            attempt: self.sync.attempt(),
+            recall_time_left,
+            live_members: self.node.live_members(),
+        }
+    }
+
     /// Starts a wait in the background, unless one is running.
     fn sync_in_background(&mut self) {
         /// The time after which the background wait gives up and records its cause. A later check starts a new wait.
         const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 
-        while self.sync.background_wait.try_join_next().is_some() {}
-        if self.sync.background_wait.is_empty() {
+        while self.background_sync.task.try_join_next().is_some() {}
+        if self.background_sync.task.is_empty() {
             let agent = self.network.agent.clone();
-            self.sync.background_wait.spawn(async move {
+            self.background_sync.task.spawn(async move {
                 if let Err(error) = agent.sync(ATTEMPT_TIMEOUT, SyncScope::All).await {
                     let cause = if let Error::NotSynced(cause) = error {
                         cause
                     } else {
                         error.to_string()
                     };
-                    let _ = agent.with(|driver| driver.sync.last_failure = cause).await;
+                    let _ = agent.with(|driver| driver.background_sync.last_failure = cause).await;
                     sleep(INVENTORY_INTERVAL).await;
                 }
             });
         }
-    }
-
-    /// Returns the members to ask. The seeds of the last join come first, because they may know another cluster.
-    fn inventory_candidates(&mut self) -> Result<Vec<SocketAddr>, Error> {
-        self.check_joined()?;
-        if let Some(isolation) = self.isolation() {
-            return Err(Error::NotSynced(isolation.to_string()));
-        }
-
-        let now = self.now();
-        let (network, view) = self.network_and_view(now);
-        let seeds = network.seed_book.members(view, &network.paths);
-        let others = self.node.random_members(now.as_nanos()).map(|member| member.addr);
-        let others = others.filter(|member| !seeds.contains(member));
-        Ok(seeds.iter().copied().take(SOURCES_MAX).chain(others).collect())
     }
 
     /// Returns the items that this agent does not fully know yet, and a description of what it lacks of the first one.
@@ -412,57 +248,6 @@ impl Driver {
         Ok((!is_readable).then_some("the state of"))
     }
 
-    /// Responds to a request for this agent's inventory with one page.
-    pub(crate) fn serve_inventory(&mut self, request: &[u8]) -> Bytes {
-        let now = self.now();
-        let after = Reader::new(request).address::<SocketAddr>();
-        let is_settled = self.is_settled(now);
-
-        let mut members: Vec<_> = self.node.members().filter(|member| Some(member.addr) > after).collect();
-        members.sort_unstable_by_key(|member| member.addr);
-
-        let mut page = vec![u8::from(is_settled) * PAGE_SETTLED];
-        for member in members {
-            let Some(item) = self.inventory_item(member) else {
-                continue;
-            };
-            if page.len() + item.len() > self.call_payload_max() {
-                page[0] |= PAGE_HAS_MORE;
-                break;
-            }
-            page.extend(item);
-        }
-
-        page.into()
-    }
-
-    /// Returns the encoded item about a member, or `None` for one that has departed without a state that is kept.
-    fn inventory_item(&self, member: Member<'_, SocketAddr>) -> Option<Vec<u8>> {
-        let is_departed = !member.state.is_live();
-        let head = self.state_head(member.addr);
-        if is_departed && head.is_none() {
-            return None;
-        }
-
-        let mut item = encode_with(|writer| {
-            writer.address(&member.addr)?;
-            writer.varint(member.incarnation.into())?;
-            writer.varint(member.metadata_version.into())
-        });
-        item.push((u8::from(head.is_some()) * ITEM_HAS_HEAD) | (u8::from(is_departed) * ITEM_DEPARTED));
-        if let Some(head) = &head {
-            put_head(&mut item, head);
-        }
-        Some(item)
-    }
-
-    /// Returns the encoded item about this agent, which must not have left.
-    pub(crate) fn own_inventory_item(&self) -> Bytes {
-        let me = self.node.member(&self.node.local());
-        let item = me.and_then(|me| self.inventory_item(me));
-        item.expect("a live member has an item").into()
-    }
-
     /// Returns true if this agent's readers see everything that the member at `from` says about itself in `item`. It
     /// starts to fetch a state that is lacking.
     pub(crate) fn has_seen_item(&mut self, from: SocketAddr, item: &[u8]) -> Result<bool, Error> {
@@ -477,59 +262,9 @@ impl Driver {
     }
 }
 
-/// Decodes a single item that `source` has sent.
-fn read_item(source: SocketAddr, item: &[u8]) -> Option<(SocketAddr, InventoryItem)> {
-    let page_without_flags = [&[0], item].concat();
-    read_page(source, None, &page_without_flags)?.1.pop_first()
-}
-
-fn encode_with(encode: impl FnOnce(&mut Writer<'_>) -> Option<()>) -> Vec<u8> {
-    let mut buffer = [0; 48];
-    let mut writer = Writer::new(&mut buffer);
-    encode(&mut writer).expect("an address and two numbers are shorter");
-    writer.written().to_vec()
-}
-
-/// Decodes a page into its flags and its items. Returns `None` if the page is invalid. All addresses must be greater
-/// than `after`, so that reading page after page comes to an end.
-fn read_page(source: SocketAddr, after: Option<SocketAddr>, bytes: &[u8]) -> Option<(u8, InventoryItems)> {
-    let mut reader = Reader::new(bytes);
-    let mut items = InventoryItems::new();
-    let flags = reader.u8()?;
-
-    while !reader.rest().is_empty() {
-        let address = reader.address().filter(|&address| Some(address) > after)?;
-        let incarnation = reader.varint32()?;
-        let metadata_version = reader.varint32()?;
-        let flags = reader.u8()?;
-        let head = if flags & ITEM_HAS_HEAD == 0 {
-            None
-        } else {
-            Some(read_head(&mut reader)?)
-        };
-        items.insert(
-            address,
-            InventoryItem {
-                source,
-                incarnation,
-                metadata_version,
-                is_departed: flags & ITEM_DEPARTED != 0,
-                head,
-            },
-        );
-    }
-
-    Some((flags, items))
-}
-
 #[cfg(test)]
 mod tests {
-    use rand::rngs::Xoshiro256PlusPlus;
-    use rand::{RngExt as _, SeedableRng as _};
-
     use super::*;
-
-    const PAGE: &[u8] = b"\x03\x04\x0a\0\0\x01\0\x07\x02\x03\x01\x04\x0a\0\0\x01\0\x07\x01\0\0\0\0\0\0\0\x02\x05\x09";
 
     #[tokio::test(start_paused = true)]
     async fn a_wait_from_before_a_join_does_not_make_the_agent_ready() {
@@ -539,7 +274,7 @@ mod tests {
         let (_near, _) = builder(1).state("k", [1; 60_000]).start().await.unwrap();
         let (_far, _) = builder(2).state("k", [2; 60_000]).start().await.unwrap();
         let (agent, _) = builder(3).start().await.unwrap();
-        sleep(SETTLED_AFTER).await;
+        sleep(progress::SETTLED_AFTER).await;
 
         network.set_latency(Duration::from_millis(40));
         agent.join_through([address(1)]).await.unwrap();
@@ -551,35 +286,12 @@ mod tests {
         tokio::try_join!(agent.wait_until_synced(limit), join).unwrap();
 
         let progress = async || {
-            let read =
-                move |driver: &mut Driver| (driver.sync.synced.is_some(), driver.state_head(address(2)).is_some());
+            let read = move |driver: &mut Driver| (driver.sync.is_synced(), driver.state_head(address(2)).is_some());
             agent.with(read).await.unwrap()
         };
         assert_eq!(progress().await, (false, false));
 
         agent.wait_until_synced(limit).await.unwrap();
         assert_eq!(progress().await, (true, true));
-    }
-
-    #[test]
-    fn a_page_has_its_documented_bytes_and_a_damaged_one_cannot_lead_back() {
-        let member = SocketAddr::from(([10, 0, 0, 1], 7));
-        let (flags, items) = read_page(member, None, PAGE).unwrap();
-        let InventoryItem { incarnation, metadata_version, head, .. } = items[&member];
-        assert_eq!(
-            (flags, incarnation, metadata_version, head.is_some()),
-            (PAGE_SETTLED | PAGE_HAS_MORE, 2, 3, true)
-        );
-
-        let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
-        for _ in 0..20_000 {
-            let mut bytes = PAGE[..rng.random_range(1..=PAGE.len())].to_vec();
-            let place = rng.random_range(0..bytes.len());
-            bytes[place] = rng.random();
-            let items = read_page(member, Some(member), &bytes)
-                .into_iter()
-                .flat_map(|(_, items)| items.into_keys());
-            assert!(items.into_iter().all(|address| address > member));
-        }
     }
 }

@@ -1,37 +1,37 @@
-//! Keeps track of how far an agent has caught up with its cluster, and of whether it has a cluster to catch up with.
+//! Keeps track of how far an agent has caught up, and of whether it has a cluster to catch up with. It does no IO.
 
 use std::fmt;
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use gossip_core::{Member, MemberState};
-use tokio::task::JoinSet;
+use gossip_core::Instant;
 
-use super::SETTLED_AFTER;
-use crate::Driver;
+/// The time after its own start or join at which an agent counts as settled, so that its inventory alone is enough.
+pub(super) const SETTLED_AFTER: Duration = Duration::from_secs(10);
 
-/// The time at which an agent's present attempt to sync began. See `SyncProgress::attempt_started_at`.
-pub(super) type AttemptStart = Option<gossip_core::Instant>;
-
-/// The record of how far this agent has synced.
+/// How far this agent has synced.
 #[derive(Debug, Default)]
 pub(crate) struct SyncProgress {
-    /// The time of the agent's start.
-    agent_started_at: Option<gossip_core::Instant>,
-    /// The latest of three times: the agent's start, the last moment at which it was alone and missed its cluster, and
-    /// the last request to join.
-    pub(super) attempt_started_at: AttemptStart,
-    /// The last wait that has succeeded since `attempt_started_at`.
-    pub(super) synced: Option<SyncedWith>,
+    agent_started_at: Option<Instant>,
+    attempt: Attempt,
+    /// The best source of a wait that has succeeded in this attempt.
+    synced: Option<SyncedWith>,
     /// True once the agent has had the time or the proof to know its cluster's members. It never becomes false again.
-    pub(super) knows_members: bool,
+    knows_members: bool,
     /// True while the agent has members in its snapshot, and has met no member since its start.
     awaits_former_members: bool,
-    /// The background wait that a readiness check or a watch of the owners has started, if any.
-    pub(super) background_wait: JoinSet<()>,
-    /// The reason why the last background wait failed.
-    #[cfg_attr(not(feature = "http"), allow(dead_code))]
-    pub(super) last_failure: String,
+}
+
+/// An attempt to sync, identified by its start. That is the latest of three times: the agent's start, the last moment
+/// at which it was alone and missed its cluster, and the last request to join.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Attempt(pub(super) Option<Instant>);
+
+/// A wait that has succeeded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct CaughtUp {
+    /// The attempt in which its inventory was read.
+    pub(super) attempt: Attempt,
+    pub(super) source: SyncedWith,
 }
 
 /// The source of a successful wait.
@@ -40,6 +40,13 @@ pub(super) enum SyncedWith {
     /// The agent was alone. That does not make it settled, because it may be a seed that has restarted.
     Nobody,
     Member,
+}
+
+/// The circumstances of an agent without other live members.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Solitude {
+    pub(super) may_found_cluster: bool,
+    pub(super) knows_dead_members: bool,
 }
 
 /// The reason why an agent without other live members cannot take itself for the whole cluster.
@@ -68,91 +75,149 @@ impl SyncProgress {
         }
     }
 
-    /// Returns the time since [`Self::attempt_started_at`].
-    fn age(&self, now: gossip_core::Instant) -> Duration {
-        self.attempt_started_at.map_or(Duration::ZERO, |began| now.since(began))
-    }
-
-    /// Marks the agent as not synced from `now` on, and cancels the background wait.
-    pub(crate) fn restart(&mut self, now: gossip_core::Instant) {
-        self.attempt_started_at = Some(now);
+    /// Begins a new attempt.
+    pub(super) fn restart(&mut self, now: Instant) {
+        self.attempt = Attempt(Some(now));
         self.synced = None;
-        self.background_wait.abort_all();
     }
-}
 
-impl Driver {
-    /// Brings the record up to date, and tells the watches of owners whether they can rely on the member list.
-    pub(crate) fn review_sync(&mut self, now: gossip_core::Instant) {
-        self.sync.agent_started_at.get_or_insert(now);
-        self.sync.attempt_started_at.get_or_insert(now);
-
-        // An agent that is alone has to catch up with the next members that it meets, unless they join through it.
-        if self.node.live_members() > 1 {
-            self.sync.awaits_former_members = false;
-        } else if !self.may_found_cluster() && (self.awaits_seeds(now) || self.isolation().is_some()) {
-            self.sync.restart(now);
-        }
+    /// Notes that time has passed. `solitude` is `None` if another member is live.
+    pub(super) fn handle_time(&mut self, now: Instant, solitude: Option<Solitude>, recall_time: Duration) {
+        self.agent_started_at.get_or_insert(now);
+        self.attempt.0.get_or_insert(now);
+        self.awaits_former_members &= solitude.is_some();
 
         // A seed sends its member list at the join, and former members call within the recall time. Counting on that
         // spares agents a wait, with its traffic, if nobody asks for one.
-        self.sync.knows_members |= self.sync.age(now) >= self.recall_time();
+        self.knows_members |= self.age(now) >= recall_time;
+    }
 
-        let expects_cluster = self.sync.awaits_former_members || self.has_seeds();
-        let lacks_members = expects_cluster && !self.sync.knows_members;
-        self.history.set_lacks_members(lacks_members);
-
-        // The others already count this agent as an owner, so a watch should get its keys as soon as possible.
-        if lacks_members && self.node.live_members() > 1 && self.history.is_watched_for_owners() {
-            self.sync_in_background();
+    pub(super) fn on_caught_up(&mut self, CaughtUp { attempt, source }: CaughtUp) {
+        self.knows_members = true;
+        // An inventory from before a join says nothing about the cluster that was joined.
+        if attempt == self.attempt {
+            self.synced = self.synced.max(Some(source));
         }
     }
 
-    /// Returns the reason why this agent, which may be alone, must assume that it has been cut off from its cluster.
-    pub(crate) fn isolation(&self) -> Option<Isolation> {
-        if self.node.live_members() > 1 || self.may_found_cluster() {
+    /// Returns true if the agent is alone, and has to catch up with the next members that it meets.
+    pub(super) fn misses_cluster(&self, solitude: Option<Solitude>, awaits_seeds: bool) -> bool {
+        solitude.is_some_and(|alone| !alone.may_found_cluster && (awaits_seeds || self.isolation(alone).is_some()))
+    }
+
+    pub(super) fn isolation(&self, solitude: Solitude) -> Option<Isolation> {
+        if solitude.may_found_cluster {
             None
-        } else if self.node.members().any(|member| member.state == MemberState::Dead) {
+        } else if solitude.knows_dead_members {
             Some(Isolation::AllDead)
         } else {
-            self.sync
-                .awaits_former_members
-                .then_some(Isolation::FormerMembersSilent)
+            self.awaits_former_members.then_some(Isolation::FormerMembersSilent)
         }
+    }
+
+    /// Returns true if the agent expects a cluster whose members it may not know yet.
+    pub(super) const fn lacks_members(&self, has_seeds: bool) -> bool {
+        (self.awaits_former_members || has_seeds) && !self.knows_members
     }
 
     /// Returns true if this agent's inventory alone is enough for another agent.
-    pub(super) fn is_settled(&self, now: gossip_core::Instant) -> bool {
-        self.sync.synced == Some(SyncedWith::Member) || self.sync.age(now) >= SETTLED_AFTER.max(self.recall_time())
+    pub(super) fn is_settled(&self, now: Instant, recall_time: Duration) -> bool {
+        self.synced == Some(SyncedWith::Member) || self.age(now) >= SETTLED_AFTER.max(recall_time)
     }
 
-    /// Returns the recall time, within which the members of a running cluster call a seed that has restarted. Each
-    /// member calls a missing seed or former member at least in every fourth protocol period.
-    pub(super) fn recall_time(&self) -> Duration {
-        self.node.config().probe_interval * 9 / 2
+    pub(super) fn has_run_for(&self, now: Instant, time: Duration) -> bool {
+        self.agent_started_at.is_some_and(|started| now.since(started) >= time)
     }
 
-    /// Returns how much of the recall time is left, counted from this agent's start or last join.
-    pub(super) fn recall_time_left(&mut self) -> Duration {
-        let now = self.now();
-        self.recall_time().saturating_sub(self.sync.age(now))
+    /// Returns the age of the present attempt.
+    pub(super) fn age(&self, now: Instant) -> Duration {
+        self.attempt.0.map_or(Duration::ZERO, |began| now.since(began))
     }
 
-    /// Returns true if this agent is the configured first member, and all other members that it knows have left.
-    fn may_found_cluster(&self) -> bool {
-        let is_first = self.config.first_member.is_some() && self.config.first_member == self.config.name;
-        let is_other =
-            |member: Member<'_, SocketAddr>| member.addr != self.node.local() && member.state != MemberState::Left;
-        is_first && !self.node.members().any(is_other)
+    pub(super) const fn attempt(&self) -> Attempt {
+        self.attempt
     }
 
-    /// Returns true if this agent, as the first member, counts as the whole cluster although its seeds have not
-    /// responded.
-    pub(crate) fn has_founded_cluster(&self, now: gossip_core::Instant) -> bool {
-        self.may_found_cluster()
-            && self
-                .sync
-                .agent_started_at
-                .is_some_and(|started| now.since(started) >= self.recall_time())
+    #[cfg(any(test, feature = "http"))]
+    pub(super) const fn is_synced(&self) -> bool {
+        self.synced.is_some()
+    }
+
+    #[cfg(feature = "http")]
+    pub(super) const fn knows_members(&self) -> bool {
+        self.knows_members
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RECALL_TIME: Duration = Duration::from_millis(4_500);
+    const ALONE: Solitude = Solitude {
+        may_found_cluster: false,
+        knows_dead_members: false,
+    };
+
+    fn at(millis: u64) -> Instant {
+        Instant::from_nanos(millis * 1_000_000)
+    }
+
+    fn started(has_former_members: bool) -> SyncProgress {
+        let mut progress = SyncProgress::new(has_former_members);
+        progress.handle_time(at(0), Some(ALONE), RECALL_TIME);
+        progress
+    }
+
+    #[test]
+    fn a_wait_counts_only_in_the_attempt_of_its_inventory() {
+        let mut progress = started(false);
+        let before_join = CaughtUp {
+            attempt: progress.attempt(),
+            source: SyncedWith::Member,
+        };
+
+        progress.restart(at(100));
+        progress.on_caught_up(before_join);
+        assert!(!progress.is_synced());
+
+        progress.on_caught_up(CaughtUp { attempt: progress.attempt(), ..before_join });
+        assert!(progress.is_synced() && progress.is_settled(at(100), RECALL_TIME));
+    }
+
+    #[test]
+    fn an_agent_that_has_synced_with_nobody_is_settled_only_by_its_age() {
+        let mut progress = started(false);
+        progress.on_caught_up(CaughtUp {
+            attempt: progress.attempt(),
+            source: SyncedWith::Nobody,
+        });
+
+        assert!(!progress.is_settled(at(9_999), RECALL_TIME));
+        assert!(progress.is_settled(at(10_000), RECALL_TIME));
+    }
+
+    #[test]
+    fn the_members_count_as_known_after_the_recall_time() {
+        let mut progress = started(true);
+        progress.handle_time(at(4_499), Some(ALONE), RECALL_TIME);
+        assert!(progress.lacks_members(false));
+        progress.handle_time(at(4_500), Some(ALONE), RECALL_TIME);
+        assert!(!progress.lacks_members(true));
+    }
+
+    #[test]
+    fn a_restarted_agent_misses_its_cluster_until_it_meets_a_member_or_may_found_one() {
+        let mut progress = started(true);
+        assert_eq!(progress.isolation(ALONE), Some(Isolation::FormerMembersSilent));
+        assert!(progress.misses_cluster(Some(ALONE), false));
+        assert!(!progress.misses_cluster(Some(Solitude { may_found_cluster: true, ..ALONE }), true));
+
+        progress.handle_time(at(1), None, RECALL_TIME);
+        assert!(!progress.misses_cluster(Some(ALONE), false));
+        assert_eq!(
+            progress.isolation(Solitude { knows_dead_members: true, ..ALONE }),
+            Some(Isolation::AllDead)
+        );
     }
 }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::{CHECK_INTERVAL, SyncScope};
+use super::SyncScope;
+use super::catch_up::CHECK_INTERVAL;
 use crate::{Agent, Driver, Error};
 
 /// The time that a read waits in addition to the recall time, which a new cluster needs anyway.
@@ -59,9 +60,9 @@ impl Agent {
 impl Driver {
     fn is_readable(&self, scope: SyncScope) -> bool {
         match scope {
-            SyncScope::Members => self.sync.knows_members,
+            SyncScope::Members => self.sync.knows_members(),
             // A lone survivor has no state to wait for.
-            SyncScope::All => self.sync.synced.is_some() || (self.sync.knows_members && self.node.live_members() < 2),
+            SyncScope::All => self.sync.is_synced() || (self.sync.knows_members() && self.node.live_members() < 2),
         }
     }
 
@@ -70,15 +71,15 @@ impl Driver {
         if let Some(isolation) = self.isolation() {
             return Err(Error::NotSynced(isolation.to_string()));
         }
-        if self.sync.synced.is_some() {
+        if self.sync.is_synced() {
             return Ok(());
         }
 
         self.sync_in_background();
-        let cause = if self.sync.last_failure.is_empty() {
+        let cause = if self.background_sync.last_failure.is_empty() {
             "members, tags or state are on their way"
         } else {
-            &self.sync.last_failure
+            &self.background_sync.last_failure
         };
         Err(Error::NotSynced(cause.to_owned()))
     }
