@@ -18,7 +18,7 @@ use crate::stats::Interval;
 ///
 /// # Errors
 /// Returns a message that describes the problem, with its file and line.
-pub fn write(folder: &Path, out: &Path, titles: Titles) -> anyhow::Result<Vec<PathBuf>> {
+pub(crate) fn write(folder: &Path, out: &Path, titles: Titles) -> anyhow::Result<Vec<PathBuf>> {
     let containers = read_container_curves(&folder.join("containers.csv"))?;
     let path = folder.join("rounds.csv");
     let rounds = parse_rounds(&path.display().to_string(), &input::read_file(&path)?)?;

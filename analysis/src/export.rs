@@ -37,7 +37,7 @@ impl Names {
 ///
 /// # Errors
 /// Fails if the file cannot be written.
-pub fn curves(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error> {
+pub(crate) fn curves(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error> {
     let mut out = csv::Writer::from_path(path)?;
     out.write_record(["run", "size", "setting", "event", "time_s", "informed"])?;
 
@@ -66,7 +66,7 @@ pub fn curves(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error
 ///
 /// # Errors
 /// Fails if the file cannot be written.
-pub fn times(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error> {
+pub(crate) fn times(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error> {
     let timely = &study.timely;
     let mut out = csv::Writer::from_path(path)?;
     let mut header: Vec<String> = [

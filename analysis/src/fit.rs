@@ -56,7 +56,7 @@ impl Law {
 
 /// The times of all events at one size.
 #[derive(Debug, Clone, PartialEq)]
-pub struct SizeTimes {
+pub(crate) struct SizeTimes {
     /// The number of nodes, N.
     pub size: u32,
     /// One time per event, in milliseconds. It is infinite if the event never reached the required share of the nodes.
@@ -126,7 +126,7 @@ const ERROR_FLOOR_MS: f64 = 0.1;
 ///
 /// # Errors
 /// Returns the reason why nothing can be fitted, as a sentence for the report.
-pub fn compare(sizes: &[SizeTimes], seed: u64, label: &str) -> Result<Comparison, String> {
+pub(crate) fn compare(sizes: &[SizeTimes], seed: u64, label: &str) -> Result<Comparison, String> {
     let mut rng = rng(seed, &format!("analysis/fit/{label}"));
 
     let mut used: Vec<&SizeTimes> = Vec::new();

@@ -31,7 +31,7 @@ struct Run {
 ///
 /// # Errors
 /// Fails if a line of `file` is no run, or if the pages cannot be written.
-pub fn write(file: &Path, folder: &Path) -> anyhow::Result<PathBuf> {
+pub(crate) fn write(file: &Path, folder: &Path) -> anyhow::Result<PathBuf> {
     let runs = read(file).with_context(|| file.display().to_string())?;
     let explanation = "Means over the runs. Rounds have their standard error, which is valid if all runs of a row are \
                        independent: give each command of the same strategy and N another seed.";

@@ -18,7 +18,7 @@ use crate::simulated;
 ///
 /// # Errors
 /// Returns a message that describes the problem, such as the parts that are missing.
-pub fn merge(given: &[PathBuf], out: &Path) -> anyhow::Result<PathBuf> {
+pub(crate) fn merge(given: &[PathBuf], out: &Path) -> anyhow::Result<PathBuf> {
     let parts = given
         .iter()
         .map(|path| find_parts(path))

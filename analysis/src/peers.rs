@@ -84,7 +84,7 @@ fn find_or_add_row(rows: &mut Vec<PairedRun>, plan: &str, key: &RunKey, side: us
 
 /// Results of both agents under the same plans.
 #[derive(Debug, Clone)]
-pub struct Peers {
+pub(crate) struct Peers {
     names: [String; 2],
     rows: Vec<PairedRun>,
     /// A line for each result that names its plan, seed, backend, start time, machine load and commit.
@@ -97,7 +97,7 @@ impl Peers {
     /// Pairs the runs of the two agents by plan, size and setting. `names` are the names of the agents. If an agent has
     /// several runs of the same kind, each gets a row of its own, and they are paired in their order.
     #[must_use]
-    pub fn of(names: [String; 2], sides: [&[Experiment]; 2]) -> Self {
+    pub(crate) fn of(names: [String; 2], sides: [&[Experiment]; 2]) -> Self {
         let mut rows: Vec<PairedRun> = Vec::new();
         for (side_index, side) in sides.into_iter().enumerate() {
             for experiment in side {
@@ -141,19 +141,8 @@ impl Peers {
     ///
     /// # Errors
     /// [`ReportError`].
-    pub fn write(&self, folder: &Path, options: Options) -> Result<PathBuf, ReportError> {
+    pub(crate) fn write(&self, folder: &Path, options: Options) -> Result<PathBuf, ReportError> {
         self.build_page()?.write(self.title(), folder, "peers", options)
-    }
-
-    /// Builds the report.
-    ///
-    /// # Errors
-    /// [`PlotError`].
-    pub fn report(&self) -> Result<Report, PlotError> {
-        Ok(Report {
-            title: self.title(),
-            blocks: self.build_page()?.blocks,
-        })
     }
 
     fn title(&self) -> String {

@@ -22,7 +22,7 @@ use crate::unfinished::Unfinished;
 
 /// The share by which results may be slower than their baseline, written `10%`.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Tolerance(f64);
+pub(crate) struct Tolerance(f64);
 
 impl FromStr for Tolerance {
     type Err = anyhow::Error;
@@ -127,7 +127,7 @@ pub struct Verdict {
 impl Verdict {
     /// Returns true if the results are slower than the tolerance allows.
     #[must_use]
-    pub fn is_slower(&self) -> bool {
+    pub(crate) fn is_slower(&self) -> bool {
         self.ratio.is_none_or(|(_, interval)| interval.low > self.limit)
     }
 }
@@ -176,7 +176,7 @@ impl fmt::Display for Verdict {
 ///
 /// # Errors
 /// Returns a message with the reason and the remedy if a size and setting cannot be judged.
-pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> anyhow::Result<Vec<Verdict>> {
+pub(crate) fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> anyhow::Result<Vec<Verdict>> {
     let candidates = candidate.cluster_medians();
     let unfinished = Unfinished::all(baseline, candidate);
 

@@ -201,7 +201,7 @@ fn ks_distance(events: &[(f64, usize)], in_a: &[bool]) -> f64 {
 /// The statistic is twice the mean distance between the samples, minus the mean distances within each. The distance of
 /// two curves is the L2 norm of their difference, √∫(f − g)² dt. This is a Hilbert space, so the statistic is 0 only
 /// for equal distributions (Lyons 2013). It is measured in √ms.
-pub fn energy(a: &[Vec<Curve>], b: &[Vec<Curve>], permutations: usize, rng: &mut impl Rng) -> Option<Test> {
+pub(crate) fn energy(a: &[Vec<Curve>], b: &[Vec<Curve>], permutations: usize, rng: &mut impl Rng) -> Option<Test> {
     let pool = PooledUnits::from_samples(a, b)?;
     let curves: Vec<&Curve> = a.iter().chain(b).flatten().collect();
     let horizon = last_receipt_ms(curves.iter().copied());
@@ -379,7 +379,7 @@ pub struct Distance {
 /// Returns the difference of `statistic` between two samples. The intervals are percentile bootstrap intervals,
 /// which resample a sample's clusters if it has several, and otherwise its values. Returns `None` if a sample is empty,
 /// or if the difference or the relative difference is not finite.
-pub fn distance<T: Copy>(
+pub(crate) fn distance<T: Copy>(
     a: &[Vec<T>],
     b: &[Vec<T>],
     statistic: impl Fn(&mut [T]) -> f64,
@@ -443,7 +443,7 @@ pub(crate) fn mean_of(sample: &mut [f64]) -> f64 {
 /// within ±1.96/√n with probability 95 %. `None` if there are fewer than three values, if one is infinite, or if
 /// all are equal.
 #[must_use]
-pub fn lag_one(values: &[f64]) -> Option<f64> {
+pub(crate) fn lag_one(values: &[f64]) -> Option<f64> {
     if values.len() < 3 || values.iter().any(|value| !value.is_finite()) {
         return None;
     }

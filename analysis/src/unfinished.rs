@@ -74,14 +74,14 @@ impl Unfinished {
 
     /// Returns true if either side has an unfinished event.
     #[must_use]
-    pub fn is_any(&self) -> bool {
+    pub(crate) fn is_any(&self) -> bool {
         self.counts.iter().any(|count| count.unfinished > 0)
     }
 
     /// Returns true if the candidate loses events that the baseline does not: any if the baseline loses none, and
     /// otherwise more events or more deliveries than chance explains.
     #[must_use]
-    pub fn is_worse(&self) -> bool {
+    pub(crate) fn is_worse(&self) -> bool {
         let [baseline, candidate] = &self.counts;
         if baseline.unfinished == 0 {
             return baseline.events > 0 && candidate.unfinished > 0;
@@ -116,7 +116,7 @@ impl Unfinished {
 /// # Errors
 /// Returns a message with the reason and the remedy if the candidate has no unfinished events but lacks some runs or
 /// events, since the missing ones might have been unfinished.
-pub fn in_candidate(all: &[Unfinished]) -> anyhow::Result<usize> {
+pub(crate) fn in_candidate(all: &[Unfinished]) -> anyhow::Result<usize> {
     let unfinished: usize = all.iter().map(|row| row.counts[CANDIDATE].unfinished).sum();
     if unfinished > 0 {
         return Ok(unfinished);

@@ -25,7 +25,7 @@ use crate::meter::ProgressMeter;
 use crate::run::{Show, SimError, Sweep};
 
 /// The number of times that the gate runs a plan. The runs use the plan's seed and the seeds that follow it.
-pub const SEEDS: u64 = 40;
+pub(crate) const SEEDS: u64 = 40;
 
 /// One row of the gate's table: the speed and cost at which events spread, for one cluster size and setting.
 #[derive(Debug, Clone, PartialEq)]
@@ -229,7 +229,7 @@ impl Measurement {
 
 /// Returns the sizes and settings of a plan, each once.
 #[must_use]
-pub fn keys_of(plan: &Plan) -> Vec<RunKey> {
+pub(crate) fn keys_of(plan: &Plan) -> Vec<RunKey> {
     plan.runs()
         .into_iter()
         .filter(|run| run.repetition == 0)
@@ -262,7 +262,7 @@ pub fn compare(stored: &[Cell], measured: &[Cell]) -> Vec<String> {
 
 /// Returns the path of the table that belongs to a plan: the plan's path with the extension `csv`.
 #[must_use]
-pub fn table_of(plan: &Path) -> std::path::PathBuf {
+pub(crate) fn table_of(plan: &Path) -> std::path::PathBuf {
     plan.with_extension("csv")
 }
 

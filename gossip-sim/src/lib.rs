@@ -3,23 +3,19 @@
 //!
 //! The simulation never depends on the real clock, on a global random number generator, or on the iteration order of a
 //! hash table. Every run is a function of its plan and its seed.
-//!
-//! `run` simulates the plan of an experiment, and `gate` checks its results against a stored table. `inputs` replays
-//! the recorded inputs of real nodes. `kernel` is a model of rumor spreading in synchronous rounds, for sizes beyond
-//! the real protocol. `jobs` spreads work over threads, and `meter` shows progress.
 
 #![forbid(unsafe_code)]
 
 pub mod chaos;
-pub mod checkers;
+mod checkers;
 pub mod cli;
-pub mod cluster;
+mod cluster;
 pub mod gate;
 pub mod inputs;
-pub mod jobs;
+mod jobs;
 pub mod kernel;
-pub mod network;
-pub mod observe;
+mod network;
+mod observe;
 pub mod run;
 
 mod addresses;

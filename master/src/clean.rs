@@ -38,7 +38,7 @@ impl std::fmt::Display for Leftovers {
 ///
 /// # Errors
 /// If something cannot be removed. The cleanup stops at the first failure.
-pub async fn sweep(instance: &Instance, state: &StateFolder) -> Result<Leftovers, BackendError> {
+pub(crate) async fn sweep(instance: &Instance, state: &StateFolder) -> Result<Leftovers, BackendError> {
     let mut found = Leftovers::default();
     found.add(state.sweep()?, "node process");
     netns::sweep(instance, &mut found).await?;

@@ -6,15 +6,15 @@
 #![forbid(unsafe_code)]
 
 pub mod backend;
-pub mod clean;
+mod clean;
 pub mod cli;
-pub mod clock_sync;
+mod clock_sync;
 pub mod collector;
 pub mod display;
 pub mod experiment;
-pub mod fleet;
-pub mod launch;
-pub mod reflector;
+mod fleet;
+mod launch;
+mod reflector;
 pub mod signals;
-pub mod standby;
+mod standby;
 pub mod store;

@@ -6,7 +6,7 @@ impl Experiment {
     /// Returns the reason why the result is incomplete, or `None` if it has all that its plan asks for. A part of a
     /// sweep needs only its own runs.
     #[must_use]
-    pub fn incompleteness(&self) -> Option<String> {
+    pub(crate) fn incompleteness(&self) -> Option<String> {
         if let Some(run) = self.runs.iter().find(|run| run.failure.is_some()) {
             let failed = self.runs.iter().filter(|run| run.failure.is_some()).count();
             return Some(format!(

@@ -8,13 +8,13 @@
 
 mod accounting;
 mod accuracy;
-pub mod bounds;
+pub(crate) mod bounds;
 mod completeness;
 mod convergence;
 mod delivery;
 mod evidence;
 mod helpers;
-pub mod idle;
+pub(crate) mod idle;
 mod incarnations;
 mod invariants;
 mod limits;
@@ -23,7 +23,7 @@ mod progress;
 mod queries;
 mod refusals;
 mod spread;
-pub mod world;
+pub(crate) mod world;
 
 use core::fmt;
 use core::time::Duration;
@@ -32,12 +32,12 @@ use std::collections::BTreeMap;
 use gossip_core::raw::{Command, Input, InputError, Outcome};
 use gossip_core::{Event, EventId, Instant, Node};
 
-pub use self::accuracy::Accuracy;
-pub use self::completeness::Completeness;
-pub use self::convergence::{Convergence, difference};
-pub use self::delivery::Delivery;
-pub use self::evidence::Evidence;
-pub use self::helpers::Helpers;
+pub(crate) use self::accuracy::Accuracy;
+pub(crate) use self::completeness::Completeness;
+pub(crate) use self::convergence::{Convergence, difference};
+pub(crate) use self::delivery::Delivery;
+pub(crate) use self::evidence::Evidence;
+pub(crate) use self::helpers::Helpers;
 pub use self::idle::Idle;
 pub use self::incarnations::Incarnations;
 pub use self::invariants::Invariants;

@@ -306,7 +306,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
 
     /// Sets the time that each byte adds to the latency of its datagram, so that short datagrams overtake long ones.
     /// Datagrams do not queue behind each other.
-    pub fn set_time_per_byte(&mut self, time: Duration) {
+    pub(crate) fn set_time_per_byte(&mut self, time: Duration) {
         self.time_per_byte = time;
     }
 

@@ -49,7 +49,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     }
 
     /// Runs up to the time `end`, including the events at exactly that time.
-    pub fn run_to(&mut self, end: Duration) {
+    pub(crate) fn run_to(&mut self, end: Duration) {
         let end = nanos(end);
         while let Some((at, event)) = self.queue.pop(end) {
             self.now = at;

@@ -194,7 +194,7 @@ pub(super) fn find_row(table: &[Cell], nodes: u32, setting: &str) -> Option<usiz
 ///
 /// # Errors
 /// A [`TableError`] that names the missing and the surplus rows.
-pub fn check_rows(table: &[Cell], runs: &[RunKey]) -> Result<(), TableError> {
+pub(crate) fn check_rows(table: &[Cell], runs: &[RunKey]) -> Result<(), TableError> {
     let name = |nodes: u32, setting: &str| format!("{nodes} nodes, setting {setting:?}");
     let mut unused: Vec<&Cell> = table.iter().collect();
     let mut problems = Vec::new();

@@ -26,7 +26,7 @@ const DELAYED_DATAGRAMS_MAX: usize = 1 << 16;
 
 /// The fault models, and the datagrams that they delay.
 #[derive(Debug)]
-pub struct Faults {
+pub(crate) struct Faults {
     seed: u64,
     netem: Netem,
     delayed_out: Shaper<DelayedDatagram>,
@@ -56,7 +56,7 @@ struct DelayedDatagram {
 impl Faults {
     /// Creates the fault models for the node at `local`, with no active fault.
     #[must_use]
-    pub fn new(seed: u64, local: SocketAddr) -> Self {
+    pub(crate) fn new(seed: u64, local: SocketAddr) -> Self {
         Self {
             seed,
             netem: Netem::new(seed, endpoint_of(local)),
@@ -73,7 +73,7 @@ impl Faults {
 
     /// Decides the fate of a datagram. Returns true if it is dropped or delayed, and false if the caller is to pass it
     /// on at once.
-    pub fn intercept(&mut self, at: Instant, way: Way, peer: SocketAddr, bytes: &[u8]) -> bool {
+    pub(crate) fn intercept(&mut self, at: Instant, way: Way, peer: SocketAddr, bytes: &[u8]) -> bool {
         let (direction, queue) = match way {
             Way::In => (Direction::In, &mut self.delayed_in),
             Way::Out => (Direction::Out, &mut self.delayed_out),
@@ -119,7 +119,7 @@ impl Faults {
     }
 
     /// Returns the next datagram whose delay is over, with its direction and its peer.
-    pub fn release(&mut self, at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
+    pub(crate) fn release(&mut self, at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
         let at = since_origin(at);
 
         if let Some((to, bytes)) = self.release_outgoing(at) {
@@ -206,7 +206,7 @@ impl Faults {
     }
 
     /// Starts a fault.
-    pub fn impair(&mut self, at: Instant, id: u32, impairment: Impairment) {
+    pub(crate) fn impair(&mut self, at: Instant, id: u32, impairment: Impairment) {
         self.netem.impair(since_origin(at), id, to_netem_impairment(impairment));
     }
 
@@ -233,7 +233,7 @@ impl Faults {
     }
 
     /// Ends all faults.
-    pub fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.netem.heal();
     }
 
@@ -245,7 +245,7 @@ impl Faults {
     /// Returns the counts of the fault models. `delay_late_sum_ns` is the total time by which delayed datagrams were
     /// released after they were due.
     #[must_use]
-    pub fn counts(&self) -> FaultCounts {
+    pub(crate) fn counts(&self) -> FaultCounts {
         FaultCounts {
             queue_dropped: self.delayed_out.dropped() + self.delayed_in.dropped(),
             delay_late_sum_ns: (self.delayed_out.late_sum() + self.delayed_in.late_sum()).as_nanos() as f64,

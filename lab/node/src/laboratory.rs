@@ -34,11 +34,11 @@ use crate::traffic::Responder;
 /// A shared handle to a node's instrumentation. The agent uses it as its hook, and the code that carries out orders
 /// holds clones of it.
 #[derive(Debug, Clone)]
-pub struct Laboratory(Arc<Mutex<Inside>>);
+pub(crate) struct Laboratory(Arc<Mutex<Inside>>);
 
 /// The state behind a `Laboratory` handle.
 #[derive(Debug)]
-pub struct Inside {
+pub(crate) struct Inside {
     /// Records that the master does not have yet.
     pub records: Recorder,
     /// The number that identifies this life of the node.
@@ -73,7 +73,7 @@ pub struct Inside {
 impl Laboratory {
     /// Creates the instrumentation for a node that has not started yet.
     #[must_use]
-    pub fn new(faults: Faults, recording: Option<RecordingFile>) -> Self {
+    pub(crate) fn new(faults: Faults, recording: Option<RecordingFile>) -> Self {
         let is_recorded = recording.is_some();
         let state = Inside {
             records: Recorder::default(),
@@ -119,7 +119,7 @@ impl Laboratory {
     }
 
     /// Locks the state. The agent blocks on its next call of the hook until the guard is dropped.
-    pub fn lock(&self) -> MutexGuard<'_, Inside> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Inside> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -276,7 +276,7 @@ impl Inside {
     }
 
     /// Starts a fault now.
-    pub fn impair(&mut self, now: Instant, fault: u32, impairment: Impairment) {
+    pub(crate) fn impair(&mut self, now: Instant, fault: u32, impairment: Impairment) {
         self.now = now;
         self.faults.impair(self.clock.time_at(now), fault, impairment);
         self.record_fault_start(fault);
@@ -354,7 +354,7 @@ impl Inside {
     }
 
     /// Ends all faults now.
-    pub fn heal(&mut self, now: Instant) {
+    pub(crate) fn heal(&mut self, now: Instant) {
         self.now = now;
         self.faults.heal();
         for fault in std::mem::take(&mut self.active_faults) {
@@ -368,7 +368,7 @@ impl Inside {
     }
 
     /// Records the node's cumulative traffic and counters, with the timestamp `now`.
-    pub fn collect(&mut self, now: Instant, counters: &Counters) {
+    pub(crate) fn collect(&mut self, now: Instant, counters: &Counters) {
         self.now = now;
         let with_process = true;
         self.record_counts(owned_names(counters), with_process);

@@ -30,7 +30,7 @@ const LIVES_MAX: u32 = 100_000;
 
 /// A recording that is being written to a file.
 #[derive(Debug)]
-pub struct RecordingFile {
+pub(crate) struct RecordingFile {
     /// `None` before the node starts, and after the end of the recording.
     recording: Option<Recording>,
     file: File,
@@ -50,7 +50,7 @@ impl RecordingFile {
     ///
     /// # Errors
     /// Returns an error if the file cannot be created, or if another node is recording into it.
-    pub fn create(path: &Path, name: &str, max: u64) -> io::Result<Self> {
+    pub(crate) fn create(path: &Path, name: &str, max: u64) -> io::Result<Self> {
         if path.exists() && !path.is_file() && !path.is_dir() {
             return Err(io::Error::other("this is a pipe or a device, not a file"));
         }
@@ -117,7 +117,7 @@ impl RecordingFile {
     }
 
     /// Records a datagram that the node sends.
-    pub fn transmit(&mut self, to: SocketAddr, bytes: &[u8]) {
+    pub(crate) fn transmit(&mut self, to: SocketAddr, bytes: &[u8]) {
         self.record(|recording| {
             recording.outputs().transmit(&to, bytes);
             Ok(())
@@ -134,7 +134,7 @@ impl RecordingFile {
     }
 
     /// Writes the buffered data if the flush interval has passed, or if `BUFFERED_BYTES_MAX` bytes are buffered.
-    pub fn flush(&mut self, now: Instant) {
+    pub(crate) fn flush(&mut self, now: Instant) {
         let waiting = self.recording.as_ref().map_or(0, Recording::waiting);
         if waiting >= BUFFERED_BYTES_MAX || (waiting > 0 && now >= self.next_flush) {
             self.flush_now(now);
@@ -145,7 +145,7 @@ impl RecordingFile {
     ///
     /// # Errors
     /// Returns an error if the file cannot be written.
-    pub fn write(&mut self) -> io::Result<()> {
+    pub(crate) fn write(&mut self) -> io::Result<()> {
         let bytes = self.recording.as_mut().map_or_default(Recording::take);
         self.file.write_all(&bytes)
     }

@@ -35,7 +35,7 @@ impl Plan {
 
     /// Returns the setting's own network, or else the plan's. Returns `None` if the plan describes neither.
     #[must_use]
-    pub fn stated_network(&self, setting: &str) -> Option<&Network> {
+    pub(crate) fn stated_network(&self, setting: &str) -> Option<&Network> {
         self.own(setting, |setting| &setting.network).or(self.network.as_ref())
     }
 

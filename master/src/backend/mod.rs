@@ -149,7 +149,7 @@ impl Subnet {
     /// Returns the network of an instance. The default instance has 10.77.0.0/16, and the others have a second octet
     /// that depends on their name, so that several can run at the same time.
     #[must_use]
-    pub fn of_instance(instance: &Instance) -> Self {
+    pub(crate) fn of_instance(instance: &Instance) -> Self {
         Self {
             base: u32::from_be_bytes([10, instance.octet(), 0, 0]),
             prefix: 16,

@@ -32,11 +32,11 @@ use crate::store::StoreError;
 
 /// The exit code after a signal. Shells report the same code for a program that was stopped by Ctrl-C, so a script that
 /// runs the master stops as well.
-pub const INTERRUPTED: i64 = 130;
+pub(crate) const INTERRUPTED: i64 = 130;
 
 /// The backend that the user requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Choice {
+pub(crate) enum Choice {
     /// Docker if possible, local processes otherwise.
     Auto,
     /// Exactly this backend.
@@ -45,7 +45,7 @@ pub enum Choice {
 
 /// A plan to run, with its options.
 #[derive(Debug, Clone)]
-pub struct Request {
+pub(crate) struct Request {
     /// The plan's file.
     pub plan: PathBuf,
     /// The requested backend.
@@ -129,7 +129,7 @@ pub enum LaunchError {
 /// # Errors
 /// [`LaunchError`] if the experiment does not complete. Records that were collected before the error are in the result
 /// folder.
-pub async fn run(request: &Request) -> Result<(), LaunchError> {
+pub(crate) async fn run(request: &Request) -> Result<(), LaunchError> {
     let plan = Plan::load(&request.plan)?;
     let node_program = if request.await_nodes.is_some() {
         None

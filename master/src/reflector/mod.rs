@@ -17,7 +17,7 @@ mod lateness;
 mod protocol;
 mod remote;
 mod socket;
-pub mod standalone;
+pub(crate) mod standalone;
 mod switch;
 
 pub(crate) use driver::Reflector;

@@ -21,7 +21,7 @@ const PARENT_PEER: &str = "hsr1";
 
 /// Faults of every UDP datagram between two hosts of the network.
 #[derive(Debug, Clone, clap::Args)]
-pub struct Options {
+pub(crate) struct Options {
     /// Probability that a datagram is lost, such as 0.1 or 10%.
     #[arg(long, value_name = "P", value_parser = parse_probability)]
     pub loss: Option<Probability>,
@@ -94,7 +94,7 @@ impl Options {
 ///
 /// # Errors
 /// [`BackendError`] without root, or if someone else removes the interface in the meantime.
-pub async fn run(instance: &Instance, options: &Options) -> Result<(), BackendError> {
+pub(crate) async fn run(instance: &Instance, options: &Options) -> Result<(), BackendError> {
     let faults = options.faults()?;
     let mut signals = Signals::install().map_err(|why| BackendError::new("watch for signals", why))?;
     // Only one master may use an instance at a time.

@@ -41,7 +41,7 @@ const ALLOWED_FLAGS: [&str; 7] = [
 
 /// Parameters of a standby.
 #[derive(Debug, Clone, clap::Args)]
-pub struct Options {
+pub(crate) struct Options {
     /// Name or address of the master, which runs with --await-nodes. The default port is 7402.
     #[arg(long, value_name = "HOST[:PORT]")]
     pub master: String,
@@ -64,7 +64,7 @@ pub struct Options {
 ///
 /// # Errors
 /// [`BackendError`] if no master responds, the master refuses this standby, or the connection to it is lost.
-pub async fn run(options: &Options, program: &Path) -> Result<(), BackendError> {
+pub(crate) async fn run(options: &Options, program: &Path) -> Result<(), BackendError> {
     let token = read_shared_token(options.token_file.as_deref())?;
     // This makes the path of the node's executable absolute.
     let program = crate::launch::find_agent(program)?;

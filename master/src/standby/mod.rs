@@ -15,11 +15,11 @@ use std::path::Path;
 use gossip_records::token::{self, Token};
 
 pub(crate) use self::awaited::StandbyBackend;
-pub use self::host::{Options, run};
+pub(crate) use self::host::{Options, run};
 use crate::backend::BackendError;
 
 /// The default TCP port at which a master waits for standbys. Their nodes connect to the port after it.
-pub const PORT: u16 = 7402;
+pub(crate) const PORT: u16 = 7402;
 
 /// The minimum length of a token, so that the token cannot be guessed from a captured proof.
 const TOKEN_BYTES_MIN: usize = 16;
