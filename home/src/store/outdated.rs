@@ -27,12 +27,20 @@ pub(super) fn prepare_module(copy: &Connection) -> Result<()> {
     Ok(())
 }
 
-/// Marks the devices' values as outdated, and resets the progress that rests on them. Other states stay.
+/// Marks the devices' values as outdated, resets the progress that rests on them, and ends the lifts of guards.
 fn prepare_states(copy: &Connection) -> Result<()> {
     // A virtual point has no device that could report its value again.
     copy.execute(
         "REPLACE INTO states SELECT ?1 || id, 'true' FROM points WHERE value NOTNULL AND device NOT GLOB 'virtual:*'",
         [BACKUP_VALUE_PREFIX],
+    )?;
+
+    // The owner may have ended a lift since. Pending shutoffs stay, because nothing else would end what a deleted rule
+    // has started, and a needless one only turns a point off once.
+    copy.execute_batch(
+        "UPDATE states SET json = json_set(json, '$.watches', json((
+            SELECT json_group_object(key, json_remove(value, '$.lift')) FROM json_each(states.json, '$.watches'))))
+        WHERE name = 'guards/1' AND json_valid(json)",
     )?;
 
     // A rule that keeps a state must reach it again, so its `episode` ends, and a postponed run is dropped.

@@ -5,9 +5,10 @@ use std::path::Path;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::house::{FakeDevices, LEVEL_POINT, start_house, switch_command};
+use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, start_house, switch_command};
 use crate::support::http::ApiClient;
 use crate::support::module::Module;
+use crate::support::plant::Plant;
 use crate::support::process::{program, run};
 use crate::support::provider::Provider;
 use crate::support::relay::Route;
@@ -86,6 +87,28 @@ fn the_other_side_confirms_the_restored_keys_that_are_still_valid() {
         provider.reconnect();
         await_match(&valid, || statuses(&module.api, &holders));
     }
+}
+
+#[test]
+fn a_lift_does_not_return_with_a_backup() {
+    let mut plant = Plant::start("moisture");
+    let guard = json!({ "device": "plug", "point": POWER_POINT, "safe": false, "while": [{ "alarm": "moisture" }] });
+    plant.put("guards/dry", &guard);
+    plant.report_sensor("ON");
+    plant.await_status("guards", &json!({ "dry": { "state": "holding" } }));
+    let week = json!({ "for": 604_800_000 });
+    plant
+        .module
+        .api
+        .expect(200, "POST", "/api/status/guards/dry/lift", &week);
+    plant.module.stop();
+
+    let restored = Module::open(restored_copy(plant.module.data_folder()), &[]);
+    let refused = restored
+        .api
+        .expect(201, "PUT", "/api/commands/on", &switch_command("plug", true));
+    let reason = refused["reason"].as_str().unwrap_or_default();
+    assert!(reason.starts_with("the guard dry keeps it off"), "{refused}");
 }
 
 #[test]
