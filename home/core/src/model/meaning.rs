@@ -58,6 +58,12 @@ impl Description {
         let is_movement = matches!(value, Value::Text(action) if action == "open" || action == "close");
         is_movement && self.kind == PointKind::Action && self.is_component("cover")
     }
+
+    /// Returns whether the point is the action of a cover or a valve, and the value halts its movement.
+    pub(crate) fn is_stop(&self, value: &Value) -> bool {
+        let is_motor = self.kind == PointKind::Action && (self.is_component("cover") || self.is_component("valve"));
+        is_motor && matches!(value, Value::Text(action) if action == "stop")
+    }
 }
 
 /// Converts a number with this unit and class to °C. Returns `None` unless it is a temperature.

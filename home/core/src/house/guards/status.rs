@@ -10,7 +10,7 @@ use crate::house::rules::bool_labels;
 use crate::model::channel::{Alert, Notification, NotificationCause};
 use crate::model::command::Automation;
 use crate::model::guard::LIFT_MAX;
-use crate::model::point::{Description, Value};
+use crate::model::point::Value;
 use crate::model::rule::{Comparison, Condition, PointDescriptions as _, PointTarget};
 use crate::model::status::{GuardState, GuardStatus};
 use crate::model::{Error, Now, invalid};
@@ -100,9 +100,10 @@ impl House {
 
     /// Returns whether the target turns on or opens a point that can be turned off.
     pub(in crate::house) fn is_on_value(&self, target: &PointTarget) -> bool {
-        let description = self.description(&target.device, &target.point);
-        let off = description.ok().and_then(Description::off_value);
-        off.is_some_and(|off| !off.matches(&target.value)) && target.value != Value::Text("stop".to_owned())
+        let Ok(description) = self.description(&target.device, &target.point) else {
+            return false;
+        };
+        description.off_value().is_some_and(|off| !off.matches(&target.value)) && !description.is_stop(&target.value)
     }
 
     /// Returns the word for a target's value in "it keeps the heater off".

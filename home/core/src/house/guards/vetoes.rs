@@ -3,8 +3,7 @@
 use super::plan::Firmness;
 use super::{House, IssuedCommand};
 use crate::model::command::{Automation, Command};
-use crate::model::point::Value;
-use crate::model::rule::PointTarget;
+use crate::model::rule::{PointDescriptions as _, PointTarget};
 use crate::model::settings::Role;
 
 /// The claim of a watch that holds.
@@ -56,8 +55,13 @@ impl House {
 
     /// Returns the veto that refuses a command for the target, if there is one.
     pub(super) fn veto_against(&self, target: &PointTarget, sender: Sender) -> Option<&Veto> {
-        // Anybody may stop a cover, which could be about to trap something.
-        if self.guards.vetoes.is_empty() || target.value == Value::Text("stop".to_owned()) {
+        if self.guards.vetoes.is_empty() {
+            return None;
+        }
+
+        // Anybody may stop a motor, which could be about to trap something.
+        let description = self.description(&target.device, &target.point);
+        if description.is_ok_and(|description| description.is_stop(&target.value)) {
             return None;
         }
 

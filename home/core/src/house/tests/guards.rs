@@ -242,6 +242,26 @@ fn a_door_that_reverses_is_not_closed_again_and_can_always_be_stopped() {
 }
 
 #[test]
+fn the_text_stop_passes_a_guard_only_at_a_cover_or_a_valve() {
+    let mut home = Household::new();
+    let options = json!({"cmd_t": "heating/set", "options": ["off", "stop", "heat"]});
+    home.add_device("heating", "select", options);
+    home.add_device("mains", "valve", json!({"cmd_t": "mains/set", "payload_stop": "STOP"}));
+    home.put_guard(
+        "dry",
+        json!({"device": "heating", "point": "select.p", "safe": "off", "while": [{"alarm": "moisture"}]}),
+    );
+    home.report("moisture", "ON");
+
+    for (device, point, is_movement) in [("heating", "select.p", false), ("mains", "valve.p.stop", true)] {
+        let stop = json!({"device": device, "point": point, "value": "stop"});
+        let target = serde_json::from_value(stop.clone()).unwrap();
+        assert_eq!(home.refused_order(stop).is_none(), is_movement, "{device}");
+        assert_eq!(home.house.is_on_value(&target), !is_movement, "{device}");
+    }
+}
+
+#[test]
 fn guards_that_could_disagree_are_refused() {
     let mut home = Household::new();
     let temperature = |fields| json!({"while": [condition("temperature", fields)]});
