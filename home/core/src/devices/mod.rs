@@ -121,6 +121,11 @@ pub enum DeviceChange {
     /// A counter has named the time at which it last began to count from 0. Its fresh `Report` follows.
     LastReset(PointHandle, String),
     Available(PointHandle, bool),
+    /// A device has answered that it has carried out a command.
+    Accepted {
+        device: String,
+        call: u32,
+    },
     /// A device has answered a command with an error.
     Refused {
         device: String,
@@ -567,8 +572,9 @@ impl DeviceTranslator {
                     &format!("The device answered the request for its status with an error: {text}"),
                 );
             }
-            shelly::ShellyEvent::CommandDone => {
+            shelly::ShellyEvent::CommandDone { call } => {
                 self.notices.remove(topic);
+                changes.extend(fresh.then(|| DeviceChange::Accepted { device: device.to_owned(), call }));
             }
             shelly::ShellyEvent::Answer(_)
             | shelly::ShellyEvent::ComponentMentioned(_)

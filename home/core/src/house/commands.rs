@@ -14,7 +14,7 @@ use super::guards::Sender;
 use super::precedence::IssueTime;
 use super::rules::{CommandEvent, CommandOrigin};
 use super::{House, LivePoint, OutgoingMessage};
-use crate::devices::{EncodedCommand, PointHandle, Publish};
+use crate::devices::{EncodedCommand, PointHandle};
 use crate::model::command::{Command, CommandState, LIFETIME_MAX, OPEN_COMMANDS_MAX, Order, RemoteCommand};
 use crate::model::point::Value;
 use crate::model::rule::PointTarget;
@@ -220,10 +220,10 @@ impl House {
         )
     }
 
-    /// Returns the messages of the latest command for the target, if that still waits for its commit.
-    pub(super) fn unpublished_messages(&mut self, target: &PointTarget) -> Option<&mut Vec<Publish>> {
+    /// Returns the latest command for the target in its encoded form, if that still waits for its commit.
+    pub(super) fn unpublished_command(&mut self, target: &PointTarget) -> Option<&mut EncodedCommand> {
         let mut waiting = self.open_commands.iter_mut().filter(|open| open.published_at.is_none());
-        Some(&mut waiting.rfind(|open| open.command.target() == *target)?.encoded.messages)
+        Some(&mut waiting.rfind(|open| open.command.target() == *target)?.encoded)
     }
 
     /// Returns whether a command for a point awaits its result.

@@ -294,6 +294,7 @@ impl House {
             DeviceChange::Report { point, value, fresh: false } => self.on_replay(point, value),
             DeviceChange::LastReset(handle, start) => self.mark_new_cycle(handle, start, now),
             DeviceChange::Available(handle, available) => self.set_online(handle, available, now),
+            DeviceChange::Accepted { device, call } => self.settle_device_timer(&device, call),
             DeviceChange::Refused { device, call, reason } => self.refuse_call(&device, call, &reason),
             DeviceChange::RequestState(message) => self.request_state(message),
             DeviceChange::Save { topic, payload } => self.unsaved.add_description(topic, payload),

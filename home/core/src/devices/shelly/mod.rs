@@ -60,8 +60,10 @@ pub(super) enum ShellyEvent<'a> {
     Answer(RpcAnswer<'a>),
     /// A notification concerns the dynamic component with this key.
     ComponentMentioned(&'a str),
-    /// A command has been carried out.
-    CommandDone,
+    /// The command with the id `call` has been carried out.
+    CommandDone {
+        call: u32,
+    },
     /// The device has answered with an error. `call` is the id of the command, or `None` for the request for the
     /// status.
     Error {
@@ -99,14 +101,13 @@ pub(super) fn parse_notice<'a>(
 /// Interprets a device's answer to a request.
 fn parse_answer(json: &Json) -> Option<ShellyEvent<'_>> {
     let Some(error) = json.get("error") else {
-        let is_call = json["id"]
-            .as_u64()
-            .is_some_and(|id| (u64::from(FIRST_COMMAND_ID)..u64::from(CONFIG_REQUEST_ID)).contains(&id));
+        let id = json["id"].as_u64().and_then(|id| u32::try_from(id).ok());
+        let call = id.filter(|id| (FIRST_COMMAND_ID..CONFIG_REQUEST_ID).contains(id));
         // The answer to a lookup lists only one component, so it must not be taken for the whole list.
         let answer = RpcAnswer::parse(&json["result"], json).filter(|_| json["id"] != LOOKUP_ID);
         return answer
             .map(ShellyEvent::Answer)
-            .or(is_call.then_some(ShellyEvent::CommandDone));
+            .or(call.map(|call| ShellyEvent::CommandDone { call }));
     };
 
     // Errors for the other fixed requests are ignored. Older firmware has no dynamic components, and so no method that

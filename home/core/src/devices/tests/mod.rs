@@ -121,7 +121,7 @@ impl TestHome {
                 DeviceChange::Available(handle, available) => {
                     self.points.get_mut(&handle).unwrap().available = available;
                 }
-                DeviceChange::Refused { .. } | DeviceChange::LastReset(..) => {}
+                DeviceChange::Accepted { .. } | DeviceChange::Refused { .. } | DeviceChange::LastReset(..) => {}
                 DeviceChange::RequestState(request) => self.state_requests.push(request),
                 DeviceChange::Save { topic, payload } => match self.saved.iter().position(|(saved, _)| *saved == topic)
                 {

@@ -261,6 +261,65 @@ fn the_text_stop_passes_a_guard_only_at_a_cover_or_a_valve() {
     }
 }
 
+/// Returns the seconds and the payloads of the messages since the last call that contain `text`.
+fn take_messages_with(home: &mut Household, text: &str) -> Vec<(i64, String)> {
+    let messages = home.published.drain(..);
+    messages
+        .filter(|(_, topic, payload)| topic.contains(text) || payload.contains(text))
+        .map(|(now, _, payload)| (now.ticks / 1000, payload))
+        .collect()
+}
+
+#[test]
+fn the_timer_of_a_shelly_is_sent_until_it_answers() {
+    let mut home = Household::new();
+    home.step_max = DAY;
+    let answer = |home: &mut Household, id: &Json, result: Json| {
+        let answer = json!({"id": id, "src": "shelly", "result": result});
+        home.report("hearsay/shelly/iron/rpc", &answer.to_string());
+    };
+    home.report("iron/online", "true");
+    answer(&mut home, &json!(1), json!({"switch:0": {"id": 0, "output": false}}));
+    home.put_guard(
+        "iron",
+        json!({"device": "shelly", "point": "switch.0", "safe": false, "longest": HOUR}),
+    );
+
+    home.report("iron/status/switch:0", r#"{"id": 0, "output": true}"#);
+    home.run_for(20_000);
+    let sent = take_messages_with(&mut home, "toggle_after");
+    let calls = Vec::from_iter(sent.iter().map(|(_, call)| call.parse::<Json>().unwrap()));
+    let seconds = Vec::from_iter(calls.iter().map(|call| &call["params"]["toggle_after"]));
+    assert_eq!(seconds, [3600, 3590]);
+
+    answer(&mut home, &calls[1]["id"], json!({"was_on": true}));
+    home.run_for(30 * MINUTE);
+    assert_eq!(take_messages_with(&mut home, "toggle_after"), []);
+}
+
+#[test]
+fn the_timer_of_tasmota_is_repeated_and_so_is_its_end() {
+    let mut home = Household::new();
+    home.step_max = DAY;
+    let config = json!({"dn": "Iron", "t": "iron", "ft": "%prefix%/%topic%/", "rl": [1]});
+    home.report("tasmota/discovery/02AA00000001/config", &config.to_string());
+    home.report("tele/iron/LWT", "Online");
+    home.report("stat/iron/POWER", "OFF");
+
+    home.put_guard(
+        "iron",
+        json!({"device": "02AA00000001", "point": "switch.1", "safe": false, "longest": HOUR}),
+    );
+    home.run_for(HOUR);
+    let expected = [0, 10, 70, 370].map(|second| (second, "3700".to_owned()));
+    assert_eq!(take_messages_with(&mut home, "PulseTime"), expected);
+
+    home.edit_settings(|settings, _| settings.remove_guard("iron")).unwrap();
+    home.run_for(HOUR);
+    let expected = [3600, 3610, 3670, 3970].map(|second| (second, "0".to_owned()));
+    assert_eq!(take_messages_with(&mut home, "PulseTime"), expected);
+}
+
 #[test]
 fn guards_that_could_disagree_are_refused() {
     let mut home = Household::new();
