@@ -15,6 +15,7 @@ use hearsay_home_core::house::{House, OutgoingMessage};
 use hearsay_home_core::model;
 use hearsay_home_core::model::Now;
 use hearsay_home_core::model::command::{Command, CommandState, Order};
+use hearsay_home_core::model::logbook::LogQuery;
 use hearsay_home_core::model::rule::PointDescriptions;
 use hearsay_home_core::model::settings::{Key, Settings};
 use hearsay_home_core::model::status::Inquiry;
@@ -478,10 +479,43 @@ impl Driver {
 
     /// Answers a request about the running home.
     pub(super) fn inquire(&mut self, inquiry: &Inquiry) -> Result<serde_json::Value, Problem> {
-        let Inquiry::Log { query } = inquiry else {
-            return Ok(self.house.inquire(inquiry, clock::now())?);
-        };
+        match inquiry {
+            Inquiry::Log { query } => self.read_log(query),
+            Inquiry::Lift { name, duration } if *duration != 0 => self.lift_guard(name, inquiry),
+            Inquiry::Resume { .. } => {
+                self.prove_writable()?;
+                self.apply_and_commit(inquiry)
+            }
+            // The end of a lift and an acknowledgement must take effect on a full disk too.
+            Inquiry::Lift { .. } | Inquiry::Acknowledge { .. } => self.apply_and_commit(inquiry),
+            _ => Ok(self.house.inquire(inquiry, clock::now())?),
+        }
+    }
 
+    /// Carries out an inquiry that changes the home, and reports success only after the commit.
+    fn apply_and_commit(&mut self, inquiry: &Inquiry) -> Result<serde_json::Value, Problem> {
+        let answer = self.house.inquire(inquiry, clock::now())?;
+        self.commit().map_err(|problem| Problem {
+            detail: format!("the change is in effect, but a restart may undo it: {}", problem.detail),
+            ..problem
+        })?;
+        Ok(answer)
+    }
+
+    /// Carries out the inquiry `lift`. If that cannot be saved, the guard applies.
+    fn lift_guard(&mut self, name: &str, lift: &Inquiry) -> Result<serde_json::Value, Problem> {
+        self.prove_writable()?;
+        let status = self.house.inquire(lift, clock::now())?;
+
+        if let Err(problem) = self.commit() {
+            let end = Inquiry::Lift { name: name.to_owned(), duration: 0 };
+            self.house.inquire(&end, clock::now())?;
+            return Err(problem);
+        }
+        Ok(status)
+    }
+
+    fn read_log(&mut self, query: &LogQuery) -> Result<serde_json::Value, Problem> {
         // A caller who has seen a change expects its entry. If the commit fails, older entries can still be read.
         let _ = self.require_writable().and_then(|()| self.commit());
         let scope = self.house.log_scope(query);

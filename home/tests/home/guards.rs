@@ -8,7 +8,7 @@ use crate::support::house::{FakeDevices, POWER_POINT, switch_command};
 use crate::support::module::Module;
 use crate::support::mqtt::MqttClient;
 use crate::support::plant::Plant;
-use crate::support::{assert_json_matches, column};
+use crate::support::{assert_json_matches, await_match, column};
 
 fn leak_guard() -> Value {
     let leak = json!([{ "alarm": "moisture" }]);
@@ -64,6 +64,49 @@ fn a_guard_holds_against_members_scenes_and_a_kill_until_the_owner_lifts_it() {
 
     plant.module.api.expect(200, "POST", lift, &json!({ "for": 0 }));
     plant.obey("OFF");
+}
+
+#[test]
+fn a_lift_and_its_end_succeed_only_once_they_are_saved() {
+    let mut plant = Plant::start("moisture");
+    plant.put("guards/dry", &leak_guard());
+    plant.report_sensor("ON");
+    plant.await_status("guards", &json!({ "dry": { "state": "holding" } }));
+
+    let api = plant.module.api.clone();
+    let database = rusqlite::Connection::open(plant.module.file("home.db")).unwrap();
+    let lift = |status, duration| {
+        api.expect(
+            status,
+            "POST",
+            "/api/status/guards/dry/lift",
+            &json!({ "for": duration }),
+        )
+    };
+    let with_full_disk = |requests: &dyn Fn()| {
+        let trigger = "CREATE TRIGGER full BEFORE INSERT ON states BEGIN SELECT RAISE(ABORT, 'disk full'); END";
+        database.execute_batch(trigger).unwrap();
+        requests();
+        // Neither a lift that has failed nor one whose end is unsaved stays in effect.
+        assert_eq!(api.get("/api/status/guards")["dry"]["state"], "holding");
+        database.execute_batch("DROP TRIGGER full").unwrap();
+        await_match(&json!(200), || json!(api.status("GET", "/health")));
+    };
+
+    with_full_disk(&|| drop(lift(503, 3_600_000)));
+    lift(200, 3_600_000);
+    with_full_disk(&|| {
+        lift(503, 0);
+        let alarm = json!({ "device": "sensor", "point": "binary_sensor.state" });
+        api.expect(503, "POST", "/api/status/alarms/acknowledge", &alarm);
+        api.expect(503, "POST", "/api/status/rules/any/resume", &json!({}));
+    });
+
+    lift(200, 3_600_000);
+    lift(200, 0);
+    plant.module.kill();
+    plant.start_again();
+    assert_ne!(plant.module.api.get("/api/status/guards")["dry"]["state"], "lifted");
 }
 
 #[test]
