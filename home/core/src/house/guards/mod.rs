@@ -17,7 +17,7 @@ mod vetoes;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem;
+use std::{iter, mem};
 
 use serde::{Deserialize, Serialize};
 
@@ -125,7 +125,11 @@ impl Guards {
     pub(super) fn load(states: &BTreeMap<String, String>, now: Now) -> Self {
         let saved = states.get(STATE_NAME).and_then(|json| serde_json::from_str(json).ok());
         let mut loaded: SavedGuards = saved.unwrap_or_default();
+        let as_saved = loaded.watches.clone();
         loaded.watches.values_mut().for_each(|state| state.rebase(now));
+        // A lift that the start has ended must not return once the clock has caught up.
+        let has_ended_lift = iter::zip(as_saved.values(), loaded.watches.values())
+            .any(|(saved, rebased)| saved.lift.is_some() && rebased.lift.is_none());
         loaded.thermostats.values_mut().for_each(|state| state.rebase(now));
 
         Self {
@@ -133,6 +137,7 @@ impl Guards {
             timers: DeviceTimers::load(mem::take(&mut loaded.timers)),
             loaded,
             is_stale: true,
+            is_dirty: has_ended_lift,
             ..Self::default()
         }
     }

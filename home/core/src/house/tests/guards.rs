@@ -101,6 +101,34 @@ fn a_lift_outlasts_a_restart_and_then_ends() {
 }
 
 #[test]
+fn a_lift_ends_at_a_restart_with_a_clock_that_was_set_back() {
+    for set_back in [30 * MINUTE, DAY] {
+        let mut home = home_with_leak_guard();
+        home.lift_guard("dry", HOUR);
+        home.run_for(50 * MINUTE);
+
+        home.now.wall -= set_back;
+        home.restart(0);
+        assert_eq!(home.guard_state("dry"), "holding");
+    }
+}
+
+#[test]
+fn a_clock_that_is_set_back_does_not_prolong_a_longest_time() {
+    let mut home = Household::new();
+    home.step_max = DAY;
+    home.put_guard("iron", keeps_off("kettle", json!({"longest": HOUR})));
+    home.press("kettle", true);
+    home.run_for(20 * MINUTE);
+
+    home.now.wall -= DAY;
+    home.run_for(30 * MINUTE);
+    home.restart(0);
+    home.run_for(11 * MINUTE);
+    assert_eq!(home.take_commands(), ["3600 kettle OFF"]);
+}
+
+#[test]
 fn a_guard_acts_although_the_disk_is_full() {
     let mut home = home_with_leak_guard();
     let is_fresh = true;

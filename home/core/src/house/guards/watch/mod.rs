@@ -24,6 +24,9 @@ use trouble::RELAPSE_TIME;
 /// The shortest time between two notifications that a watch has corrected its device, in milliseconds.
 const NOTICE_INTERVAL: i64 = 600_000;
 
+/// The unit in which the progress of a lift or a longest time is saved, in milliseconds.
+const MINUTE: i64 = 60_000;
+
 pub(in crate::house::guards) struct Watch {
     pub(in crate::house::guards) plan: Plan,
     pub(in crate::house::guards) key: String,
@@ -62,6 +65,9 @@ pub(in crate::house::guards) struct WatchState {
     /// The time since which the point has lacked the safe value, if the plan has times.
     #[serde(skip_serializing_if = "is_default")]
     pub(in crate::house::guards) unsafe_since: Option<Since>,
+    /// The whole minutes since `unsafe_since` on the monotonic clock, while a longest time runs.
+    #[serde(skip_serializing_if = "is_default")]
+    unsafe_minutes: i64,
     /// The time at which the point last returned to the safe value, while its pause or rest lasts.
     #[serde(skip_serializing_if = "is_default")]
     safe_since: Option<Since>,
@@ -71,6 +77,9 @@ pub(in crate::house::guards) struct WatchState {
     /// The start of a lift, and its milliseconds.
     #[serde(skip_serializing_if = "is_default")]
     pub(in crate::house::guards) lift: Option<(Since, i64)>,
+    /// The whole minutes since the start of the lift, on the monotonic clock.
+    #[serde(skip_serializing_if = "is_default")]
+    lifted_minutes: i64,
     /// True if a change that the watch does not overrule has taken the safe value away.
     #[serde(skip_serializing_if = "is_default")]
     pub(in crate::house::guards) has_yielded: bool,
@@ -88,6 +97,10 @@ impl WatchState {
     }
 
     pub(in crate::house::guards) fn rebase(&mut self, now: Now) {
+        // A clock that is behind the saved progress was set back, so nobody knows how much of the lift is left.
+        self.lift
+            .take_if(|(since, _)| now.wall < since.wall + self.lifted_minutes * MINUTE);
+
         let lift = self.lift.iter_mut().map(|(since, _)| since);
         let times = self
             .causes
@@ -95,6 +108,10 @@ impl WatchState {
             .chain(&mut self.unsafe_since)
             .chain(&mut self.safe_since);
         times.chain(lift).for_each(|since| since.rebase(now));
+
+        if let Some(since) = &mut self.unsafe_since {
+            since.ticks = since.ticks.min(now.ticks - self.unsafe_minutes * MINUTE);
+        }
     }
 
     /// Returns what is left to do after the plan has ended.
@@ -207,6 +224,7 @@ impl Watch {
         if let Some((since, duration)) = self.state.lift {
             self.wake_in(since.left_of(duration, now), now);
         }
+        self.record_progress(now);
 
         let hold = by_time
             .into_iter()
@@ -230,6 +248,26 @@ impl Watch {
             reason,
         });
         house.set_veto(index, veto);
+    }
+
+    /// Notes how long the lift and the longest time have run, so that a restart does not depend on the wall clock alone.
+    fn record_progress(&mut self, now: Now) {
+        let longest = self.state.unsafe_since.zip(self.plan.longest);
+        self.state.unsafe_minutes = self.count_minutes(longest, now);
+        self.state.lifted_minutes = self.count_minutes(self.state.lift, now);
+    }
+
+    /// Returns the whole minutes that have passed of a period, and has the watch reviewed at the next one.
+    fn count_minutes(&mut self, period: Option<(Since, i64)>, now: Now) -> i64 {
+        let Some((since, duration)) = period else {
+            return 0;
+        };
+
+        let elapsed = now.ticks - since.ticks;
+        if elapsed < duration {
+            self.wake_in(MINUTE - elapsed % MINUTE, now);
+        }
+        elapsed / MINUTE
     }
 
     /// Decides whether a change that the point has reported stands. `firmness` is that of the hold at the time.
