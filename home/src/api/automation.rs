@@ -1,7 +1,4 @@
-//! The REST routes for a home's rules, scenes, notification channels and place (its time zone and coordinates).
-//!
-//! The routes are the same at a module, which runs one household, and at a provider, which gives many homes access from
-//! outside. The trait `HomeAccess` hides the difference.
+//! The REST routes for a home's rules, scenes, notification channels and place.
 
 use axum::Router;
 use axum::extract::FromRequestParts;
@@ -9,17 +6,17 @@ use axum::http::StatusCode;
 use axum::routing::{get, post, put};
 use hearsay_home_core::model;
 use hearsay_home_core::model::channel::Channel;
-use hearsay_home_core::model::command::{Command, DEFAULT_LIFETIME, Order};
+use hearsay_home_core::model::command::{DEFAULT_LIFETIME, Order};
 use hearsay_home_core::model::place::Place;
-use hearsay_home_core::model::rule::{PointDescriptions, PointTarget, Rule, Scene};
+use hearsay_home_core::model::rule::{PointTarget, Rule, Scene};
 use hearsay_home_core::model::settings::{Role, Settings};
 use hearsay_home_core::model::status::Inquiry;
 use hearsay_home_core::model::{Named, check_id, invalid, named_entries};
 use hearsay_service::secret;
 use hearsay_web::{Body, Segment};
 use serde::Deserialize;
-use serde_json::Value;
 
+use super::access::{HomeAccess, LiveAccess};
 use super::web::{DeferredExtraction, RestResult, json_response, no_content_response, put_response};
 use crate::clock;
 use crate::problem::Problem;
@@ -27,32 +24,6 @@ use crate::problem::Problem;
 /// The longest id of a scene's run. The ids of the run's commands append a hash of the scene and their position in it,
 /// and must still fit into 64 characters.
 const RUN_ID_LENGTH_MAX: usize = 48;
-
-/// An authenticated caller's access to a home, at either a module or a provider.
-pub(crate) trait HomeAccess: Clone + Send + Sync + 'static {
-    /// Reads the settings, if the caller's key has at least this role.
-    fn read_settings<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem>;
-
-    /// Commits a change of the settings, if the caller is an owner.
-    fn edit_settings<T: Send + 'static>(
-        self,
-        change: impl Fn(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error> + Send + Sync + 'static,
-    ) -> impl Future<Output = Result<T, Problem>> + Send;
-
-    /// Passes a request about rules, channels or skipped messages to the running module, and returns its JSON answer.
-    fn inquire(self, inquiry: Inquiry) -> impl Future<Output = Result<Value, Problem>> + Send;
-
-    /// Returns the status of the notices that a provider sends when the home's module goes offline. A module cannot
-    /// know it.
-    fn offline_notices(self) -> impl Future<Output = Result<Value, Problem>> + Send {
-        let detail = "only a provider sends notices about a module that is offline: ask there, with the same key";
-        std::future::ready(Err(Problem::new(409, "only at the provider", detail)))
-    }
-
-    /// Submits a command of a scene under an id, unless that id exists already. Returns the command, and whether this
-    /// call created it.
-    fn submit(self, id: String, order: Order) -> impl Future<Output = Result<(Command, bool), Problem>> + Send;
-}
 
 /// The body of a request to run a scene.
 #[derive(Deserialize)]
@@ -63,7 +34,7 @@ struct SceneRunRequest {
 }
 
 /// Returns the routes that read and change settings.
-pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
+pub(super) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
     let remove = |remove: fn(&mut Settings, &str) -> Result<(), model::Error>| {
         move |caller: A, Segment(name): Segment| async move {
             caller
@@ -98,14 +69,10 @@ pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Se
             put(put_channel::<A>).delete(remove(Settings::remove_channel)),
         )
         .route("/api/place", get(place).put(put_place::<A>))
-        .merge(super::guards::settings_routes::<A, S>())
-        .merge(super::virtual_points::routes::<A, S>())
-        .merge(super::safety::settings_routes::<A, S>())
-        .merge(super::energy::settings_routes::<A, S>())
 }
 
 /// Returns the routes that need the running module.
-pub(crate) fn operation_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
+pub(super) fn operation_routes<A: LiveAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
     let list_route =
         |inquiry: Inquiry| get(move |caller: A| async move { json_response(caller.inquire(inquiry).await) });
     // A valid name has at most 64 characters, so an overlong name is still invalid when it is cut to 65.
@@ -132,14 +99,12 @@ pub(crate) fn operation_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + S
             "/api/status/channels/{name}/test",
             post(named_handler(StatusCode::ACCEPTED, |name| Inquiry::Test { name })),
         )
-        .merge(super::guards::operation_routes::<A, S>())
-        .merge(super::safety::operation_routes::<A, S>())
         .route("/api/scenes/{name}/runs/{id}", put(run_scene::<A>))
 }
 
 /// Checks that the caller is an owner, and only then returns the request's body or the error from parsing it.
 pub(super) fn require_owner_body<T>(caller: &impl HomeAccess, body: DeferredExtraction<Body<T>>) -> Result<T, Problem> {
-    caller.read_settings(Role::Owner, |_| ())?;
+    caller.key().require(Role::Owner)?;
     Ok(body?.0)
 }
 
@@ -197,7 +162,7 @@ type SceneRunPath = Result<axum::extract::Path<(String, String)>, axum::extract:
 ///
 /// The ids of the commands derive from the run's id and the scene's content, so repeating a request switches nothing
 /// twice.
-async fn run_scene<A: HomeAccess>(
+async fn run_scene<A: LiveAccess>(
     caller: A,
     path: SceneRunPath,
     body: DeferredExtraction<Body<SceneRunRequest>>,
@@ -226,7 +191,11 @@ async fn run_scene<A: HomeAccess>(
                 value,
                 expires_at,
             };
-            match caller.clone().submit(format!("{id}-{}", index + 1), order).await {
+            match caller
+                .clone()
+                .submit_for_scene(format!("{id}-{}", index + 1), order)
+                .await
+            {
                 Ok((command, is_new_command)) => {
                     commands.push(command);
                     is_new |= is_new_command;

@@ -1,58 +1,33 @@
-//! The REST routes for a home's energy: the overview of the house, the choice of meters, and the corrections of meters.
-//! They are the same at a module (the process in a household) and at a provider (the service for many homes).
-
-use std::ops::Range;
+//! The REST routes for a home's energy: the overview of the house, the choice of meters, and their corrections.
 
 use axum::Router;
 use axum::extract::FromRequestParts;
 use axum::routing::{get, put};
 use hearsay_home_core::model::energy::corrections::CorrectionRequest;
-use hearsay_home_core::model::energy::overview::{EnergyOverview, OverviewCount};
+use hearsay_home_core::model::energy::overview::OverviewCount;
 use hearsay_home_core::model::energy::plan::{CorrectionError, CorrectionPlan};
 use hearsay_home_core::model::energy::roles::{EnergySetup, find_point};
 use hearsay_home_core::model::settings::Role;
-use hearsay_home_core::model::summary::Sample;
 use hearsay_home_core::model::summary::periods::PeriodQuery;
-use hearsay_home_core::model::view::DeviceView;
 use hearsay_web::{Body, Parameters, Segment};
 
-use super::automation::{HomeAccess, require_owner_body};
+use super::access::{HistoryAccess, HomeAccess};
+use super::automation::require_owner_body;
 use super::web::{DeferredExtraction, RestResult, json_response, no_content_response, put_response};
 use crate::clock;
 use crate::problem::Problem;
 
-/// An authenticated caller's access to the history of a home's meters. Each method needs the role `member`.
-pub(crate) trait MeterHistory: Send + Sync + 'static {
-    fn home(&self) -> &impl HomeAccess;
-
-    /// Returns all devices. Their points need not have values.
-    fn all_devices(&self) -> impl Future<Output = Result<Vec<DeviceView>, Problem>> + Send;
-
-    /// Passes the summaries of its meters to `count`, and returns the result.
-    fn count_house(&self, count: OverviewCount) -> impl Future<Output = Result<EnergyOverview, Problem>> + Send;
-
-    /// Returns a point's readings within `times`, in order of time. It may stop once it has more than
-    /// [`CorrectionPlan::READINGS_MAX`]. Fails if the point has neither a description nor any history.
-    fn meter_readings(
-        &self,
-        device: &str,
-        point: &str,
-        times: Range<i64>,
-    ) -> impl Future<Output = Result<Vec<(i64, Sample)>, Problem>> + Send;
-}
-
 /// Returns the routes that need only the settings.
-pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
+pub(super) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
     let get_setup =
         async |caller: A| json_response(caller.read_settings(Role::Member, |settings| settings.energy.setup.clone()));
     Router::new().route("/api/energy/setup", get(get_setup).put(put_setup::<A>))
 }
 
 /// Returns the routes that need the history.
-pub(crate) fn history_routes<H: MeterHistory + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
+pub(super) fn history_routes<H: HistoryAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
     let list_corrections = async |caller: H| {
-        let home = caller.home();
-        json_response(home.read_settings(Role::Member, |settings| settings.energy.list_corrections()))
+        json_response(caller.read_settings(Role::Member, |settings| settings.energy.list_corrections()))
     };
 
     Router::new()
@@ -70,26 +45,26 @@ async fn put_setup<A: HomeAccess>(caller: A, body: DeferredExtraction<Body<Energ
     json_response(saved.await)
 }
 
-async fn get_overview<H: MeterHistory>(caller: H, query: DeferredExtraction<Parameters<PeriodQuery>>) -> RestResult {
+async fn get_overview<H: HistoryAccess>(caller: H, query: DeferredExtraction<Parameters<PeriodQuery>>) -> RestResult {
     let devices = caller.all_devices().await?;
     let query = query?.0;
 
-    let count = caller.home().read_settings(Role::Member, |settings| {
+    let count = caller.read_settings(Role::Member, |settings| {
         OverviewCount::new(&query, settings, &devices, clock::now().wall)
     })??;
     json_response(caller.count_house(count).await)
 }
 
-async fn put_correction<H: MeterHistory>(
+async fn put_correction<H: HistoryAccess>(
     caller: H,
     Segment(name): Segment,
     body: DeferredExtraction<Body<CorrectionRequest>>,
 ) -> RestResult {
-    let request = require_owner_body(caller.home(), body)?;
+    let request = require_owner_body(&caller, body)?;
     let devices = caller.all_devices().await?;
     let point = find_point(&devices, &request.device, &request.point);
 
-    let plan = caller.home().read_settings(Role::Owner, |settings| {
+    let plan = caller.read_settings(Role::Owner, |settings| {
         settings.energy.plan_put(&name, &request, point, clock::now().wall)
     })??;
     if point.is_none() {
@@ -102,15 +77,15 @@ async fn put_correction<H: MeterHistory>(
     Ok(put_response((plan.correction(&name), is_new)))
 }
 
-async fn delete_correction<H: MeterHistory>(caller: H, Segment(name): Segment) -> RestResult {
-    let plan = caller.home().read_settings(Role::Owner, |settings| {
+async fn delete_correction<H: HistoryAccess>(caller: H, Segment(name): Segment) -> RestResult {
+    let plan = caller.read_settings(Role::Owner, |settings| {
         settings.energy.plan_removal(&name, clock::now().wall)
     })??;
     carry_out(&caller, plan).await.map(drop).map(no_content_response)
 }
 
 /// Gives a plan the readings that it needs, and commits it. Returns the completed plan.
-async fn carry_out(caller: &impl MeterHistory, mut plan: CorrectionPlan) -> Result<CorrectionPlan, Problem> {
+async fn carry_out(caller: &impl HistoryAccess, mut plan: CorrectionPlan) -> Result<CorrectionPlan, Problem> {
     while let Some(times) = plan.wanted_times() {
         let readings = caller.meter_readings(&plan.device, &plan.point, times).await?;
         plan.handle_readings(&readings)?;
@@ -118,8 +93,9 @@ async fn carry_out(caller: &impl MeterHistory, mut plan: CorrectionPlan) -> Resu
 
     if plan.has_changes() {
         let change = plan.clone();
-        let home = caller.home().clone();
-        home.edit_settings(move |settings, _| Ok(settings.energy.apply(&change)))
+        caller
+            .clone()
+            .edit_settings(move |settings, _| Ok(settings.energy.apply(&change)))
             .await??;
     }
     Ok(plan)

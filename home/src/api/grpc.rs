@@ -1,7 +1,4 @@
-//! Serves the smart home's gRPC API, which `proto/home.proto` defines.
-//!
-//! The service runs on a `GrpcBackend`: either the module that runs one household, or the gateway of a provider of many
-//! homes. An `Order` is a request to set a *point*, which is one value of a device.
+//! Serves the gRPC API, which `proto/home.proto` defines.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -21,6 +18,7 @@ use tonic::transport::Server;
 use tonic::{Code, Request, Response, Status};
 use tracing::error;
 
+use super::access::{ApiProtocol, Authenticator, ChangeStream, HistoryAccess as _, LiveAccess as _};
 use super::proto::home_server::{self, HomeServer};
 use super::proto::{Command, Device, DeviceList, Empty, Range, Readings};
 use crate::problem::Problem;
@@ -42,11 +40,7 @@ const REQUEST_BYTES_MAX: usize = 1 << 20;
 type GrpcResult<T> = Result<Response<T>, Status>;
 type GrpcStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// A stream of changes, which ends after its first error.
-pub(crate) type ChangeStream<T> = Pin<Box<dyn Stream<Item = Result<T, Problem>> + Send>>;
-
-/// The source of the API's data: a module, or the gateway of a provider. Each operation gets the value of the header
-/// `authorization`, and checks it.
+/// The calls of the API. Each gets the value of the header `authorization`, and checks it.
 #[tonic::async_trait]
 pub(crate) trait GrpcBackend: Send + Sync + 'static {
     async fn devices(&self, authorization: String) -> Result<view::DeviceList, Problem>;
@@ -60,6 +54,48 @@ pub(crate) trait GrpcBackend: Send + Sync + 'static {
         order: Order,
     ) -> Result<ChangeStream<command::Command>, Problem>;
     async fn history(&self, authorization: String, query: HistoryQuery) -> Result<History, Problem>;
+}
+
+#[tonic::async_trait]
+impl<T: Authenticator> GrpcBackend for T {
+    async fn devices(&self, authorization: String) -> Result<view::DeviceList, Problem> {
+        self.authenticate(Some(&authorization)).await?.devices().await
+    }
+
+    async fn watch(&self, authorization: String) -> Result<ChangeStream<view::DeviceView>, Problem> {
+        let caller = self.authenticate(Some(&authorization)).await?;
+        let devices = caller
+            .watch(ApiProtocol::Grpc)?
+            .try_filter_map(async |update| match update {
+                view::StreamUpdate::Device(device) => Ok(Some(device)),
+                view::StreamUpdate::Command(_) => Ok(None),
+            });
+        Ok(devices.boxed())
+    }
+
+    async fn submit_and_follow(
+        &self,
+        authorization: String,
+        id: String,
+        order: Order,
+    ) -> Result<ChangeStream<command::Command>, Problem> {
+        let caller = self.authenticate(Some(&authorization)).await?;
+        let (command, _) = caller.clone().submit_order(id.clone(), order).await?;
+        Ok(follow_command(command, caller.await_outcome(id)))
+    }
+
+    async fn history(&self, authorization: String, query: HistoryQuery) -> Result<History, Problem> {
+        self.authenticate(Some(&authorization)).await?.history(query).await
+    }
+}
+
+/// Returns a stream of a command, followed by its `outcome` if the command is still open.
+pub(crate) fn follow_command(
+    command: command::Command,
+    outcome: impl Future<Output = Result<command::Command, Problem>> + Send + 'static,
+) -> ChangeStream<command::Command> {
+    let outcome = stream::iter(command.state.is_open().then_some(outcome)).then(|outcome| outcome);
+    stream::iter([Ok(command)]).chain(outcome).boxed()
 }
 
 /// Serves the API, with TLS if there is a certificate. Once `stop` completes, it finishes the open calls and returns.

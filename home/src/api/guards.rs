@@ -13,7 +13,8 @@ use hearsay_home_core::model::status::Inquiry;
 use hearsay_web::{Body, Segment};
 use serde::Deserialize;
 
-use super::automation::{HomeAccess, require_owner_body};
+use super::access::{HomeAccess, LiveAccess};
+use super::automation::require_owner_body;
 use super::web::{DeferredExtraction, RestResult, json_response, no_content_response, put_response};
 
 /// The body of a request to lift a guard.
@@ -35,7 +36,7 @@ pub(super) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Se
 }
 
 /// Returns the routes that need the running module.
-pub(super) fn operation_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
+pub(super) fn operation_routes<A: LiveAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
     let statuses = async |caller: A| json_response(caller.inquire(Inquiry::Guards).await);
     let findings = async |caller: A| json_response(caller.inquire(Inquiry::Safety).await);
 
@@ -64,7 +65,7 @@ async fn delete_guard<A: HomeAccess>(caller: A, Segment(name): Segment) -> RestR
         .map(no_content_response)
 }
 
-async fn lift_guard<A: HomeAccess>(
+async fn lift_guard<A: LiveAccess>(
     caller: A,
     Segment(name): Segment,
     body: DeferredExtraction<Body<LiftRequest>>,

@@ -5,10 +5,10 @@ use hearsay_home_core::model::settings::Role;
 use hearsay_home_core::model::status::Inquiry;
 use hearsay_web::Parameters;
 
-use super::automation::HomeAccess;
+use super::access::LiveAccess;
 use super::web::{DeferredExtraction, RestResult, json_response};
 
-pub(super) async fn get_log<A: HomeAccess>(caller: A, query: DeferredExtraction<Parameters<LogQuery>>) -> RestResult {
+pub(super) async fn get_log<A: LiveAccess>(caller: A, query: DeferredExtraction<Parameters<LogQuery>>) -> RestResult {
     caller.read_settings(Role::Member, |_| ())?;
 
     let query = query?.0;

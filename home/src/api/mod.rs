@@ -1,12 +1,13 @@
-//! The parts of the REST and gRPC APIs that a module (the process that runs one household) and a provider (the service
-//! that gives many homes access from outside) share.
+//! The parts of the REST and gRPC APIs that module and provider share.
 
-pub(crate) mod automation;
+pub(crate) mod access;
+mod automation;
 mod convert;
-pub(crate) mod energy;
+mod energy;
 pub(crate) mod grpc;
 mod guards;
 mod logbook;
+pub(crate) mod routes;
 mod safety;
 mod virtual_points;
 pub(crate) mod web;

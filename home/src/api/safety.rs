@@ -5,19 +5,18 @@
 
 use axum::Router;
 use axum::extract::FromRequestParts;
-use axum::http::HeaderMap;
 use axum::routing::{get, post};
+use hearsay_home_core::model::check_text;
 use hearsay_home_core::model::heartbeat::Heartbeat;
 use hearsay_home_core::model::settings::Role;
 use hearsay_home_core::model::status::Inquiry;
-use hearsay_home_core::model::{Error, check_text};
 use hearsay_web::Body;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::automation::{HomeAccess, require_owner_body};
-use super::key_hash;
-use super::web::{self, DeferredExtraction, RestResult, json_response, no_content_response};
+use super::access::{HomeAccess, LiveAccess};
+use super::automation::require_owner_body;
+use super::web::{DeferredExtraction, RestResult, json_response, no_content_response};
 use crate::problem::Problem;
 
 /// The body of a request to acknowledge an alarm.
@@ -39,11 +38,11 @@ pub(super) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Se
 }
 
 /// Returns the routes that show or change what is going on.
-pub(super) fn operation_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
+pub(super) fn operation_routes<A: LiveAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
     let alarms = async |caller: A| json_response(caller.inquire(Inquiry::Alarms).await);
     let heartbeat = async |caller: A| json_response(caller.inquire(Inquiry::Heartbeat).await);
     let offline_notices = async |caller: A| {
-        caller.read_settings(Role::Owner, |_| ())?;
+        caller.key().require(Role::Owner)?;
         json_response(caller.offline_notices().await)
     };
 
@@ -54,14 +53,9 @@ pub(super) fn operation_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + S
         .route("/api/status/offline", get(offline_notices))
 }
 
-async fn acknowledge_alarm<A: HomeAccess>(
-    caller: A,
-    headers: HeaderMap,
-    body: DeferredExtraction<Body<AlarmIds>>,
-) -> RestResult {
-    let hash = key_hash(web::authorization(&headers));
-    let key = caller.read_settings(Role::Member, |settings| settings.keys.get(&hash).cloned())?;
-    let by = key.ok_or(Error::UnknownKey)?.name;
+async fn acknowledge_alarm<A: LiveAccess>(caller: A, body: DeferredExtraction<Body<AlarmIds>>) -> RestResult {
+    caller.key().require(Role::Member)?;
+    let by = caller.key().name.clone();
 
     let AlarmIds { device, point } = body?.0;
     check_text("device", &device)?;

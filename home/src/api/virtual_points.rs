@@ -12,7 +12,8 @@ use hearsay_home_core::model::settings::{Role, Settings};
 use hearsay_home_core::model::virtual_point::VirtualPoint;
 use hearsay_web::{Body, Segment};
 
-use super::automation::{HomeAccess, require_owner_body};
+use super::access::HomeAccess;
+use super::automation::require_owner_body;
 use super::web::{DeferredExtraction, RestResult, json_response, no_content_response, put_response};
 
 pub(super) fn routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {

@@ -5,7 +5,6 @@
 //! `joined` is the part of the driver that exchanges messages with the provider.
 
 mod driver;
-mod grpc;
 mod joined;
 mod notify;
 mod rest;

@@ -1,51 +1,23 @@
-//! The REST API of a module, the process that runs one household. `api/openapi.json` describes the routes.
-//!
-//! A `DeferredExtraction` is the `Result` of an extractor, so that a handler can check the caller's rights before it
-//! reports a malformed request. `Body` and `Parameters` wrap the parsed JSON body and query string, and `Segment` a
-//! parameter in the path. `put_response` gives the status 201 to a new object, and 200 to one that existed.
+//! The REST API of a module: the shared routes, and those for keys, replaced settings, health and metrics.
 
 use axum::Router;
 use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::routing::{delete, get, post};
-use hearsay_home_core::model::command::Order;
-use hearsay_home_core::model::history::HistoryQuery;
-use hearsay_home_core::model::settings::ReplacedSettings;
-use hearsay_home_core::model::settings::{DevicePatch, Key, Role};
-use hearsay_home_core::model::summary::consumption;
-use hearsay_web::{Body, Parameters, Segment};
+use hearsay_home_core::model::settings::{Key, ReplacedSettings, Role};
+use hearsay_web::{Body, Segment};
 
 use super::service::{Caller, HomeHandle};
-use crate::api::automation::HomeAccess as _;
+use crate::api::access::{Authenticator as _, HomeAccess as _};
+use crate::api::routes;
 use crate::api::web::{self, DeferredExtraction, RestResult, json_response, no_content_response, put_response};
-use crate::api::{automation, energy};
 use crate::problem::Problem;
 
 pub(super) fn router(home: HomeHandle) -> Router {
     let router = Router::new()
-        .route(
-            "/api/session",
-            get(async |caller: Caller| json_response(caller.session().await)),
-        )
-        .route(
-            "/api/devices",
-            get(async |caller: Caller| json_response(caller.devices().await)),
-        )
-        .route(
-            "/api/devices/{device}",
-            get(get_device).patch(relabel_device).delete(delete_device),
-        )
-        .route(
-            "/api/commands",
-            get(async |caller: Caller| json_response(caller.commands().await)),
-        )
-        .route("/api/commands/{id}", get(get_command).put(submit_order))
-        .route("/api/history", get(history))
-        .route("/api/consumption", get(consumption))
-        .merge(energy::history_routes::<Caller, _>())
-        .route("/api/stream", get(stream_updates))
-        .merge(automation::settings_routes::<Caller, _>())
-        .merge(automation::operation_routes::<Caller, _>())
+        .merge(routes::settings::<Caller, _>())
+        .merge(routes::live::<Caller, _>())
+        .merge(routes::history::<Caller, _>())
         .route(
             "/api/keys",
             get(async |caller: Caller| json_response(caller.keys().await)).post(add_key),
@@ -68,54 +40,8 @@ impl FromRequestParts<HomeHandle> for Caller {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, home: &HomeHandle) -> Result<Self, Problem> {
-        home.authenticate(web::authorization(&parts.headers))
+        home.authenticate(web::authorization(&parts.headers)).await
     }
-}
-
-async fn get_device(caller: Caller, Segment(id): Segment) -> RestResult {
-    json_response(caller.device(id).await)
-}
-
-/// Changes the owner's settings for a device, such as its name and room.
-async fn relabel_device(
-    caller: Caller,
-    Segment(id): Segment,
-    change: DeferredExtraction<Body<DevicePatch>>,
-) -> RestResult {
-    caller.key.require_owner_of(&id)?;
-    json_response(caller.relabel_device(id, change?.0).await)
-}
-
-/// Removes a device from the home.
-async fn delete_device(caller: Caller, Segment(id): Segment) -> RestResult {
-    caller.key.require_owner_of(&id)?;
-    caller.delete_device(id).await.map(no_content_response)
-}
-
-async fn get_command(caller: Caller, Segment(id): Segment) -> RestResult {
-    json_response(caller.command(id).await)
-}
-
-/// Submits a command under the id that the caller has chosen.
-async fn submit_order(caller: Caller, Segment(id): Segment, Body(order): Body<Order>) -> RestResult {
-    caller.submit_order(id, order).await.map(put_response)
-}
-
-async fn history(caller: Caller, query: DeferredExtraction<Parameters<HistoryQuery>>) -> RestResult {
-    caller.key.require(Role::Member)?;
-    json_response(caller.history(query?.0).await)
-}
-
-async fn consumption(
-    caller: Caller,
-    query: DeferredExtraction<Parameters<consumption::ConsumptionQuery>>,
-) -> RestResult {
-    caller.key.require(Role::Member)?;
-    json_response(caller.consumption(query?.0).await)
-}
-
-async fn stream_updates(caller: Caller) -> RestResult {
-    caller.watch().map(web::event_stream_response)
 }
 
 async fn add_key(caller: Caller, key: DeferredExtraction<Body<Key>>) -> RestResult {

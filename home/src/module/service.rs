@@ -1,10 +1,4 @@
-//! The operations of the API of a module (the process in a household), with their checks of the caller's rights. The
-//! REST and gRPC servers only translate to and from these.
-//!
-//! Most operations run as a closure on the *driver*, the thread that owns the home's state and database.
-//!
-//! A *point* is one value of a device, and an *order* is a caller's request for a command to a device. The
-//! *provider* is the service for many homes, which a module may have joined.
+//! The operations of a module's API. Most run as a closure on the driver's thread.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,7 +16,7 @@ use hearsay_home_core::model::settings::{DevicePatch, Key, ListedKey, NewKey, Ro
 use hearsay_home_core::model::status::Inquiry;
 use hearsay_home_core::model::summary::Sample;
 use hearsay_home_core::model::summary::consumption::{self, Consumption};
-use hearsay_home_core::model::view::{DeviceList, DeviceView, STREAMS_MAX, Session};
+use hearsay_home_core::model::view::{DeviceList, DeviceView, STREAMS_MAX, Session, StreamUpdate};
 use hearsay_service::secret;
 use hearsay_web::gauge;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -30,8 +24,8 @@ use tokio::task::spawn_blocking;
 
 use super::driver::{Driver, DriverSignals, QueuedInput, read_failure};
 use super::joined::ProviderSession;
-use crate::api::automation::HomeAccess;
-use crate::api::energy::MeterHistory;
+use super::streams;
+use crate::api::access::{ApiProtocol, Authenticator, ChangeStream, HistoryAccess, HomeAccess, LiveAccess};
 use crate::api::key_hash;
 use crate::clock;
 use crate::folder;
@@ -91,18 +85,6 @@ impl HomeHandle {
             .ok_or_else(|| Problem::new(503, "stopping", "the module is stopping: try again later"))?
     }
 
-    /// Authenticates a caller by the value of the `authorization` header.
-    pub(crate) fn authenticate(&self, authorization: Option<&str>) -> Result<Caller, Problem> {
-        let hash = key_hash(authorization);
-        let key = self
-            .driver_signals
-            .settings
-            .borrow()
-            .authenticate(&hash, clock::now().wall)?
-            .clone();
-        Ok(Caller { home: self.clone(), key, key_hash: hash })
-    }
-
     /// Fails while the database cannot write. Returns whether the broker is connected.
     pub(crate) async fn health(&self) -> Result<bool, Problem> {
         self.run_on_driver(|driver| driver.require_writable().map(|()| driver.house.is_connected()))
@@ -160,6 +142,21 @@ impl HomeHandle {
     }
 }
 
+impl Authenticator for HomeHandle {
+    type Caller = Caller;
+
+    async fn authenticate(&self, authorization: Option<&str>) -> Result<Caller, Problem> {
+        let hash = key_hash(authorization);
+        let key = self
+            .driver_signals
+            .settings
+            .borrow()
+            .authenticate(&hash, clock::now().wall)?
+            .clone();
+        Ok(Caller { home: self.clone(), key, key_hash: hash })
+    }
+}
+
 impl Caller {
     /// Fails if the key has been revoked or has expired.
     pub(super) fn recheck_key(&self) -> Result<(), Problem> {
@@ -179,129 +176,6 @@ impl Caller {
         self.home
             .run_on_driver(move |driver| caller.recheck_key().and_then(|()| work(driver, &caller.key)))
             .await
-    }
-
-    pub(crate) async fn session(&self) -> Result<Session, Problem> {
-        self.run_with_role(Role::Guest, |driver, key| {
-            let connected = driver.house.is_connected();
-            let writable = driver.require_writable().is_ok();
-            Ok(Session {
-                name: key.name.clone(),
-                role: key.role,
-                now: clock::now().wall,
-                connected,
-                writable,
-                server: "module",
-                uplink: driver.provider_session.as_ref().map(ProviderSession::has_responded),
-                level: model::settings::SETTINGS_LEVEL,
-                older_provider: driver
-                    .provider_session
-                    .as_ref()
-                    .is_some_and(|it| it.local_edits.is_provider_older()),
-                suspended: driver
-                    .provider_session
-                    .as_ref()
-                    .is_some_and(ProviderSession::is_suspended),
-            })
-        })
-        .await
-    }
-
-    pub(crate) async fn devices(&self) -> Result<DeviceList, Problem> {
-        self.run_with_role(Role::Guest, |driver, key| {
-            Ok(driver.house.list_devices(key, clock::now()))
-        })
-        .await
-    }
-
-    pub(crate) async fn device(&self, id: String) -> Result<DeviceView, Problem> {
-        self.run_with_role(Role::Guest, move |driver, key| {
-            Ok(driver.house.device(&id, key, clock::now())?)
-        })
-        .await
-    }
-
-    /// Changes the name, room or other overrides of a device, and returns the changed device.
-    pub(crate) async fn relabel_device(&self, id: String, change: DevicePatch) -> Result<DeviceView, Problem> {
-        self.run_with_role(Role::Owner, move |driver, key| {
-            // This fails if the device does not exist.
-            driver.house.device(&id, key, clock::now())?;
-            driver.edit_settings(|settings, points| settings.patch_device(&id, change, points))?;
-            Ok(driver.house.device(&id, key, clock::now())?)
-        })
-        .await
-    }
-
-    /// Deletes a device.
-    pub(crate) async fn delete_device(&self, id: String) -> Result<(), Problem> {
-        self.run_with_role(Role::Owner, move |driver, key| {
-            let device = driver.house.device(&id, key, clock::now())?;
-            driver.prove_writable()?;
-            driver.house.forget_device(&id, clock::now())?;
-            driver.commit()?;
-
-            // A module with a provider cannot edit its settings, so the device's name and room stay.
-            if driver.provider_session.is_some() {
-                return Ok(());
-            }
-            driver.edit_settings(|settings, _| {
-                settings.energy.keep_consumers_of(&device);
-                settings.forget_device(&id);
-                Ok(())
-            })
-        })
-        .await
-    }
-
-    /// Submits a command under `id`. Returns the command, and whether this call created it.
-    pub(crate) async fn submit_order(&self, id: String, order: Order) -> Result<(Command, bool), Problem> {
-        self.run_with_role(Role::Guest, move |driver, key| driver.submit_order(&id, order, key))
-            .await
-    }
-
-    pub(crate) async fn command(&self, id: String) -> Result<Command, Problem> {
-        self.run_with_role(Role::Guest, move |driver, key| {
-            let command = driver.find_command(&id)?.filter(|command| key.can_see_command(command));
-            Ok(command.ok_or(model::Error::NoCommand)?)
-        })
-        .await
-    }
-
-    /// Returns the recent commands that the key may see, each in its latest state.
-    pub(crate) async fn commands(&self) -> Result<Vec<Command>, Problem> {
-        self.run_with_role(Role::Guest, |driver, key| {
-            let sender = (key.role == Role::Guest).then_some(key.name.as_str());
-            let stored = driver.store.recent_commands(sender).map_err(read_failure)?;
-            // `complete_command` adds the later deadline of a device that the owner has given more time to confirm.
-            Ok(stored
-                .into_iter()
-                .filter(|stored| key.can_see_command(stored))
-                .map(|stored| driver.house.settings().complete_command(stored))
-                .map(|stored| driver.house.unsaved_command(&stored.id).cloned().unwrap_or(stored))
-                .collect())
-        })
-        .await
-    }
-
-    pub(crate) async fn history(&self, query: HistoryQuery) -> Result<History, Problem> {
-        let prepare = move |house: &House| {
-            let period = query.period(clock::now().wall + 1)?;
-            let series = house.series_id(&query.device, &query.point)?;
-            let discarded = house.settings().energy.discarded_runs(&query.device, &query.point);
-            Ok(move |reader: &HistoryReader| reader.history(series, period, discarded))
-        };
-        self.query_history(prepare).await
-    }
-
-    pub(crate) async fn consumption(&self, query: consumption::ConsumptionQuery) -> Result<Consumption, Problem> {
-        let prepare = move |house: &House| {
-            let description = house.description(&query.device, &query.point).ok();
-            let query = query.prepare(description, house.settings(), clock::now().wall)?;
-            house.series_id(&query.meter().device, &query.meter().point)?;
-            let series = series_ids(house, query.meters());
-            Ok(move |reader: &HistoryReader| reader.consumption(&series, query))
-        };
-        self.query_history(prepare).await
     }
 
     /// Runs a history query. `prepare` validates it on the driver's thread, and finds the database ids of its points.
@@ -362,6 +236,10 @@ impl Caller {
 }
 
 impl HomeAccess for Caller {
+    fn key(&self) -> &Key {
+        &self.key
+    }
+
     fn read_settings<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem> {
         self.key.require(role)?;
         Ok(read(&self.home.driver_signals.settings.borrow()))
@@ -375,15 +253,128 @@ impl HomeAccess for Caller {
             .await
     }
 
+    async fn relabel_device(self, id: String, change: DevicePatch) -> Result<DeviceView, Problem> {
+        self.run_with_role(Role::Owner, move |driver, key| {
+            // This fails if the device does not exist.
+            driver.house.device(&id, key, clock::now())?;
+            driver.edit_settings(|settings, points| settings.patch_device(&id, change, points))?;
+            Ok(driver.house.device(&id, key, clock::now())?)
+        })
+        .await
+    }
+
+    async fn delete_device(self, id: String) -> Result<(), Problem> {
+        self.run_with_role(Role::Owner, move |driver, key| {
+            let device = driver.house.device(&id, key, clock::now())?;
+            driver.prove_writable()?;
+            driver.house.forget_device(&id, clock::now())?;
+            driver.commit()?;
+
+            // A module with a provider cannot edit its settings, so the device's name and room stay.
+            if driver.provider_session.is_some() {
+                return Ok(());
+            }
+            driver.edit_settings(|settings, _| {
+                settings.energy.keep_consumers_of(&device);
+                settings.forget_device(&id);
+                Ok(())
+            })
+        })
+        .await
+    }
+}
+
+impl LiveAccess for Caller {
+    async fn session(&self) -> Result<Session, Problem> {
+        self.run_with_role(Role::Guest, |driver, key| {
+            let connected = driver.house.is_connected();
+            let writable = driver.require_writable().is_ok();
+            Ok(Session {
+                name: key.name.clone(),
+                role: key.role,
+                now: clock::now().wall,
+                connected,
+                writable,
+                server: "module",
+                uplink: driver.provider_session.as_ref().map(ProviderSession::has_responded),
+                level: model::settings::SETTINGS_LEVEL,
+                older_provider: driver
+                    .provider_session
+                    .as_ref()
+                    .is_some_and(|it| it.local_edits.is_provider_older()),
+                suspended: driver
+                    .provider_session
+                    .as_ref()
+                    .is_some_and(ProviderSession::is_suspended),
+            })
+        })
+        .await
+    }
+
+    async fn devices(&self) -> Result<DeviceList, Problem> {
+        self.run_with_role(Role::Guest, |driver, key| {
+            Ok(driver.house.list_devices(key, clock::now()))
+        })
+        .await
+    }
+
+    async fn device(&self, id: String) -> Result<DeviceView, Problem> {
+        self.run_with_role(Role::Guest, move |driver, key| {
+            Ok(driver.house.device(&id, key, clock::now())?)
+        })
+        .await
+    }
+
+    fn watch(self, _: ApiProtocol) -> Result<ChangeStream<StreamUpdate>, Problem> {
+        streams::watch(self)
+    }
+
+    async fn commands(&self) -> Result<Vec<Command>, Problem> {
+        self.run_with_role(Role::Guest, |driver, key| {
+            let sender = (key.role == Role::Guest).then_some(key.name.as_str());
+            let stored = driver.store.recent_commands(sender).map_err(read_failure)?;
+            // `complete_command` adds the later deadline of a device that the owner has given more time to confirm.
+            Ok(stored
+                .into_iter()
+                .filter(|stored| key.can_see_command(stored))
+                .map(|stored| driver.house.settings().complete_command(stored))
+                .map(|stored| driver.house.unsaved_command(&stored.id).cloned().unwrap_or(stored))
+                .collect())
+        })
+        .await
+    }
+
+    async fn command(&self, id: String) -> Result<Command, Problem> {
+        self.run_with_role(Role::Guest, move |driver, key| {
+            let command = driver.find_command(&id)?.filter(|command| key.can_see_command(command));
+            Ok(command.ok_or(model::Error::NoCommand)?)
+        })
+        .await
+    }
+
+    async fn submit_order(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
+        self.run_with_role(Role::Guest, move |driver, key| driver.submit_order(&id, order, key))
+            .await
+    }
+
+    async fn submit_for_scene(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
+        let key = self.key.clone().for_scene();
+        self.run_with_role(Role::Member, move |driver, _| driver.submit_order(&id, order, &key))
+            .await
+    }
+
+    async fn await_outcome(self, id: String) -> Result<Command, Problem> {
+        streams::await_outcome(self, id).await
+    }
+
     async fn inquire(self, inquiry: Inquiry) -> Result<serde_json::Value, Problem> {
         self.run_with_role(inquiry.required_role(), move |driver, _| driver.inquire(&inquiry))
             .await
     }
 
-    async fn submit(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
-        let key = self.key.clone().for_scene();
-        self.run_with_role(Role::Member, move |driver, _| driver.submit_order(&id, order, &key))
-            .await
+    async fn offline_notices(self) -> Result<serde_json::Value, Problem> {
+        let detail = "only a provider sends notices about a module that is offline: ask there, with the same key";
+        Err(Problem::new(409, "only at the provider", detail))
     }
 }
 
@@ -393,9 +384,26 @@ fn series_ids(house: &House, meters: &[MeterCount]) -> Vec<Option<i64>> {
     meters.iter().map(series_id).collect()
 }
 
-impl MeterHistory for Caller {
-    fn home(&self) -> &impl HomeAccess {
-        self
+impl HistoryAccess for Caller {
+    async fn history(&self, query: HistoryQuery) -> Result<History, Problem> {
+        let prepare = move |house: &House| {
+            let period = query.period(clock::now().wall + 1)?;
+            let series = house.series_id(&query.device, &query.point)?;
+            let discarded = house.settings().energy.discarded_runs(&query.device, &query.point);
+            Ok(move |reader: &HistoryReader| reader.history(series, period, discarded))
+        };
+        self.query_history(prepare).await
+    }
+
+    async fn consumption(&self, query: consumption::ConsumptionQuery) -> Result<Consumption, Problem> {
+        let prepare = move |house: &House| {
+            let description = house.description(&query.device, &query.point).ok();
+            let query = query.prepare(description, house.settings(), clock::now().wall)?;
+            house.series_id(&query.meter().device, &query.meter().point)?;
+            let series = series_ids(house, query.meters());
+            Ok(move |reader: &HistoryReader| reader.consumption(&series, query))
+        };
+        self.query_history(prepare).await
     }
 
     async fn all_devices(&self) -> Result<Vec<DeviceView>, Problem> {

@@ -1,24 +1,21 @@
-//! The streams of the API of a module (the process in a household): the changes of devices and commands, and the
-//! progress of a single command.
-//!
-//! Each stream checks its caller's key again every second, so that it ends when the key is revoked or expires. The
-//! streams get their data from the *driver*, the thread that owns the home's state.
+//! The streams of a module's API. Each checks its caller's key every second, and so ends when that is revoked.
 
 use std::collections::VecDeque;
 use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{Stream, StreamExt as _, stream};
+use futures_util::{StreamExt as _, stream};
 use hearsay_home_core::house::StreamCursor;
 use hearsay_home_core::model;
-use hearsay_home_core::model::command::{Command, CommandState, Order};
+use hearsay_home_core::model::command::Command;
 use hearsay_home_core::model::settings::Role;
 use hearsay_home_core::model::view::StreamUpdate;
 use tokio::sync::{OwnedSemaphorePermit, broadcast, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::service::Caller;
+use crate::api::access::{ChangeStream, LiveAccess as _};
 use crate::clock;
 use crate::problem::Problem;
 
@@ -42,62 +39,47 @@ struct UpdateStream {
     _permit: OwnedSemaphorePermit,
 }
 
-impl Caller {
-    /// Returns a stream of all devices, followed by each change of a device or a command. An error ends the stream.
-    pub(crate) fn watch(self) -> Result<impl Stream<Item = Result<StreamUpdate, Problem>>, Problem> {
-        let permit = Arc::clone(&self.home.stream_permits)
-            .try_acquire_owned()
-            .map_err(|_| model::Error::TooManyStreams);
-        let permit = permit.inspect_err(|error| self.home.limits.count_exceeded_limit("streams", error))?;
+/// Returns a stream of all devices, followed by each change of a device or a command.
+pub(super) fn watch(caller: Caller) -> Result<ChangeStream<StreamUpdate>, Problem> {
+    let permit = Arc::clone(&caller.home.stream_permits)
+        .try_acquire_owned()
+        .map_err(|_| model::Error::TooManyStreams);
+    let permit = permit.inspect_err(|error| caller.home.limits.count_exceeded_limit("streams", error))?;
 
-        let mut revision = self.home.driver_signals.revision.subscribe();
-        let commands = self.home.driver_signals.commands.subscribe();
-        // This makes the stream start with a fetch of all devices.
-        revision.mark_changed();
-        let watcher = UpdateStream {
-            caller: self,
-            cursor: StreamCursor::default(),
-            revision,
-            commands,
-            queued_updates: VecDeque::new(),
-            earliest_fetch: Instant::now(),
-            _permit: permit,
+    let mut revision = caller.home.driver_signals.revision.subscribe();
+    let commands = caller.home.driver_signals.commands.subscribe();
+    // This makes the stream start with a fetch of all devices.
+    revision.mark_changed();
+    let watcher = UpdateStream {
+        caller,
+        cursor: StreamCursor::default(),
+        revision,
+        commands,
+        queued_updates: VecDeque::new(),
+        earliest_fetch: Instant::now(),
+        _permit: permit,
+    };
+
+    Ok(stream::try_unfold(watcher, async |mut watcher| {
+        Ok(Some((watcher.next_update().await?, watcher)))
+    })
+    .boxed())
+}
+
+/// Waits until the command with `id` has a result, and returns it.
+pub(super) async fn await_outcome(caller: Caller, id: String) -> Result<Command, Problem> {
+    // Subscribe first, so that no change of the command is missed.
+    let mut changes = caller.home.driver_signals.commands.subscribe();
+    let mut command = caller.command(id.clone()).await?;
+
+    while command.id != id || command.state.is_open() {
+        command = match timeout(KEY_CHECK_INTERVAL, changes.recv()).await {
+            Ok(Ok(command)) => caller.recheck_key().map(|()| command)?,
+            // After a timeout or missed changes, ask for the command's state. That also checks the key.
+            _ => caller.command(id.clone()).await?,
         };
-
-        Ok(stream::try_unfold(watcher, async |mut watcher| {
-            Ok(Some((watcher.next_update().await?, watcher)))
-        }))
     }
-
-    /// Issues a command. Returns a stream of its present state, followed by its final state if that differs.
-    pub(crate) async fn submit_and_follow(
-        self,
-        id: String,
-        order: Order,
-    ) -> Result<impl Stream<Item = Result<Command, Problem>>, Problem> {
-        // Subscribe first, so that no change of the command is missed.
-        let changes = self.home.driver_signals.commands.subscribe();
-        // The ignored result says whether this call created the command.
-        let (command, _) = self.submit_order(id.clone(), order).await?;
-
-        let outcome = (command.state == CommandState::Sent).then_some(self.await_outcome(id, changes));
-        let outcome = stream::iter(outcome).then(|outcome| outcome);
-        Ok(stream::iter([Ok(command)]).chain(outcome))
-    }
-
-    /// Waits until the command with `id` has left the state `Sent`, and returns it.
-    async fn await_outcome(self, id: String, mut changes: broadcast::Receiver<Command>) -> Result<Command, Problem> {
-        loop {
-            let command = match timeout(KEY_CHECK_INTERVAL, changes.recv()).await {
-                Ok(Ok(command)) => self.recheck_key().map(|()| command)?,
-                // After a timeout or missed changes, ask for the command's state. That also checks the key.
-                _ => self.command(id.clone()).await?,
-            };
-            if command.id == id && command.state != CommandState::Sent {
-                return Ok(command);
-            }
-        }
-    }
+    Ok(command)
 }
 
 impl UpdateStream {

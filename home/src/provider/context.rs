@@ -1,7 +1,4 @@
-//! The state that all roles of a provider process share, such as its database, message bus, cache and history stores.
-//!
-//! This file also authenticates the callers of the API by their keys. A *module* is the process in a household, and a
-//! *site* is a group of the provider's processes that share a cache.
+//! The state that all roles of a provider's process share, and the authentication of callers by their keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,10 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use hearsay_home_core::model;
-use hearsay_home_core::model::command::{Command, Order};
-use hearsay_home_core::model::rule::PointDescriptions;
-use hearsay_home_core::model::settings::{Key, Role, Settings};
-use hearsay_home_core::model::status::Inquiry;
+use hearsay_home_core::model::settings::{Key, Settings};
 use hearsay_service::secret;
 
 use super::activity::ModuleActivity;
@@ -24,17 +18,16 @@ use super::database::{Database, Home};
 use super::drain::Drain;
 use super::health::HealthState;
 use super::place::DataPlace;
-use super::registry::edit_settings;
 use super::secrets::OPERATOR_KEY_NAME;
 use super::series::{HistoryStore, Shard};
 use super::shares::{ActiveHomes, DiskReserve, StreamLimiter};
-use crate::api::automation::HomeAccess;
+use crate::api::access::Authenticator;
 use crate::api::{key_hash, web};
 use crate::clock;
 use crate::limits::LimitCounters;
 use crate::problem::Problem;
 
-pub(super) struct ProviderContext {
+pub(crate) struct ProviderContext {
     pub(super) site: String,
     pub(super) database: Database,
     pub(super) bus: Bus,
@@ -77,7 +70,7 @@ pub(super) struct ProcessTotals {
 
 /// The holder of a valid key. The key determines the home, so requests do not name one.
 #[derive(Clone)]
-pub(super) struct Caller {
+pub(crate) struct Caller {
     pub(super) context: Arc<ProviderContext>,
     pub(super) home: Home,
     pub(super) settings: Settings,
@@ -103,7 +96,7 @@ impl ProviderContext {
 
     /// Authenticates a caller by the hash of its key. It reads the database each time, so that every process refuses a
     /// revoked key at once.
-    async fn authenticate(self: &Arc<Self>, hash: String, ignores_suspension: bool) -> Result<Caller, Problem> {
+    async fn find_caller(self: &Arc<Self>, hash: String, ignores_suspension: bool) -> Result<Caller, Problem> {
         let Some((home, settings)) = self.database.home_of_key(&hash).await? else {
             if self.is_operator(&hash).await? {
                 return Err(Problem::new(
@@ -132,11 +125,10 @@ impl ProviderContext {
     /// Authenticates the caller of a request, and notes that its home is in use.
     async fn authenticate_request(
         self: &Arc<Self>,
-        parts: &Parts,
+        authorization: Option<&str>,
         ignores_suspension: bool,
     ) -> Result<Caller, Problem> {
-        let hash = key_hash(web::authorization(&parts.headers));
-        let caller = self.authenticate(hash, ignores_suspension).await?;
+        let caller = self.find_caller(key_hash(authorization), ignores_suspension).await?;
         self.active_homes.record_request(&caller.home.name, clock::now().ticks);
         Ok(caller)
     }
@@ -155,8 +147,17 @@ impl ProviderContext {
 
         // An invalid key gets its usual error, and only a home's valid key gets the one below.
         let ignores_suspension = false;
-        self.authenticate(hash, ignores_suspension).await?;
+        self.find_caller(hash, ignores_suspension).await?;
         Err(Problem::new(403, "not allowed", "this needs the operator's key"))
+    }
+}
+
+impl Authenticator for Arc<ProviderContext> {
+    type Caller = Caller;
+
+    async fn authenticate(&self, authorization: Option<&str>) -> Result<Caller, Problem> {
+        let ignores_suspension = false;
+        self.authenticate_request(authorization, ignores_suspension).await
     }
 }
 
@@ -165,7 +166,7 @@ impl Caller {
     pub(super) async fn reload(&mut self) -> Result<(), Problem> {
         let renewed = self
             .context
-            .authenticate(self.key_hash.clone(), self.ignores_suspension)
+            .find_caller(self.key_hash.clone(), self.ignores_suspension)
             .await?;
         // The key may have moved to another home with its module.
         if renewed.home.id != self.home.id {
@@ -180,8 +181,7 @@ impl FromRequestParts<Arc<ProviderContext>> for Caller {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, context: &Arc<ProviderContext>) -> Result<Self, Problem> {
-        let ignores_suspension = false;
-        context.authenticate_request(parts, ignores_suspension).await
+        context.authenticate(web::authorization(&parts.headers)).await
     }
 }
 
@@ -190,39 +190,10 @@ impl FromRequestParts<Arc<ProviderContext>> for PossiblySuspended {
 
     async fn from_request_parts(parts: &mut Parts, context: &Arc<ProviderContext>) -> Result<Self, Problem> {
         let ignores_suspension = true;
-        context.authenticate_request(parts, ignores_suspension).await.map(Self)
-    }
-}
-
-impl HomeAccess for Caller {
-    fn read_settings<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem> {
-        self.key.require(role)?;
-        Ok(read(&self.settings))
-    }
-
-    async fn edit_settings<T: Send + 'static>(
-        mut self,
-        change: impl Fn(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error> + Send + Sync + 'static,
-    ) -> Result<T, Problem> {
-        self.key.require(Role::Owner)?;
-
-        // The catalog has the descriptions of the home's points, which are the values of its devices.
-        let (_, catalog) = self.context.database.catalog(&self.home.name).await?;
-        edit_settings(&mut self, |settings| change(settings, &catalog)).await
-    }
-
-    async fn inquire(self, inquiry: Inquiry) -> Result<serde_json::Value, Problem> {
-        self.key.require(inquiry.required_role())?;
-        self.context.hub.forward_inquiry(&self, inquiry).await
-    }
-
-    async fn offline_notices(self) -> Result<serde_json::Value, Problem> {
-        super::notices::status(&self.context.database, &self.home, &self.settings).await
-    }
-
-    async fn submit(mut self, id: String, order: Order) -> Result<(Command, bool), Problem> {
-        self.key.require(Role::Member)?;
-        self.key = self.key.for_scene();
-        self.submit_order(id, order).await
+        let authorization = web::authorization(&parts.headers);
+        context
+            .authenticate_request(authorization, ignores_suspension)
+            .await
+            .map(Self)
     }
 }

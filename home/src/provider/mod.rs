@@ -445,7 +445,7 @@ impl ProviderProcess {
             let hub = Arc::clone(&self.context.hub);
             let group = format!("commanders-{}", self.context.site);
             routes = routes
-                .merge(commander::router(context(), Arc::clone(&hub)))
+                .merge(commander::router(context()))
                 .merge(health::commander_router(context()));
             let notices = self.subscribe(Subject::Changed, None).await?;
             self.workers.spawn(hub.run(context(), notices));

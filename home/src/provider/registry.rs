@@ -1,20 +1,16 @@
-//! The registry, the role of the smart home's provider that keeps each home's settings and its *catalog*. The catalog
-//! holds the descriptions of the home's points, which are the values that its devices report or accept.
-//!
-//! A *module* is the process in one household, and a *collector* is the provider's role that receives its messages.
-//!
-//! Users change the settings through the REST routes here. A home's module sends its descriptions and its own copy of
-//! the settings in *live messages*, which a collector passes on to `on_live`. A `LiveMarker` identifies the last such
-//! message that was applied. A home's `level` is the version of the protocol that its module understands.
+//! The registry, the provider's role that keeps each home's settings and its catalog of points.
+//! Users change them through [`HomeAccess`], and modules through [`on_live`].
 
 use std::sync::Arc;
 
 use axum::Router;
-use axum::routing::{delete, get, patch, post};
+use axum::routing::{delete, get, post};
 use hearsay_home_core::model;
 use hearsay_home_core::model::no_device;
+use hearsay_home_core::model::rule::PointDescriptions;
 use hearsay_home_core::model::settings::{DevicePatch, Key, NewKey, Role, SETTINGS_LEVEL, Settings};
 use hearsay_home_core::model::settings::{ReplacedSettings, reconcile};
+use hearsay_home_core::model::view::DeviceView;
 use hearsay_service::secret;
 use hearsay_web::{Body, Segment};
 use tracing::warn;
@@ -23,7 +19,8 @@ use super::bus::{ChangeNotice, Subject};
 use super::catalog::{LiveMarker, MessagePosition};
 use super::context::{Caller, PossiblySuspended, ProviderContext};
 use super::sql::SqlError;
-use crate::api::automation;
+use crate::api::access::HomeAccess;
+use crate::api::routes;
 use crate::api::web::{DeferredExtraction, RestResult, json_response, no_content_response, put_response};
 use crate::clock;
 use crate::folder::random_hex;
@@ -42,16 +39,57 @@ pub(super) fn router(context: Arc<ProviderContext>) -> Router {
         json_response(Ok(caller.settings.list_keys()))
     };
     Router::new()
-        .route(
-            "/api/devices/{device}",
-            patch(relabel_device).delete(refuse_device_deletion),
-        )
-        .merge(automation::settings_routes::<Caller, _>())
+        .merge(routes::settings::<Caller, _>())
         .route("/api/keys", get(keys).post(add_key))
         .route("/api/keys/{name}", delete(delete_key))
         .route("/api/keys/{name}/confirm", post(confirm_key))
         .route("/api/settings/replaced", get(list_replaced).post(recover_settings))
         .with_state(context)
+}
+
+impl HomeAccess for Caller {
+    fn key(&self) -> &Key {
+        &self.key
+    }
+
+    fn read_settings<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem> {
+        self.key.require(role)?;
+        Ok(read(&self.settings))
+    }
+
+    async fn edit_settings<T: Send + 'static>(
+        mut self,
+        change: impl Fn(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error> + Send + Sync + 'static,
+    ) -> Result<T, Problem> {
+        self.key.require(Role::Owner)?;
+
+        let (_, catalog) = self.context.database.catalog(&self.home.name).await?;
+        edit_settings(&mut self, |settings| change(settings, &catalog)).await
+    }
+
+    async fn relabel_device(mut self, id: String, patch: DevicePatch) -> Result<DeviceView, Problem> {
+        let (_, catalog) = self.context.database.catalog(&self.home.name).await?;
+        let values = self.context.cache.values(&self.home.name).await?;
+        let find_device = |caller: &Self| {
+            let devices = catalog.devices(&values, &caller.settings, &caller.key, clock::now().wall);
+            devices
+                .into_iter()
+                .find(|device| device.id == id)
+                .ok_or_else(|| no_device(&id))
+        };
+
+        find_device(&self)?;
+        edit_settings(&mut self, |settings| {
+            settings.patch_device(&id, patch.clone(), &catalog)
+        })
+        .await?;
+        Ok(find_device(&self)?)
+    }
+
+    async fn delete_device(self, _: String) -> Result<(), Problem> {
+        let detail = "delete the device at home, in the module's web UI or API";
+        Err(Problem::new(409, "only at the module", detail))
+    }
 }
 
 /// Applies `change` to the home's settings, commits them, and sends them to the module. After a conflict, `change` runs
@@ -103,44 +141,6 @@ pub(super) async fn edit_settings<T>(
             Err(failure) => return Err(context.database.0.report_failure(failure)),
         }
     }
-}
-
-/// Changes the settings of one device, such as its name and room, and returns the device. The body is checked only
-/// after the caller's rights.
-async fn relabel_device(
-    mut caller: Caller,
-    Segment(id): Segment,
-    change: DeferredExtraction<Body<DevicePatch>>,
-) -> RestResult {
-    caller.key.require_owner_of(&id)?;
-    let change = change?.0;
-    let context = Arc::clone(&caller.context);
-
-    let (_, catalog) = context.database.catalog(&caller.home.name).await?;
-    let values = context.cache.values(&caller.home.name).await?;
-    let find_device = |caller: &Caller| {
-        let mut devices = catalog
-            .devices(&values, &caller.settings, &caller.key, clock::now().wall)
-            .into_iter();
-        devices.find(|device| device.id == id).ok_or_else(|| no_device(&id))
-    };
-
-    find_device(&caller)?;
-    edit_settings(&mut caller, |settings| {
-        settings.patch_device(&id, change.clone(), &catalog)
-    })
-    .await?;
-    json_response(Ok(find_device(&caller)?))
-}
-
-/// Refuses to delete a device, which is possible only at the module.
-async fn refuse_device_deletion(caller: Caller, Segment(id): Segment) -> RestResult {
-    caller.key.require_owner_of(&id)?;
-    Err(Problem::new(
-        409,
-        "only at the module",
-        "delete the device at home, in the module's web UI or API",
-    ))
 }
 
 async fn add_key(mut caller: Caller, rights: DeferredExtraction<Body<Key>>) -> RestResult {

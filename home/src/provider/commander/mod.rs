@@ -1,11 +1,5 @@
-//! The commander, the provider's role that keeps the latest values of homes and sends commands to their modules (the
-//! processes in the households).
-//!
-//! It serves the API's routes for devices, commands and streams. It saves and forwards a command, and records its
-//! result, but only the module decides whether to carry it out.
-//!
-//! Messages go *down* to a module through a *collector*, the role to which modules connect. A module reports its
-//! changes in *live messages*. A home's *catalogue* holds the descriptions of its devices' values.
+//! The commander, the provider's role that keeps the latest values of homes and forwards commands to their modules.
+//! It saves each command and its result, but only the module decides whether to carry it out.
 
 mod streams;
 
@@ -13,56 +7,170 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use axum::Router;
 use axum::routing::get;
-use axum::{Extension, Router};
 use hearsay_home_core::model;
 use hearsay_home_core::model::command::{Command, CommandState, OPEN_COMMANDS_MAX, Order, RECENT_COMMANDS_MAX};
 use hearsay_home_core::model::rule::PointDescriptions as _;
-use hearsay_home_core::model::view::{DeviceList, DeviceView, Session};
+use hearsay_home_core::model::settings::Role;
+use hearsay_home_core::model::status::Inquiry;
+use hearsay_home_core::model::view::{DeviceList, DeviceView, Session, StreamUpdate};
 use hearsay_home_core::model::{check_id, no_device};
-use hearsay_web::{Body, Segment};
-use tokio::time::sleep;
+use hearsay_web::Segment;
+use tokio::time::{Instant, sleep};
 
-use super::activity;
 use super::bus::{ChangeNotice, ProbeRequest, Subject};
 use super::cache::ModulePresence;
 use super::context::{Caller, ProviderContext};
-use super::shares::ApiProtocol;
-use crate::api::automation;
-use crate::api::web::{self, RestResult, json_response, put_response};
+use super::{activity, notices};
+use crate::api::access::{ApiProtocol, ChangeStream, LiveAccess};
+use crate::api::routes;
+use crate::api::web::json_response;
 use crate::clock;
 use crate::problem::Problem;
 use crate::uplink::{DownMessage, LiveMessage};
-pub(super) use streams::NoticeHub;
+pub(super) use streams::{NoticeHub, stream_interrupted};
 
 /// The time that a module gets to refill an empty cache before a request continues without its values.
 const REFILL_WAIT: Duration = Duration::from_millis(300);
 
-pub(super) fn router(context: Arc<ProviderContext>, hub: Arc<NoticeHub>) -> Router {
-    type HubExtension = Extension<Arc<NoticeHub>>;
-    let outcome = async |caller: Caller, hub: HubExtension, Segment(id): Segment| {
-        json_response(hub.await_outcome(caller, id).await)
-    };
-    // A request that a gateway in another process has forwarded has no `ApiProtocol` extension.
-    let watch = async |caller: Caller, hub: HubExtension, protocol: Option<Extension<ApiProtocol>>| {
-        hub.watch(caller, protocol.map_or(ApiProtocol::Http, |extension| extension.0))
-            .map(web::event_stream_response)
-    };
+/// The time for which the result of a command is still awaited while its state cannot be read.
+const OUTAGE_MAX: Duration = Duration::from_secs(10);
 
-    Router::new()
-        .route("/api/session", get(get_session))
-        .route("/api/devices", get(list_devices))
-        .route("/api/devices/{device}", get(get_device))
-        .route("/api/commands", get(list_commands))
-        .route(
-            "/api/commands/{id}",
-            get(async |caller: Caller, Segment(id): Segment| json_response(caller.command(&id).await)).put(put_command),
-        )
-        .route("/api/stream", get(watch))
+/// The pause between two tries during such an outage.
+const OUTAGE_PAUSE: Duration = Duration::from_millis(250);
+
+pub(super) fn router(context: Arc<ProviderContext>) -> Router {
+    let outcome =
+        async |caller: Caller, Segment(id): Segment| json_response(caller.context.hub.poll_outcome(&caller, &id).await);
+
+    routes::live::<Caller, _>()
         .route("/internal/outcomes/{id}", get(outcome))
-        .merge(automation::operation_routes::<Caller, _>())
-        .layer(Extension(hub))
         .with_state(context)
+}
+
+impl LiveAccess for Caller {
+    async fn session(&self) -> Result<Session, Problem> {
+        let presence = self.presence().await?;
+        Ok(Session {
+            name: self.key.name.clone(),
+            role: self.key.role,
+            now: clock::now().wall,
+            connected: presence.as_ref().is_some_and(|presence| presence.connected),
+            writable: presence.as_ref().is_none_or(|presence| presence.writable),
+            server: "provider",
+            uplink: Some(presence.is_some()),
+            level: model::settings::SETTINGS_LEVEL,
+            older_provider: false,
+            // A suspended home gets no session at its provider.
+            suspended: false,
+        })
+    }
+
+    async fn devices(&self) -> Result<DeviceList, Problem> {
+        // `connected` says whether the module is connected to its MQTT broker.
+        let connected = self.presence().await?.is_some_and(|presence| presence.connected);
+        let devices = self.cached_devices().await?;
+        Ok(DeviceList {
+            now: clock::now().wall,
+            connected,
+            devices,
+            skipped: Vec::new(),
+        })
+    }
+
+    async fn device(&self, id: String) -> Result<DeviceView, Problem> {
+        let device = self.cached_devices().await?.into_iter().find(|device| device.id == id);
+        device.ok_or_else(|| no_device(&id).into())
+    }
+
+    fn watch(self, protocol: ApiProtocol) -> Result<ChangeStream<StreamUpdate>, Problem> {
+        Arc::clone(&self.context.hub).watch(self, protocol)
+    }
+
+    async fn commands(&self) -> Result<Vec<Command>, Problem> {
+        let Self { context, home, key, settings, .. } = self;
+        // A guest sees only its own commands, so more commands are searched.
+        let searched = if key.devices.is_some() {
+            10 * RECENT_COMMANDS_MAX
+        } else {
+            RECENT_COMMANDS_MAX
+        };
+        let recent = context
+            .database
+            .recent_commands(&home.name, searched, clock::now().wall)
+            .await?;
+
+        let visible = recent.into_iter().filter(|command| key.can_see_command(command));
+        Ok(visible
+            .take(RECENT_COMMANDS_MAX)
+            .map(|command| settings.complete_command(command))
+            .collect())
+    }
+
+    async fn command(&self, id: String) -> Result<Command, Problem> {
+        let command = self
+            .context
+            .database
+            .command(&self.home.name, &id, clock::now().wall)
+            .await?;
+        let command = command
+            .filter(|command| self.key.can_see_command(command))
+            .ok_or(model::Error::NoCommand)?;
+        Ok(self.settings.complete_command(command))
+    }
+
+    async fn submit_order(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
+        // A separate task finishes the work even if the caller disconnects, so that no command is left saved but not
+        // forwarded.
+        let forwarded = tokio::spawn(self.save_and_forward(id, order)).await;
+        forwarded.map_err(|error| Problem::new(500, "internal error", error))?
+    }
+
+    async fn submit_for_scene(mut self, id: String, order: Order) -> Result<(Command, bool), Problem> {
+        self.key.require(Role::Member)?;
+        self.key = self.key.for_scene();
+        self.submit_order(id, order).await
+    }
+
+    async fn await_outcome(self, id: String) -> Result<Command, Problem> {
+        let poll = || async {
+            // The key may have been revoked meanwhile.
+            let mut caller = self.clone();
+            caller.reload().await?;
+            self.context
+                .active_homes
+                .record_request(&caller.home.name, clock::now().ticks);
+            self.context.hub.poll_outcome(&caller, &id).await
+        };
+        poll_until_closed(poll).await
+    }
+
+    async fn inquire(self, inquiry: Inquiry) -> Result<serde_json::Value, Problem> {
+        self.key.require(inquiry.required_role())?;
+        self.context.hub.forward_inquiry(&self, inquiry).await
+    }
+
+    async fn offline_notices(self) -> Result<serde_json::Value, Problem> {
+        notices::status(&self.context.database, &self.home, &self.settings).await
+    }
+}
+
+/// Repeats a long poll for the state of a command until the command has a result.
+pub(super) async fn poll_until_closed<F>(poll: impl Fn() -> F) -> Result<Command, Problem>
+where
+    F: Future<Output = Result<Command, Problem>>,
+{
+    let mut last_response_at = Instant::now();
+    loop {
+        match poll().await {
+            Ok(command) if command.state.is_open() => last_response_at = Instant::now(),
+            Err(problem) if problem.status >= 500 && last_response_at.elapsed() < OUTAGE_MAX => {
+                sleep(OUTAGE_PAUSE).await;
+            }
+            result => return result,
+        }
+    }
 }
 
 impl Caller {
@@ -95,27 +203,15 @@ impl Caller {
         Err(Problem::new(503, "module not connected", detail))
     }
 
-    async fn devices(&self) -> Result<Vec<DeviceView>, Problem> {
+    async fn cached_devices(&self) -> Result<Vec<DeviceView>, Problem> {
         let (_, catalog) = self.context.database.catalog(&self.home.name).await?;
         let values = self.context.cache.values(&self.home.name).await?;
         Ok(catalog.devices(&values, &self.settings, &self.key, clock::now().wall))
     }
 
-    async fn command(&self, id: &str) -> Result<Command, Problem> {
-        let command = self
-            .context
-            .database
-            .command(&self.home.name, id, clock::now().wall)
-            .await?;
-        let command = command
-            .filter(|command| self.key.can_see_command(command))
-            .ok_or(model::Error::NoCommand)?;
-        Ok(self.settings.complete_command(command))
-    }
-
-    /// Validates a request for a command (an *order*), saves it under `id`, and forwards it to the module. Returns the
+    /// Validates an order, saves it under `id`, and forwards it to the module. Returns the
     /// command, and whether this call created it.
-    pub(super) async fn submit_order(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
+    async fn save_and_forward(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
         let ProviderContext { database, bus, limits, totals, .. } = &*self.context;
         let home = &self.home.name;
         check_id("id", &id)?;
@@ -184,71 +280,6 @@ impl Caller {
         totals.commands.fetch_add(1, Ordering::Relaxed);
         Ok((command, true))
     }
-}
-
-async fn get_session(caller: Caller) -> RestResult {
-    let presence = caller.presence().await?;
-    let uplink = Some(presence.is_some());
-    let writable = presence.as_ref().is_none_or(|presence| presence.writable);
-    json_response(Ok(Session {
-        name: caller.key.name,
-        role: caller.key.role,
-        now: clock::now().wall,
-        connected: presence.is_some_and(|presence| presence.connected),
-        writable,
-        server: "provider",
-        uplink,
-        level: model::settings::SETTINGS_LEVEL,
-        older_provider: false,
-        // A suspended home gets no session at its provider.
-        suspended: false,
-    }))
-}
-
-async fn list_devices(caller: Caller) -> RestResult {
-    // `connected` says whether the module is connected to its MQTT broker.
-    let connected = caller.presence().await?.is_some_and(|presence| presence.connected);
-    let devices = caller.devices().await?;
-    json_response(Ok(DeviceList {
-        now: clock::now().wall,
-        connected,
-        devices,
-        skipped: Vec::new(),
-    }))
-}
-
-async fn get_device(caller: Caller, Segment(id): Segment) -> RestResult {
-    let device = caller.devices().await?.into_iter().find(|device| device.id == id);
-    json_response(device.ok_or_else(|| no_device(&id).into()))
-}
-
-async fn list_commands(Caller { context, home, key, settings, .. }: Caller) -> RestResult {
-    // A guest sees only its own commands, so more commands are searched.
-    let searched = if key.devices.is_some() {
-        10 * RECENT_COMMANDS_MAX
-    } else {
-        RECENT_COMMANDS_MAX
-    };
-    let recent = context
-        .database
-        .recent_commands(&home.name, searched, clock::now().wall)
-        .await?;
-    let visible: Vec<_> = recent
-        .into_iter()
-        .filter(|command| key.can_see_command(command))
-        .take(RECENT_COMMANDS_MAX)
-        .map(|command| settings.complete_command(command))
-        .collect();
-    json_response(Ok(visible))
-}
-
-async fn put_command(caller: Caller, Segment(id): Segment, Body(order): Body<Order>) -> RestResult {
-    // A separate task finishes the work even if the caller disconnects, so that no command is left saved but not
-    // forwarded.
-    let ordered = tokio::spawn(caller.submit_order(id, order)).await;
-    ordered
-        .map_err(|error| Problem::new(500, "internal error", error))?
-        .map(put_response)
 }
 
 /// Handles the values and the states of commands in a module's live message, which a collector has passed on. The

@@ -1,9 +1,5 @@
-//! The event streams of a provider's API, and the requests that wait for a response from a home's module.
-//!
-//! The *module* is the process that runs the home, and messages to it travel *down*.
-//!
-//! Streams and requests are driven by *notices*, the `ChangeNotice` messages on the bus. Each stream checks its
-//! caller's key again every second, so that it ends when the key is revoked or expires.
+//! The event streams of a provider's API, and the requests that wait for a module. Both are driven by the bus's
+//! [`ChangeNotice`]s. Each stream checks its caller's key every second, and so ends when that is revoked.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
@@ -11,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
-use futures_util::{Stream, StreamExt as _, stream};
+use futures_util::{StreamExt as _, stream};
 use hearsay_home_core::model;
 use hearsay_home_core::model::command::{Command, CommandState};
 use hearsay_home_core::model::status::Inquiry;
@@ -19,13 +15,13 @@ use hearsay_home_core::model::view::{DeviceView, STREAMS_MAX, StreamUpdate};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::api::access::{ApiProtocol, ChangeStream, LiveAccess as _};
 use crate::folder::random_hex;
 use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::provider::bus::{BusMessage, ChangeNotice, Subject};
 use crate::provider::context::{Caller, ProviderContext};
 use crate::provider::drain::DrainPhase;
-use crate::provider::shares::ApiProtocol;
 use crate::uplink::question::Question;
 use crate::uplink::{DownMessage, decode};
 
@@ -118,11 +114,7 @@ impl NoticeHub {
     }
 
     /// Returns a stream of all devices, followed by each change of a device or a command. An error ends the stream.
-    pub(super) fn watch(
-        &self,
-        caller: Caller,
-        protocol: ApiProtocol,
-    ) -> Result<impl Stream<Item = Result<StreamUpdate, Problem>> + use<>, Problem> {
+    pub(super) fn watch(&self, caller: Caller, protocol: ApiProtocol) -> Result<ChangeStream<StreamUpdate>, Problem> {
         let (notices, stream_permits) = self.subscribe(&caller.home.name);
         let now = Instant::now();
         let permit = stream_permits
@@ -148,11 +140,12 @@ impl NoticeHub {
         let updates = stream::try_unfold(watcher, async |mut watcher| {
             Ok(Some((watcher.next_update().await?, watcher)))
         });
-        Ok(updates.take_until(closing))
+        let end = stream::iter([Err(stream_interrupted())]);
+        Ok(updates.take_until(closing).chain(end).boxed())
     }
 
     /// Forwards an inquiry to the home's module, and returns its answer.
-    pub(in crate::provider) async fn forward_inquiry(
+    pub(super) async fn forward_inquiry(
         &self,
         caller: &Caller,
         inquiry: Inquiry,
@@ -186,9 +179,9 @@ impl NoticeHub {
     }
 
     /// Returns the command with `id` as soon as it has a result, or in its open state after a second.
-    pub(super) async fn await_outcome(&self, caller: Caller, id: String) -> Result<Command, Problem> {
+    pub(super) async fn poll_outcome(&self, caller: &Caller, id: &str) -> Result<Command, Problem> {
         let (mut notices, _) = self.subscribe(&caller.home.name);
-        let command = caller.command(&id).await?;
+        let command = caller.command(id.to_owned()).await?;
         let deadline = Instant::now() + KEY_CHECK_INTERVAL;
 
         while command.state.is_open()
@@ -200,6 +193,11 @@ impl NoticeHub {
         }
         Ok(command)
     }
+}
+
+/// Returns the error that ends a stream whose caller may go on with a new one.
+pub(in crate::provider) fn stream_interrupted() -> Problem {
+    Problem::new(503, "stream ended", "the stream was interrupted: open it again")
 }
 
 impl UpdateStream {
@@ -255,7 +253,7 @@ impl UpdateStream {
         self.check_due = Instant::now() + KEY_CHECK_INTERVAL;
 
         for (id, shown) in self.open_commands.clone() {
-            let command = self.caller.command(&id).await?;
+            let command = self.caller.command(id).await?;
             if command.state != shown && (command.state == CommandState::Unknown || self.notices.is_empty()) {
                 self.queue_command(&command);
             }
@@ -269,7 +267,7 @@ impl UpdateStream {
         self.caller.reload().await?;
 
         let mut removed = mem::take(&mut self.shown_devices);
-        for device in self.caller.devices().await? {
+        for device in self.caller.cached_devices().await? {
             if removed.remove(&device.id).as_ref() != Some(&device) {
                 self.queued_updates.push_back(StreamUpdate::Device(device.clone()));
             }

@@ -30,7 +30,7 @@ use super::Role;
 use super::cluster::Peer;
 use super::context::ProviderContext;
 use super::drain::DrainPhase;
-use super::shares::ApiProtocol;
+use crate::api::access::ApiProtocol;
 use crate::http::{HttpClient, HttpFailure};
 use crate::problem::Problem;
 
@@ -69,7 +69,6 @@ impl RoleCall {
     /// Builds the HTTP request. `origin` is the scheme and address of a replica, or empty for this process.
     fn to_request(&self, origin: &str) -> Result<Request, Problem> {
         let request = Request::builder()
-            .extension(self.protocol)
             .method(&self.method)
             .uri(format!("{origin}{}", self.path));
         let mut request = request

@@ -33,6 +33,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::database::{Database, Home};
 use super::place::DataPlace;
+use super::shares::QueryScheduler;
 use super::sql::LockMode;
 use crate::problem::Problem;
 use crate::uplink::{BatchAck, ReadingsBatch};
@@ -176,6 +177,7 @@ pub(super) struct Shard {
     pub(super) byte_permits: Semaphore,
     write_queue: mpsc::Sender<QueuedBatch>,
     pub(super) keeper: HistoryKeeper,
+    pub(super) scheduler: QueryScheduler,
     late_detector: late::LateDetector,
 }
 
@@ -191,6 +193,7 @@ impl Shard {
             byte_permits: Semaphore::new(WAITING_BYTES_MAX),
             write_queue: jobs,
             keeper,
+            scheduler: QueryScheduler::default(),
             late_detector: late::LateDetector::default(),
         }
     }

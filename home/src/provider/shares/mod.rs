@@ -20,6 +20,7 @@ use std::sync::Arc;
 use clap::value_parser;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::api::access::ApiProtocol;
 use crate::limits::LimitCounters;
 use crate::problem::Problem;
 pub(super) use company::ActiveHomes;
@@ -99,13 +100,6 @@ impl FairShareOptions {
             counts_grpc: self.max_streams.is_some(),
         }
     }
-}
-
-/// The protocol by which a request has reached this process.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum ApiProtocol {
-    Http,
-    Grpc,
 }
 
 /// The limit on the number of event streams in one process.
