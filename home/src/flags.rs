@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
+use anyhow::{Context as _, Result, anyhow};
 use clap::builder::BoolishValueParser;
 use clap::error::ErrorKind;
 
@@ -14,13 +15,13 @@ pub(crate) const DEFAULT_DATA_DIR: &str = "./hearsay-home";
 pub(crate) const DATABASE_VARIABLE: &str = "HEARSAY_HOME_DATABASE";
 
 /// Reads a period, such as `90d`, as milliseconds.
-pub(crate) fn parse_period(text: &str) -> Result<i64, String> {
+pub(crate) fn parse_period(text: &str) -> Result<i64> {
     let period =
-        humantime::parse_duration(text.trim()).map_err(|error| format!("{error}: write 10s, 15m, 12h or 90d"))?;
+        humantime::parse_duration(text.trim()).map_err(|error| anyhow!("{error}: write 10s, 15m, 12h or 90d"))?;
     let milliseconds = i64::try_from(period.as_millis())
         .ok()
         .filter(|&milliseconds| milliseconds > 0);
-    milliseconds.ok_or_else(|| "it must be between 1ms and a million years".to_owned())
+    milliseconds.context("it must be between 1ms and a million years")
 }
 
 /// Returns the parser for a boolean flag, whose environment variable may be `1`, `yes` or `on` as well as `true`.

@@ -4,12 +4,11 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use anyhow::{Result, anyhow};
 use hearsay_base::stored::is_missing;
 use hearsay_service::folder::write_secret;
 use hearsay_service::identity::Identity;
 use hearsay_service::secret;
-
-use crate::error::Error;
 
 pub(crate) const OWNER_KEY_FILE: &str = "owner-key";
 pub(crate) const MQTT_PASSWORD_FILE: &str = "mqtt-password";
@@ -37,7 +36,7 @@ pub(crate) struct ModuleSecrets {
 
 impl ModuleSecrets {
     /// Reads the secrets, and creates those that are missing.
-    pub(crate) fn open(data: &Path) -> Result<Self, Error> {
+    pub(crate) fn open(data: &Path) -> Result<Self> {
         let host_name = Some("localhost");
         let advice_after_deletion = "give clients the new certificate.pem";
         let identity = Identity::open(&data.join(IDENTITY_FILE), host_name, advice_after_deletion)?;
@@ -64,19 +63,19 @@ pub(crate) fn is_new(data: &Path) -> bool {
 
 /// Fails if the folder contains the file `database`, which shows that it belongs to the other `kind` of server (module
 /// or provider).
-pub(crate) fn refuse_foreign_folder(data: &Path, database: &str, kind: &str) -> Result<(), Error> {
+pub(crate) fn refuse_foreign_folder(data: &Path, database: &str, kind: &str) -> Result<()> {
     if is_missing(&data.join(database)) {
         return Ok(());
     }
-    Err(Error(format!(
+    Err(anyhow!(
         "{} is the folder of a {kind}: name another with --data",
         data.display()
-    )))
+    ))
 }
 
 /// Saves a text that is about to be replaced in a new file `NAME.replaced-N`, unless one of those files already holds
 /// the same text. Returns the path of the file that holds it.
-pub(crate) fn save_replaced(data: &Path, name: &str, text: &str) -> Result<PathBuf, Error> {
+pub(crate) fn save_replaced(data: &Path, name: &str, text: &str) -> Result<PathBuf> {
     let mut number = 0;
     loop {
         number += 1;
@@ -92,7 +91,7 @@ pub(crate) fn save_replaced(data: &Path, name: &str, text: &str) -> Result<PathB
 }
 
 /// Returns 128 random bits in hexadecimal, which is safe in URLs, arguments and the forms of devices.
-pub(crate) fn random_hex() -> Result<String, Error> {
+pub(crate) fn random_hex() -> Result<String> {
     Ok(format!("{:032x}", u128::from_le_bytes(secret::generate()?)))
 }
 
@@ -102,12 +101,12 @@ pub(crate) fn read_text(path: &Path) -> io::Result<String> {
 }
 
 /// Returns the secret in a file, after creating the file with a random secret if it is missing.
-pub(crate) fn read_or_create_secret(path: &Path, min_length: usize) -> Result<String, Error> {
+pub(crate) fn read_or_create_secret(path: &Path, min_length: usize) -> Result<String> {
     if is_missing(path) {
         write_secret(path, &format!("{}\n", random_hex()?))?;
     }
 
-    let invalid = |problem: String| Error(format!("{}: {problem}. Delete it to get a new secret", path.display()));
+    let invalid = |problem: String| anyhow!("{}: {problem}. Delete it to get a new secret", path.display());
     let text = read_text(path).map_err(|error| invalid(error.to_string()))?;
     let secret = text.trim();
     if secret.len() < min_length || !secret.bytes().all(|byte| matches!(byte, b' '..=b'~')) {

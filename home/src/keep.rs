@@ -1,6 +1,7 @@
 //! Defines the flags that set how long the history of a home is kept, both by a module (the process in the household)
 //! and by a provider (the service for many homes).
 
+use anyhow::{Result, bail};
 use hearsay_home_core::model::DAY;
 
 use crate::flags::{parse_period, usage_error};
@@ -39,10 +40,10 @@ impl RetentionOptions {
 }
 
 /// Reads an age as milliseconds. The unit `m` is refused: whoever means months by it would lose all history.
-fn parse_age(text: &str) -> Result<i64, String> {
+fn parse_age(text: &str) -> Result<i64> {
     let mut units = text.split(|character: char| !character.is_alphabetic());
     if units.any(|unit| unit == "m") {
-        return Err("m could mean months or minutes: write 6months or 6min".to_owned());
+        bail!("m could mean months or minutes: write 6months or 6min");
     }
     parse_period(text)
 }

@@ -13,7 +13,6 @@ mod api;
 mod client;
 mod clock;
 mod demo;
-mod error;
 mod flags;
 mod folder;
 mod homes;
@@ -36,6 +35,7 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::{Context as _, Result};
 use clap::Parser;
 use tokio::runtime::Builder;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -43,7 +43,6 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use client::Client;
-use error::Error;
 use flags::{DATABASE_VARIABLE, DEFAULT_DATA_DIR};
 
 /// The placeholder that `--database` gets if it is given without a URL.
@@ -123,25 +122,23 @@ fn main() -> ExitCode {
         Builder::new_current_thread()
     };
     let runtime = builder.enable_all().build();
-    let result = runtime
-        .map_err(|error| Error(format!("cannot start: {error}")))
-        .and_then(|runtime| {
-            let result = runtime.block_on(run(command));
-            // Waiting for background tasks could block, because a query or a DNS lookup may still be running.
-            runtime.shutdown_background();
-            result
-        });
+    let result = runtime.context("cannot start").and_then(|runtime| {
+        let result = runtime.block_on(run(command));
+        // Waiting for background tasks could block, because a query or a DNS lookup may still be running.
+        runtime.shutdown_background();
+        result
+    });
 
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            let _ = writeln!(io::stderr(), "error: {}", client::printable(&error.0));
+            let _ = writeln!(io::stderr(), "error: {}", client::printable(&format!("{error:#}")));
             ExitCode::FAILURE
         }
     }
 }
 
-async fn run(command: HomeSubcommand) -> Result<(), Error> {
+async fn run(command: HomeSubcommand) -> Result<()> {
     match command {
         HomeSubcommand::Module(options) => module::run(options).await,
         HomeSubcommand::Provider(options) => provider::run(*options).await,

@@ -10,7 +10,8 @@ use serde::Serialize;
 ///
 /// It has the form of the agent's [`hearsay_web::Problem`]. Only a type of this crate can be made from the home's [`Error`]
 /// with `?`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, thiserror::Error)]
+#[error("{detail}")]
 pub(crate) struct Problem {
     /// The kind of error, in a few words.
     pub(crate) title: &'static str,
@@ -29,7 +30,7 @@ impl Problem {
             title,
             status,
             field: None,
-            detail: detail.to_string(),
+            detail: format!("{detail:#}"),
         }
     }
 
@@ -48,6 +49,12 @@ impl From<Error> for Problem {
             field: error.field().map(str::to_owned),
             detail: error.to_string(),
         }
+    }
+}
+
+impl From<anyhow::Error> for Problem {
+    fn from(error: anyhow::Error) -> Self {
+        Self::new(500, "internal error", error)
     }
 }
 

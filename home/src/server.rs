@@ -6,6 +6,7 @@ use std::io::{self, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
+use anyhow::{Context as _, Result, anyhow};
 use axum::Router;
 use hearsay_service::certificate::Certificate;
 use hearsay_service::listener;
@@ -18,7 +19,6 @@ use tokio::task::JoinSet;
 use tracing::info;
 
 use crate::api::{grpc, web};
-use crate::error::Error;
 use crate::mqtt::url::BrokerUrl;
 
 /// Options of the two APIs.
@@ -72,7 +72,7 @@ impl ApiOptions {
         capacity: usize,
         stop: impl Future<Output = ()> + Send + 'static,
         tasks: &mut JoinSet<()>,
-    ) -> Result<Endpoint, Error> {
+    ) -> Result<Endpoint> {
         let certificate = self.choose_certificate(self.http, self_signed)?;
         let (socket, address) = bind(self.http, "--http").await?;
         let endpoint = Endpoint::web(address, certificate.as_ref());
@@ -95,7 +95,7 @@ impl ApiOptions {
         backend: impl grpc::GrpcBackend,
         stop: impl Future<Output = ()> + Send + 'static,
         tasks: &mut JoinSet<()>,
-    ) -> Result<Endpoint, Error> {
+    ) -> Result<Endpoint> {
         let certificate = self.choose_certificate(self.grpc, self_signed)?;
         let (socket, address) = bind(self.grpc, "--grpc").await?;
         let endpoint = Endpoint::web(address, certificate.as_ref());
@@ -104,7 +104,7 @@ impl ApiOptions {
     }
 
     /// Returns the certificate for a listener at `address`, or `None` if the listener uses no TLS.
-    fn choose_certificate(&self, address: SocketAddr, self_signed: &Certificate) -> Result<Option<Certificate>, Error> {
+    fn choose_certificate(&self, address: SocketAddr, self_signed: &Certificate) -> Result<Option<Certificate>> {
         let files = self.certificate.clone().zip(self.certificate_key.clone());
         Ok(Certificate::choose(
             address,
@@ -124,16 +124,16 @@ impl ApiOptions {
 
 /// Listens at an address that `flag` has set. Returns the listener and its actual address, whose port the system may
 /// have chosen.
-pub(crate) async fn bind(address: SocketAddr, flag: &str) -> Result<(TcpListener, SocketAddr), Error> {
+pub(crate) async fn bind(address: SocketAddr, flag: &str) -> Result<(TcpListener, SocketAddr)> {
     listener::bind(address)
         .await
-        .map_err(|error| Error(format!("{error} with {flag}")))
+        .map_err(|error| anyhow!("{error} with {flag}"))
 }
 
 /// Installs signal handlers, raises the limit on open files, and makes new files private. Returns a future that
 /// completes at SIGTERM or SIGINT.
-pub(crate) fn prepare_process() -> Result<impl Future<Output = ()>, Error> {
-    let listen = |kind| signal(kind).map_err(|error| Error(format!("cannot start: {error}")));
+pub(crate) fn prepare_process() -> Result<impl Future<Output = ()>> {
+    let listen = |kind| signal(kind).context("cannot start");
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
 

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use anyhow::{Result, anyhow};
 use hearsay_service::certificate::crypto_provider;
 use hearsay_service::identity::SERVER_NAME;
 use hearsay_service::tls::{Stream, read_trusted_certificates};
@@ -15,8 +16,6 @@ use tokio_rustls::rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signa
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{self, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
-
-use crate::error::Error;
 
 /// A certificate verifier that trusts pinned certificates and certificate authorities.
 ///
@@ -65,7 +64,7 @@ impl TrustStore {
     }
 
     /// Trusts the certificates in the files of `--trust`, in addition to the system's authorities.
-    pub(crate) fn from_files(files: &[PathBuf]) -> Result<Self, Error> {
+    pub(crate) fn from_files(files: &[PathBuf]) -> Result<Self> {
         let certificates: Result<Vec<_>, _> = files.iter().map(|file| read_certificates(file)).collect();
         Ok(Self::new(certificates?.concat()))
     }
@@ -130,11 +129,11 @@ impl Connector {
     }
 }
 
-fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
+fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>> {
     read_trusted_certificates(file).map_err(|error| {
-        Error(format!(
+        anyhow!(
             "cannot use --trust {}: {error}. Name a PEM file with a certificate",
             file.display()
-        ))
+        )
     })
 }

@@ -3,7 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use percent_encoding::percent_decode_str;
+
+use crate::Error;
 
 /// A parsed URL of the form `SCHEME[s]://[USER:PASSWORD@]HOST[:PORT][,HOST[:PORT]…][/PATH][?NAME=VALUE&…]`, or a list
 /// of such URLs that are separated by commas.
@@ -23,17 +26,17 @@ pub struct ServiceAddress {
 impl ServiceAddress {
     /// Parses a URL or a list of URLs. `scheme` is the expected scheme without the `s`, `ports` are the default ports
     /// without and with TLS, and `known` has the names of the allowed options.
-    pub fn parse(url: &str, scheme: &str, ports: [u16; 2], known: &[&str]) -> Result<Self, String> {
+    pub fn parse(url: &str, scheme: &str, ports: [u16; 2], known: &[&str]) -> Result<Self, Error> {
         let mut addresses = split_urls(url)
             .into_iter()
             .map(|url| Self::parse_one(url, scheme, ports, known));
-        let first = addresses.next().ok_or("the URL is empty")??;
-        addresses.try_fold(first, |merged, next| merged.merge(next?))
+        let first = addresses.next().context("the URL is empty")??;
+        Ok(addresses.try_fold(first, |merged, next| merged.merge(next?))?)
     }
 
     /// Merges the next URL of a list into this address. A login, a path or an option in any of the URLs applies to all
     /// servers, so the URLs must not contradict each other.
-    fn merge(mut self, next: Self) -> Result<Self, String> {
+    fn merge(mut self, next: Self) -> Result<Self> {
         let differences = [
             ("scheme", self.is_tls != next.is_tls),
             (
@@ -52,7 +55,7 @@ impl ServiceAddress {
             ),
         ];
         if let Some((part, _)) = differences.into_iter().find(|&(_, differs)| differs) {
-            return Err(format!("all servers of a list need the same {part}"));
+            bail!("all servers of a list need the same {part}");
         }
 
         self.servers.extend(next.servers);
@@ -64,8 +67,8 @@ impl ServiceAddress {
         })
     }
 
-    fn parse_one(url: &str, scheme: &str, ports: [u16; 2], known_options: &[&str]) -> Result<Self, String> {
-        let wrong_scheme = || format!("the URL must begin with {scheme}:// or, for TLS, {scheme}s://");
+    fn parse_one(url: &str, scheme: &str, ports: [u16; 2], known_options: &[&str]) -> Result<Self> {
+        let wrong_scheme = || anyhow!("the URL must begin with {scheme}:// or, for TLS, {scheme}s://");
         let (given_scheme, rest) = url.trim().split_once("://").ok_or_else(wrong_scheme)?;
         let is_tls = match given_scheme.to_ascii_lowercase().strip_prefix(scheme) {
             Some("") => false,
@@ -86,8 +89,8 @@ impl ServiceAddress {
             .rsplit_once('@')
             .map_or((None, rest), |(login, rest)| (Some(login), rest));
         let login = login.map(|login| {
-            let (user, password) = login.split_once(':').ok_or("write the login as USER:PASSWORD@")?;
-            Ok::<_, String>((percent_decode(user)?, percent_decode(password)?))
+            let (user, password) = login.split_once(':').context("write the login as USER:PASSWORD@")?;
+            anyhow::Ok((percent_decode(user)?, percent_decode(password)?))
         });
 
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -97,12 +100,12 @@ impl ServiceAddress {
             .split(',')
             .map(|text| normalise_server(text, default_port))
             .collect::<Option<_>>()
-            .ok_or("write each server as HOST:PORT, with a port up to 65535")?;
+            .context("write each server as HOST:PORT, with a port up to 65535")?;
 
         let mut options = BTreeMap::new();
         for option in query.split('&').filter(|option| !option.is_empty()) {
             let unknown_option = || {
-                format!(
+                anyhow!(
                     "the URL has an unknown option: those after `?` are {}=",
                     known_options.join("=, ")
                 )
@@ -117,7 +120,7 @@ impl ServiceAddress {
             .into_iter()
             .find(|&name| options.contains_key(name));
         if !is_tls && let Some(name) = tls_option {
-            return Err(format!("`{name}=` needs TLS: begin the URL with {scheme}s://"));
+            bail!("`{name}=` needs TLS: begin the URL with {scheme}s://");
         }
 
         Ok(Self {
@@ -152,11 +155,11 @@ pub fn split_urls(list: &str) -> Vec<&str> {
     urls
 }
 
-fn percent_decode(text: &str) -> Result<String, String> {
+fn percent_decode(text: &str) -> Result<String> {
     let decoded = percent_decode_str(text).decode_utf8();
     decoded
         .map(Into::into)
-        .map_err(|_| "the URL has a `%` that does not encode UTF-8: write `%` as %25".to_owned())
+        .map_err(|_| anyhow!("the URL has a `%` that does not encode UTF-8: write `%` as %25"))
 }
 
 /// Validates one server, and returns it as `HOST:PORT`, with `default_port` if it names none. Returns `None` if the
@@ -183,7 +186,7 @@ fn normalise_server(text: &str, default_port: u16) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn parse(url: &str) -> Result<ServiceAddress, String> {
+    fn parse(url: &str) -> Result<ServiceAddress, Error> {
         ServiceAddress::parse(url, "kafka", [9092, 9093], &["prefix", "ca"])
     }
 
@@ -237,7 +240,7 @@ mod tests {
             "kafka://b1?password=secret",
             "kafka://u:secret@b1?ca=x",
         ] {
-            assert!(!parse(url).err().expect(url).contains("secret"), "{url}");
+            assert!(!parse(url).err().expect(url).to_string().contains("secret"), "{url}");
         }
     }
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use anyhow::{Context as _, anyhow};
 use sha2::{Digest as _, Sha256};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
@@ -37,9 +38,9 @@ impl Certificate {
         self_signed: &Self,
     ) -> Result<Option<Self>, Error> {
         match files {
-            Some(_) if plain_http => Err(Error(
-                "--plain-http and --certificate exclude each other: omit one".into(),
-            )),
+            Some(_) if plain_http => Err(Error(anyhow!(
+                "--plain-http and --certificate exclude each other: omit one"
+            ))),
             Some((file, key)) => {
                 let certificate = Self::open(file, key)?;
                 // An expired or not yet valid certificate causes only a warning. The agents on the managed hosts
@@ -60,7 +61,7 @@ impl Certificate {
 
     /// Parses a certificate chain and its key from PEM. `origin` says in error messages where they came from.
     pub fn new(certificates: &[u8], key: &[u8], origin: &str) -> Result<Self, Error> {
-        let invalid = |error: &dyn Display| Error(format!("{origin}: {error}. Both must be PEM, and belong together"));
+        let invalid = |error: &dyn Display| Error(anyhow!("{origin}: {error}. Both must be PEM, and belong together"));
         let chain = hearsay_base::pem::certificates(certificates).map_err(|error| invalid(&error))?;
         let der = chain[0].clone();
         let key = hearsay_base::pem::key(key).map_err(|error| invalid(&error))?;
@@ -69,7 +70,7 @@ impl Certificate {
             .load_private_key(key.clone_key())
             .is_err()
         {
-            return Err(Error(format!("{origin}: {}", hearsay_base::pem::UNSUPPORTED_KEY)));
+            return Err(Error(anyhow!("{origin}: {}", hearsay_base::pem::UNSUPPORTED_KEY)));
         }
 
         let config = ServerConfig::builder_with_provider(crypto_provider()).with_safe_default_protocol_versions();
@@ -81,7 +82,9 @@ impl Certificate {
 
     fn open(certificate: &Path, key: &Path) -> Result<Self, Error> {
         let read = |path: &Path| {
-            std::fs::read(path).map_err(|error| Error(format!("cannot read {}: {error}", path.display())))
+            std::fs::read(path)
+                .with_context(|| format!("cannot read {}", path.display()))
+                .map_err(Error)
         };
         let origin = format!("certificate {}, key {}", certificate.display(), key.display());
         Self::new(&read(certificate)?, &read(key)?, &origin)
@@ -118,7 +121,7 @@ impl Certificate {
             }
             _ => return Ok(()),
         };
-        Err(Error(format!("the certificate {} {problem}", file.display())))
+        Err(Error(anyhow!("the certificate {} {problem}", file.display())))
     }
 
     /// Returns an acceptor that offers no application protocol.

@@ -6,6 +6,7 @@ use std::io::{Read as _, Seek as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
+use anyhow::{Context as _, anyhow};
 use rustix::fs::{FlockOperation, flock};
 
 use crate::Error;
@@ -26,10 +27,10 @@ impl Drop for FolderLock {
 /// lock.
 pub fn lock_folder(data: &Path) -> Result<FolderLock, Error> {
     let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(data);
-    created.map_err(|error| Error(format!("cannot make the folder {}: {error}", data.display())))?;
+    created.with_context(|| format!("cannot make the folder {}", data.display()))?;
 
     let path = data.join("lock");
-    let unusable = |error: std::io::Error| Error(format!("cannot use {}: {error}", path.display()));
+    let unusable = |error: std::io::Error| Error(anyhow!("cannot use {}: {error}", path.display()));
     let mut file = OpenOptions::new()
         .read(true)
         .write(true)
@@ -43,7 +44,7 @@ pub fn lock_folder(data: &Path) -> Result<FolderLock, Error> {
         let _ = file.read_to_string(&mut owner_pid);
         let data = data.display();
         let owner_pid = owner_pid.trim();
-        return Err(Error(format!(
+        return Err(Error(anyhow!(
             "another server uses {data}, with process number {owner_pid}: stop it, or name another folder with --data"
         )));
     }
@@ -61,5 +62,7 @@ pub fn lock_folder(data: &Path) -> Result<FolderLock, Error> {
 /// Writes a file that only its owner may read. The write is atomic, so nobody sees a partial file.
 pub fn write_secret(path: &Path, text: &str) -> Result<(), Error> {
     let written = hearsay_base::atomic::write(path, text.as_bytes());
-    written.map_err(|error| Error(format!("cannot write {}: {error}", path.display())))
+    written
+        .with_context(|| format!("cannot write {}", path.display()))
+        .map_err(Error)
 }

@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::Path;
 
+use anyhow::{Context as _, anyhow};
 use hearsay_base::stored::is_missing;
 use pem::{EncodeConfig, LineEnding, Pem};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PKCS_ECDSA_P256_SHA256};
@@ -30,7 +31,7 @@ impl Identity {
     /// `after_loss` completes the error message for a damaged file: it tells the user what to do after deleting the
     /// file.
     pub fn open(path: &Path, host: Option<&str>, after_loss: &str) -> Result<Self, Error> {
-        let file_error = |problem: String| Error(format!("{}: {problem}", path.display()));
+        let file_error = |problem: String| Error(anyhow!("{}: {problem}", path.display()));
         if is_missing(path) {
             let pem = generate_pem(host).map_err(|error| file_error(format!("cannot make a certificate: {error}")))?;
             write_secret(path, &pem)?;
@@ -42,12 +43,12 @@ impl Identity {
             ))
         };
         let pem = fs::read(path).map_err(|error| unreadable(&error.to_string()))?;
-        Self::from_pem(hearsay_base::pem::normalise(&pem)).map_err(|error| unreadable(&error.0))
+        Self::from_pem(hearsay_base::pem::normalise(&pem)).map_err(|error| unreadable(&error.to_string()))
     }
 
     /// Creates a new identity without saving it. The certificate is also valid for the name `host`.
     pub fn generate(host: Option<&str>) -> Result<Self, Error> {
-        let pem = generate_pem(host).map_err(|error| Error(format!("cannot make a certificate: {error}")))?;
+        let pem = generate_pem(host).context("cannot make a certificate")?;
         Self::from_pem(pem)
     }
 

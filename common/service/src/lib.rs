@@ -16,7 +16,19 @@ pub mod secret;
 #[cfg(feature = "clients")]
 pub mod tls;
 
-/// The reason why a server cannot start, as a message for the user that includes the remedy.
+/// The reason why a server cannot start, or cannot use a service. It displays all its causes, and the remedy.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Error(String);
+#[error("{0:#}")]
+pub struct Error(anyhow::Error);
+
+impl From<anyhow::Error> for Error {
+    fn from(error: anyhow::Error) -> Self {
+        Self(error)
+    }
+}
+
+impl From<Error> for String {
+    fn from(error: Error) -> Self {
+        error.to_string()
+    }
+}

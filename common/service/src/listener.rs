@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use anyhow::anyhow;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
@@ -64,7 +65,7 @@ pub async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Erro
     };
 
     let cannot_listen =
-        |error: std::io::Error| Error(format!("cannot listen at {address}: {error}. Name another address"));
+        |error: std::io::Error| Error(anyhow!("cannot listen at {address}: {error}. Name another address"));
     bind.await.map_err(cannot_listen)
 }
 

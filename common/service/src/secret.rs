@@ -3,6 +3,7 @@
 
 use std::fmt::Write as _;
 
+use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rand::TryRng as _;
@@ -16,7 +17,7 @@ pub fn generate() -> Result<[u8; 16], Error> {
     let mut bytes = [0; 16];
     SysRng
         .try_fill_bytes(&mut bytes)
-        .map_err(|error| Error(format!("the system gives no random numbers: {error}")))?;
+        .context("the system gives no random numbers")?;
     Ok(bytes)
 }
 

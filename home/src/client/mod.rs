@@ -12,12 +12,12 @@ use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail};
 use hearsay_home_core::model::command::LIFETIME_MAX;
 use hearsay_home_core::model::point::Value;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::proto::{self, Command, DeviceList, Range};
-use crate::error::Error;
 use crate::folder;
 use output::ResultPrinter;
 pub(crate) use output::printable;
@@ -86,10 +86,10 @@ pub(crate) struct HistoryArguments {
 }
 
 /// Parses the value of `--expires-in` into milliseconds.
-fn parse_lifetime(text: &str) -> Result<i64, String> {
+fn parse_lifetime(text: &str) -> Result<i64> {
     let milliseconds = crate::flags::parse_period(text)?;
     if milliseconds > LIFETIME_MAX {
-        return Err("use at most 60s".to_owned());
+        bail!("use at most 60s");
     }
     Ok(milliseconds)
 }
@@ -102,7 +102,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(options: &ClientOptions) -> Result<Self, Error> {
+    pub(crate) fn new(options: &ClientOptions) -> Result<Self> {
         let path = |url| GrpcPath::new(url, &options.key, &options.trust);
         let direct = path(&options.direct)?;
         let reserve = options.reserve.as_ref().map(path).transpose()?;
@@ -144,12 +144,12 @@ impl Client {
     }
 
     /// Prints all devices with their current values.
-    pub(crate) async fn devices(&self) -> Result<(), Error> {
+    pub(crate) async fn devices(&self) -> Result<()> {
         self.output.print_devices(self.hedged_call(GrpcPath::devices).await?)
     }
 
     /// Sends a command, waits for its result and prints it. Fails unless the device has confirmed the command.
-    pub(crate) async fn set(&self, arguments: SetArguments) -> Result<(), Error> {
+    pub(crate) async fn set(&self, arguments: SetArguments) -> Result<()> {
         let id = arguments.id.clone().map_or_else(folder::random_hex, Ok)?;
         let deadline = Instant::now() + Duration::from_millis(arguments.expires_in as u64);
         let submitted = Cell::new(false);
@@ -185,9 +185,7 @@ impl Client {
         let command = match result.unwrap_or_else(|_| Err(CallFailure::Unreachable("there is no response".to_owned())))
         {
             Err(CallFailure::Unreachable(reason)) if submitted.get() => {
-                return Err(Error(format!(
-                    "{reason}. The device may have acted: repeat this with --id {id} to see"
-                )));
+                bail!("{reason}. The device may have acted: repeat this with --id {id} to see");
             }
             result => result?,
         };
@@ -195,7 +193,7 @@ impl Client {
         self.output.print_command(&command)?;
         match command.state.as_str() {
             "confirmed" => Ok(()),
-            state => Err(Error(format!("the command is {state}: {}", command.reason()))),
+            state => Err(anyhow!("the command is {state}: {}", command.reason())),
         }
     }
 
@@ -203,7 +201,7 @@ impl Client {
     pub(crate) async fn history(
         &self,
         HistoryArguments { device, point, since, step }: HistoryArguments,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let from = (self.hedged_call(GrpcPath::devices).await?.now - since).max(0);
         // Round down to a multiple of the step, so that buckets start at round times.
         let from = Some(step.map_or(from, |step| from - from % step));

@@ -7,11 +7,11 @@ use std::fmt::Write as _;
 use std::io::{self, ErrorKind, Write as _};
 use std::time::{Duration, UNIX_EPOCH};
 
+use anyhow::{Result, anyhow};
 use hearsay_home_core::model::point::Value;
 use serde_json::{Map, Value as Json, json};
 
 use crate::api::proto::{self, Command, Device, DeviceList, Point, Readings};
-use crate::error::Error;
 
 /// Prints results, either as text or as JSON.
 pub(super) struct ResultPrinter {
@@ -23,7 +23,7 @@ impl ResultPrinter {
         Self { json }
     }
 
-    pub(super) fn print_devices(&self, DeviceList { now, connected, devices }: DeviceList) -> Result<(), Error> {
+    pub(super) fn print_devices(&self, DeviceList { now, connected, devices }: DeviceList) -> Result<()> {
         if self.json {
             let devices: Vec<_> = devices.into_iter().map(device_json).collect();
             return print_json(&json!({ "now": now, "connected": connected, "devices": devices }));
@@ -56,7 +56,7 @@ impl ResultPrinter {
         print(&format_table(&rows)).map(drop)
     }
 
-    pub(super) fn print_command(&self, command: &Command) -> Result<(), Error> {
+    pub(super) fn print_command(&self, command: &Command) -> Result<()> {
         let Command {
             id,
             device,
@@ -102,7 +102,7 @@ pub(super) struct HistoryPrinter {
 
 impl HistoryPrinter {
     /// Prints one page. Returns false if the reader of the standard output has closed it.
-    pub(super) fn print_page(&mut self, Readings { readings, buckets, next }: Readings) -> Result<bool, Error> {
+    pub(super) fn print_page(&mut self, Readings { readings, buckets, next }: Readings) -> Result<bool> {
         let readings = readings
             .into_iter()
             .map(|reading| (reading.at, vec![model_value(reading.value)]));
@@ -301,16 +301,16 @@ pub(crate) fn escape_controls(json: &Json) -> String {
     json.to_string().chars().map(escape).collect()
 }
 
-pub(crate) fn print_json(json: &Json) -> Result<(), Error> {
+pub(crate) fn print_json(json: &Json) -> Result<()> {
     print(&(escape_controls(json) + "\n")).map(drop)
 }
 
 /// Writes text to the standard output. Returns false if the reader has closed the pipe, which is not an error.
-pub(crate) fn print(text: &str) -> Result<bool, Error> {
+pub(crate) fn print(text: &str) -> Result<bool> {
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
-        Err(error) => Err(Error(format!("cannot write the output: {error}"))),
+        Err(error) => Err(anyhow!("cannot write the output: {error}")),
     }
 }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow};
 use tokio::time::timeout;
 use tokio_rustls::rustls;
 use tonic::metadata::AsciiMetadataValue;
@@ -15,7 +16,6 @@ use tonic::{Code, Request, Status};
 
 use crate::api::proto::home_client::HomeClient;
 use crate::api::proto::{Command, DeviceList, Empty, Range, Readings};
-use crate::error::Error;
 use crate::trust::TrustStore;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,10 +25,13 @@ const HISTORY_TIMEOUT: Duration = Duration::from_secs(60);
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// The reason why a call failed.
+#[derive(Debug, thiserror::Error)]
 pub(super) enum CallFailure {
     /// The home has refused the call, and would do the same on another path.
+    #[error("{0}")]
     Refused(String),
     /// The call got no usable answer, so the home may or may not have received it.
+    #[error("{0}")]
     Unreachable(String),
 }
 
@@ -38,21 +41,15 @@ impl CallFailure {
     pub(super) fn combine(self, second: Self) -> Self {
         match (self, second) {
             (refused @ Self::Refused(_), Self::Refused(_)) => refused,
-            (first, second) => Self::Unreachable(format!("{}; and {}", Error::from(first), Error::from(second))),
+            (first, second) => Self::Unreachable(format!("{first}; and {second}")),
         }
     }
 }
 
-impl From<CallFailure> for Error {
-    fn from((CallFailure::Refused(reason) | CallFailure::Unreachable(reason)): CallFailure) -> Self {
-        Self(reason)
-    }
-}
-
-pub(crate) fn parse_url(text: &str) -> Result<Uri, String> {
+pub(crate) fn parse_url(text: &str) -> Result<Uri> {
     let url = text.trim().parse::<Uri>().ok();
     let url = url.filter(|url| matches!(url.scheme_str(), Some("http" | "https")) && url.host().is_some());
-    url.ok_or_else(|| "use https://HOST:PORT, or http://HOST:PORT for a listener on loopback".to_owned())
+    url.context("use https://HOST:PORT, or http://HOST:PORT for a listener on loopback")
 }
 
 /// A lazy connection to one address of a home, which the first call opens.
@@ -63,12 +60,12 @@ pub(super) struct GrpcPath {
 }
 
 impl GrpcPath {
-    pub(super) fn new(url: &Uri, key: &str, trust: &[PathBuf]) -> Result<Self, Error> {
+    pub(super) fn new(url: &Uri, key: &str, trust: &[PathBuf]) -> Result<Self> {
         let mut endpoint = Endpoint::from(url.clone()).connect_timeout(CONNECT_TIMEOUT);
         if url.scheme_str() == Some("https") {
             let tls = ClientTlsConfig::new().domain_name(url.host().unwrap_or_default().trim_matches(['[', ']']));
             let encrypted = endpoint.tls_config_with_verifier(tls, Arc::new(TrustStore::from_files(trust)?));
-            endpoint = encrypted.map_err(|error| Error(format!("cannot use TLS for {url}: {error}")))?;
+            endpoint = encrypted.with_context(|| format!("cannot use TLS for {url}"))?;
         }
 
         // A key that comes from a file may begin with a byte order mark.
@@ -76,7 +73,7 @@ impl GrpcPath {
         Ok(Self {
             url: url.to_string().trim_end_matches('/').to_owned(),
             client: HomeClient::new(endpoint.connect_lazy()).max_decoding_message_size(RESPONSE_BYTES_MAX),
-            authorization: authorization.map_err(|_| Error("--key must be one line of ASCII characters".to_owned()))?,
+            authorization: authorization.map_err(|_| anyhow!("--key must be one line of ASCII characters"))?,
         })
     }
 

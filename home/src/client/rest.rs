@@ -4,12 +4,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow};
 use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, Response, Uri, header};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::error::Error;
 use crate::http::{HttpClient, HttpFailure};
 use crate::trust::TrustStore;
 
@@ -26,10 +26,10 @@ pub(crate) struct RestClient {
 }
 
 impl RestClient {
-    pub(crate) fn new(url: &Uri, trust: &[PathBuf]) -> Result<Self, Error> {
+    pub(crate) fn new(url: &Uri, trust: &[PathBuf]) -> Result<Self> {
         let connector = if url.scheme_str() == Some("https") {
             let connector = TrustStore::from_files(trust)?.into_connector();
-            Some(connector.map_err(|error| Error(error.to_string()))?)
+            Some(connector?)
         } else {
             None
         };
@@ -41,13 +41,7 @@ impl RestClient {
 
     /// Sends a request, with `body` unless that is null. Returns a successful response without reading its body, and
     /// turns any other status into an error.
-    pub(crate) async fn send(
-        &self,
-        key: &str,
-        method: Method,
-        path: &str,
-        body: &Value,
-    ) -> Result<Response<Body>, Error> {
+    pub(crate) async fn send(&self, key: &str, method: Method, path: &str, body: &Value) -> Result<Response<Body>> {
         // A key that comes from a file may begin with a byte order mark.
         let authorization = format!("Bearer {}", hearsay_base::text::strip_bom(key).trim());
         let body = if body.is_null() {
@@ -60,7 +54,7 @@ impl RestClient {
             .uri(format!("{}{path}", self.origin))
             .header(header::AUTHORIZATION, authorization)
             .body(body)
-            .map_err(|error| Error(format!("invalid --key: {error}")))?;
+            .context("invalid --key")?;
 
         let response =
             self.http
@@ -73,7 +67,7 @@ impl RestClient {
                     } else {
                         "Check the URL and --trust"
                     };
-                    Error(format!("no response from {}: {reason}. {remedy}", self.origin))
+                    anyhow!("no response from {}: {reason}. {remedy}", self.origin)
                 })?;
 
         let status = response.status();
@@ -82,15 +76,15 @@ impl RestClient {
         }
 
         let problem = self.read_json(response).await.unwrap_or_default();
-        Err(Error(format!(
+        Err(anyhow!(
             "status {}: {}",
             status.as_u16(),
             problem["detail"].as_str().unwrap_or("no reason")
-        )))
+        ))
     }
 
     /// Sends a request, and returns the JSON of its successful response, or null for the status 204.
-    pub(crate) async fn call(&self, key: &str, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
+    pub(crate) async fn call(&self, key: &str, method: Method, path: &str, body: &Value) -> Result<Value> {
         let response = self.send(key, method, path, body).await?;
         if response.status() == 204 {
             Ok(Value::Null)
@@ -99,17 +93,17 @@ impl RestClient {
         }
     }
 
-    async fn read_json(&self, response: Response<Body>) -> Result<Value, Error> {
+    async fn read_json(&self, response: Response<Body>) -> Result<Value> {
         let bytes = timeout(RESPONSE_TIMEOUT, to_bytes(response.into_body(), RESPONSE_BYTES_MAX))
             .await
             .ok()
             .and_then(Result::ok);
         let json = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
         json.ok_or_else(|| {
-            Error(format!(
+            anyhow!(
                 "the response of {} is incomplete or no JSON: check the URL",
                 self.origin
-            ))
+            )
         })
     }
 }

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::io::{self, Write};
 use std::path::Path;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use axum::http::Method;
 use futures_util::StreamExt as _;
 use hearsay_base::stored::is_missing;
@@ -13,7 +14,6 @@ use tokio::time::timeout;
 
 use super::OperatorClient;
 use crate::client::rest::RESPONSE_TIMEOUT;
-use crate::error::Error;
 use crate::server;
 use crate::store::backup::DraftFile;
 
@@ -27,13 +27,13 @@ pub(super) async fn export_home(
     name: &str,
     partial: bool,
     file: Option<&Path>,
-) -> Result<(), Error> {
+) -> Result<()> {
     let path = format!("/api/homes/{name}/export?partial={partial}");
     let Some(file) = file.filter(|file| file.as_os_str() != "-") else {
         return download(operator, &path, io::stdout()).await.map(drop);
     };
 
-    let write_error = |error: &dyn Display| Error(format!("cannot write {}: {error}", file.display()));
+    let write_error = |error: &dyn Display| anyhow!("cannot write {}: {error}", file.display());
     if !is_missing(file) {
         return Err(write_error(&"the file exists. Name another, or delete it"));
     }
@@ -44,7 +44,7 @@ pub(super) async fn export_home(
     let (draft, output) = DraftFile::create(file).map_err(|error| write_error(&error))?;
     let closing_line = tokio::select! {
         closing_line = download(operator, &path, output) => closing_line?,
-        () = stop_signal => return Err(Error("interrupted".to_owned())),
+        () = stop_signal => bail!("interrupted"),
     };
     draft.publish(file).map_err(|error| write_error(&error))?;
 
@@ -55,12 +55,12 @@ pub(super) async fn export_home(
 
 /// Copies the export to `output`, and returns its last line, which counts the exported items. Fails if that closing
 /// line is missing.
-async fn download(operator: &OperatorClient, path: &str, mut output: impl Write) -> Result<Value, Error> {
+async fn download(operator: &OperatorClient, path: &str, mut output: impl Write) -> Result<Value> {
     let response = operator
         .rest
         .send(&operator.key, Method::GET, path, &Value::Null)
         .await?;
-    let incomplete = || Error("the export is incomplete: see the provider's log, and repeat it".to_owned());
+    let incomplete = || anyhow!("the export is incomplete: see the provider's log, and repeat it");
 
     let mut chunks = response.into_body().into_data_stream();
     let mut tail = Vec::new();
@@ -70,7 +70,7 @@ async fn download(operator: &OperatorClient, path: &str, mut output: impl Write)
     {
         let chunk = chunk.map_err(|_| incomplete())?;
         let written = output.write_all(&chunk).and_then(|()| output.flush());
-        written.map_err(|error| Error(format!("cannot write the export: {error}")))?;
+        written.context("cannot write the export")?;
         tail.extend_from_slice(&chunk);
         tail.drain(..tail.len().saturating_sub(TAIL_BYTES));
     }

@@ -2,12 +2,12 @@
 //!
 //! A home's *rate* is its readings stored per second, and its *backlog* the readings that still wait in the household.
 
+use anyhow::Result;
 use serde_json::Value;
 
 use crate::client::output::{format_age, format_table, print, print_json};
 use crate::client::printable;
 use crate::clock;
-use crate::error::Error;
 
 const COLUMNS: [&str; 10] = [
     "NAME", "REGION", "STATE", "CONTACT", "VERSION", "RATE", "BACKLOG", "READINGS", "SIZE", "NOTE",
@@ -37,7 +37,7 @@ impl SortColumn {
 }
 
 /// Sorts the provider's list of homes, and prints it as a table or as JSON.
-pub(super) fn print_homes(homes: Value, order: Option<SortColumn>, json: bool) -> Result<(), Error> {
+pub(super) fn print_homes(homes: Value, order: Option<SortColumn>, json: bool) -> Result<()> {
     let Value::Array(mut homes) = homes else {
         return Err(super::unexpected_response());
     };

@@ -10,6 +10,7 @@ mod options;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
+use anyhow::{Result, anyhow};
 use axum::http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -17,7 +18,6 @@ use serde_json::{Value, json};
 use crate::client::output::{escape_controls, print, print_json};
 use crate::client::printable;
 use crate::client::rest::RestClient;
-use crate::error::Error;
 use crate::flags::usage_error;
 pub(crate) use options::HomesOptions;
 use options::{DeleteArguments, HomesAction};
@@ -37,18 +37,15 @@ struct OperatorClient {
     json: bool,
 }
 
-pub(crate) async fn run(options: HomesOptions) -> Result<(), Error> {
+pub(crate) async fn run(options: HomesOptions) -> Result<()> {
     let (rest, key) = options.connect()?;
     let operator = OperatorClient { rest, key, json: options.json };
     let result = operator
         .run_action(options.action.unwrap_or(HomesAction::List { sort: None }), options.sort)
         .await;
-    result.map_err(|Error(text)| {
-        Error(
-            FLAG_REPLACEMENTS
-                .iter()
-                .fold(text, |text, (phrase, flag)| text.replace(phrase, flag)),
-        )
+    result.map_err(|error| {
+        let replace = |text: String, (phrase, flag): &(&str, &str)| text.replace(phrase, flag);
+        anyhow!(FLAG_REPLACEMENTS.iter().fold(format!("{error:#}"), replace))
     })
 }
 
@@ -59,14 +56,14 @@ fn print_notice(text: &str) {
 
 impl OperatorClient {
     /// Sends a request to `path` below `/api/homes`, and returns the JSON response.
-    async fn call(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
+    async fn call(&self, method: Method, path: &str, body: &Value) -> Result<Value> {
         self.rest
             .call(&self.key, method, &format!("/api/homes{path}"), body)
             .await
     }
 
     /// Carries out a subcommand. `order` is the `--sort` that was given outside the subcommand.
-    async fn run_action(&self, action: HomesAction, order: Option<list::SortColumn>) -> Result<(), Error> {
+    async fn run_action(&self, action: HomesAction, order: Option<list::SortColumn>) -> Result<()> {
         let post =
             async |name: &str, verb: &str| self.call(Method::POST, &format!("/{name}/{verb}"), &Value::Null).await;
 
@@ -116,7 +113,7 @@ impl OperatorClient {
 
     /// Pauses briefly, and then fails if the move has been cancelled, because repeating the request would start it
     /// again.
-    async fn check_move_continues(&self, name: &str, region: &str) -> Result<(), Error> {
+    async fn check_move_continues(&self, name: &str, region: &str) -> Result<()> {
         tokio::time::sleep(Duration::from_millis(200)).await;
 
         let homes = self.call(Method::GET, "", &Value::Null).await?;
@@ -126,12 +123,12 @@ impl OperatorClient {
         if continues {
             Ok(())
         } else {
-            Err(Error("another request has cancelled the move".to_owned()))
+            Err(anyhow!("another request has cancelled the move"))
         }
     }
 
     /// Prints a home's new token. Fails if standard output is closed, because the token cannot be shown again.
-    fn print_token(&self, credentials: &Value) -> Result<(), Error> {
+    fn print_token(&self, credentials: &Value) -> Result<()> {
         let token = credentials["token"].as_str().ok_or_else(unexpected_response)?;
         if !self.json {
             print_notice(
@@ -148,12 +145,12 @@ impl OperatorClient {
         if print(&(text + "\n"))? {
             Ok(())
         } else {
-            Err(Error(lost.to_owned()))
+            Err(anyhow!(lost))
         }
     }
 
     /// Prints `result` for the home `name`, after checking that the provider's response is empty as expected.
-    fn print_result(&self, response: &Value, name: &str, result: &str) -> Result<(), Error> {
+    fn print_result(&self, response: &Value, name: &str, result: &str) -> Result<()> {
         match response {
             Value::Null if self.json => print_json(&json!({ "name": name, "result": result })),
             Value::Null => print(&format!("{name}: {}\n", printable(result))).map(drop),
@@ -163,10 +160,7 @@ impl OperatorClient {
 
     /// Deletes a home, or only the history of `device`. `retire` names storage places that are gone for good and are
     /// skipped. With `rewrite`, even a large SQLite file is rewritten, so that it keeps no fragment of the data.
-    async fn delete(
-        &self,
-        DeleteArguments { home, device, yes, retire, rewrite }: DeleteArguments,
-    ) -> Result<(), Error> {
+    async fn delete(&self, DeleteArguments { home, device, yes, retire, rewrite }: DeleteArguments) -> Result<()> {
         let history = device
             .as_ref()
             .map(|device| format!("the history of the device {device:?}"));
@@ -195,12 +189,12 @@ impl OperatorClient {
     }
 }
 
-fn unexpected_response() -> Error {
-    Error("the response is not that of a provider: check --url".to_owned())
+fn unexpected_response() -> anyhow::Error {
+    anyhow!("the response is not that of a provider: check --url")
 }
 
 /// Asks the user to confirm the deletion of `data` by typing the home's name. Exits if there is no terminal.
-fn confirm_deletion(name: &str, data: &str) -> Result<(), Error> {
+fn confirm_deletion(name: &str, data: &str) -> Result<()> {
     let warning = format!("This deletes {data} of the home {name} for good");
     if !io::stdin().is_terminal() {
         usage_error(&format!("{warning}: confirm it with --yes"));
@@ -211,6 +205,6 @@ fn confirm_deletion(name: &str, data: &str) -> Result<(), Error> {
     if answer.trim() == name {
         Ok(())
     } else {
-        Err(Error("the name differs, so nothing was deleted".to_owned()))
+        Err(anyhow!("the name differs, so nothing was deleted"))
     }
 }

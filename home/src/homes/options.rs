@@ -3,13 +3,13 @@
 
 use std::path::PathBuf;
 
+use anyhow::{Result, anyhow};
 use axum::http::Uri;
 use hearsay_home_core::model::check_id;
 
 use super::list::SortColumn;
 use crate::client::parse_url;
 use crate::client::rest::RestClient;
-use crate::error::Error;
 use crate::flags::DEFAULT_DATA_DIR;
 use crate::folder::{CERTIFICATE_FILE, URL_FILE, read_text};
 use crate::provider::OPERATOR_KEY_NAME;
@@ -132,24 +132,22 @@ pub(super) struct DeleteArguments {
 }
 
 /// Validates the name of a home. It also accepts the id of a history that has no home, which contains a dot.
-fn parse_home_name(text: &str) -> Result<String, String> {
-    text.splitn(2, '.')
-        .try_for_each(|part| check_id("", part))
-        .map(|()| text.to_owned())
-        .map_err(|error| error.to_string())
+fn parse_home_name(text: &str) -> Result<String> {
+    text.splitn(2, '.').try_for_each(|part| check_id("", part))?;
+    Ok(text.to_owned())
 }
 
 impl HomesOptions {
     /// Returns a client for the provider, and the operator's key. Whatever the flags do not give is read from the
     /// provider's data folder.
-    pub(super) fn connect(&self) -> Result<(RestClient, String), Error> {
+    pub(super) fn connect(&self) -> Result<(RestClient, String)> {
         let read = |name: &str, flag: &str| {
             let file = self.data.join(name);
             read_text(&file).map_err(|error| {
-                Error(format!(
+                anyhow!(
                     "cannot read {}: {error}. Name a provider's folder with --data, or use {flag}",
                     file.display()
-                ))
+                )
             })
         };
 
@@ -159,7 +157,7 @@ impl HomesOptions {
         };
         let url = match &self.url {
             Some(url) => url.clone(),
-            None => parse_url(&read(URL_FILE, "--url")?).map_err(Error)?,
+            None => parse_url(&read(URL_FILE, "--url")?)?,
         };
 
         let certificate = self.data.join(CERTIFICATE_FILE);

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use axum::http::{Method, Uri};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
@@ -21,7 +22,6 @@ use tracing::info;
 
 use crate::client;
 use crate::client::rest::RestClient;
-use crate::error::Error;
 use crate::folder::random_hex;
 use crate::mutex::lock;
 use crate::server;
@@ -84,7 +84,7 @@ struct LoadTest {
 type SharedHomes = [Arc<Mutex<SimulatedHome>>];
 
 /// Runs a test, and deletes its homes even after a failure or a signal.
-pub(crate) async fn run(options: LoadOptions) -> Result<(), Error> {
+pub(crate) async fn run(options: LoadOptions) -> Result<()> {
     // This installs the signal handlers. The future completes at SIGTERM or SIGINT.
     let signalled = server::prepare_process()?;
     let rest = RestClient::new(&options.url, &options.trust)?;
@@ -94,19 +94,19 @@ pub(crate) async fn run(options: LoadOptions) -> Result<(), Error> {
         prefix: format!("load-{:.8}-", random_hex()?),
     };
 
-    let list_error = |error| Error(format!("cannot list the homes with this URL and --key: {error}"));
     test.call_as_operator(Method::GET, "/api/homes", &Value::Null)
         .await
-        .map_err(list_error)?;
+        .context("cannot list the homes with this URL and --key")?;
 
     let result = tokio::select! {
         report = test.measure() => report.and_then(|report| report.print(test.options.json)),
-        () = signalled => Err(Error("interrupted".to_owned())),
+        () = signalled => Err(anyhow!("interrupted")),
     };
 
     info!("deleting the homes");
-    let delete_error = |error| Error(format!("cannot delete the homes {}*: {error}", test.prefix));
-    test.delete_homes().await.map_err(delete_error).and(result)
+    let deleted = test.delete_homes().await;
+    deleted.with_context(|| format!("cannot delete the homes {}*", test.prefix))?;
+    result
 }
 
 /// Waits until `is_done` holds for all homes. Returns false after a timeout.
@@ -123,12 +123,12 @@ async fn wait_for_all(homes: &SharedHomes, is_done: impl Fn(&SimulatedHome) -> b
 
 impl LoadTest {
     /// Sends a request with the operator's key.
-    async fn call_as_operator(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
+    async fn call_as_operator(&self, method: Method, path: &str, body: &Value) -> Result<Value> {
         self.rest.call(&self.options.key, method, path, body).await
     }
 
     /// Creates the homes, runs the test, and returns its results.
-    async fn measure(&self) -> Result<LoadReport, Error> {
+    async fn measure(&self) -> Result<LoadReport> {
         let LoadOptions {
             homes: count, points, rate, seconds, ref region, ..
         } = self.options;
@@ -140,7 +140,7 @@ impl LoadTest {
                 .as_str()
                 .unwrap_or_default()
                 .parse()
-                .map_err(|error: &str| Error(error.to_owned()))
+                .map_err(anyhow::Error::msg)
         };
         let tokens: Vec<_> = stream::iter(0..count)
             .map(create)
@@ -165,9 +165,7 @@ impl LoadTest {
                 .iter()
                 .find_map(|home| lock(home).errors.pop())
                 .unwrap_or_default();
-            return Err(Error(format!(
-                "the homes cannot join: {reason}. Check the provider's --uplink"
-            )));
+            bail!("the homes cannot join: {reason}. Check the provider's --uplink");
         }
 
         info!("{count} homes have joined: running for {seconds} s");
@@ -227,7 +225,7 @@ impl LoadTest {
             let (id, time, home) = match result {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    report.count_error(error.0);
+                    report.count_error(format!("{error:#}"));
                     continue;
                 }
             };
@@ -242,7 +240,7 @@ impl LoadTest {
     }
 
     /// Compares the history of some sensors with their acknowledged readings.
-    async fn verify_history(&self, homes: &SharedHomes, report: &mut LoadReport) -> Result<(), Error> {
+    async fn verify_history(&self, homes: &SharedHomes, report: &mut LoadReport) -> Result<()> {
         let sensors = self.options.points - 1;
         // Each round takes one sensor from every home.
         let all_sensors =
@@ -277,7 +275,7 @@ impl LoadTest {
     }
 
     /// Deletes the homes of this run.
-    async fn delete_homes(&self) -> Result<(), Error> {
+    async fn delete_homes(&self) -> Result<()> {
         let homes = self.call_as_operator(Method::GET, "/api/homes", &Value::Null).await?;
         let names = homes
             .as_array()

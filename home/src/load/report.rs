@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 
+use anyhow::{Context as _, Result, bail};
 use serde::Serialize;
 
 use crate::client::printable;
-use crate::error::Error;
 
 #[derive(Default, Serialize)]
 pub(super) struct LoadReport {
@@ -57,7 +57,7 @@ impl LoadReport {
     }
 
     /// Prints the report. Fails if the test lost readings or commands, or met an error.
-    pub(super) fn print(&self, as_json: bool) -> Result<(), Error> {
+    pub(super) fn print(&self, as_json: bool) -> Result<()> {
         let text = if as_json {
             format!("{}\n", serde_json::json!(self))
         } else {
@@ -65,12 +65,10 @@ impl LoadReport {
         };
         io::stdout()
             .write_all(text.as_bytes())
-            .map_err(|error| Error(format!("cannot print the report: {error}")))?;
+            .context("cannot print the report")?;
 
         if self.unstored > 0 || self.missing + self.commands_lost + self.errors.len() > 0 {
-            return Err(Error(
-                "the provider lost readings or commands, or reported errors: see the report".to_owned(),
-            ));
+            bail!("the provider lost readings or commands, or reported errors: see the report");
         }
         Ok(())
     }

@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result};
 use hearsay_home_core::house::{House, OutgoingMessage};
 use hearsay_home_core::model;
 use hearsay_home_core::model::Now;
@@ -27,7 +28,6 @@ use super::joined::ProviderSession;
 use super::notify::Notifier;
 use crate::client::printable;
 use crate::clock;
-use crate::error::Error;
 use crate::limits::LimitCounters;
 use crate::mqtt::{IncomingMessage, LinkEvent, RetainedMessage};
 use crate::problem::Problem;
@@ -175,7 +175,7 @@ impl Driver {
     }
 
     /// Runs until [`QueuedInput::Stop`]. Fails if the last changes cannot be saved.
-    pub(super) async fn run(mut self, mut inputs: mpsc::Receiver<QueuedInput>) -> Result<(), Error> {
+    pub(super) async fn run(mut self, mut inputs: mpsc::Receiver<QueuedInput>) -> Result<()> {
         let mut batch = Vec::new();
         let mut is_steady = false;
         loop {
@@ -211,9 +211,7 @@ impl Driver {
 
             if stop {
                 self.house.set_connected(false);
-                return self
-                    .commit()
-                    .map_err(|problem| Error(format!("the last changes are lost: {}", problem.detail)));
+                return self.commit().context("the last changes are lost");
             }
         }
     }

@@ -18,6 +18,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use hearsay_home_core::house::{House, SavedHouse};
 use hearsay_service::folder::lock_folder;
 use hearsay_service::listener::CONNECTIONS_MAX;
@@ -29,7 +30,6 @@ use tracing::info;
 
 use crate::clock;
 use crate::demo::{self, DemoHouse};
-use crate::error::Error;
 use crate::flags::DEFAULT_DATA_DIR;
 use crate::folder::{self, MQTT_PASSWORD_FILE, ModuleSecrets, OWNER_KEY_FILE};
 use crate::keep::RetentionOptions;
@@ -110,7 +110,7 @@ fn parse_prefix(text: &str) -> Result<String, &'static str> {
 }
 
 /// Runs a module until SIGTERM or SIGINT.
-pub(crate) async fn run(options: ModuleOptions) -> Result<(), Error> {
+pub(crate) async fn run(options: ModuleOptions) -> Result<()> {
     let broker = options
         .broker
         .as_deref()
@@ -136,7 +136,7 @@ pub(crate) async fn run(options: ModuleOptions) -> Result<(), Error> {
     let OpenedFolder { driver, secrets, retained, demo } =
         open_data_folder(&options, broker.is_none(), &limits, notifier)?;
     let home = HomeHandle::new(sender.clone(), driver.signals(), limits);
-    let mut stopped = spawn_driver(driver, inputs).map_err(|error| Error(format!("cannot start: {error}")))?;
+    let mut stopped = spawn_driver(driver, inputs).context("cannot start")?;
 
     let mut tasks = JoinSet::new();
     let serve = async {
@@ -166,20 +166,20 @@ pub(crate) async fn run(options: ModuleOptions) -> Result<(), Error> {
 
         // The tasks run for as long as the module does, so the end of any of them is a failure.
         tasks.join_next().await;
-        Err(Error("a listener failed: restart the module".to_owned()))
+        Err(anyhow!("a listener failed: restart the module"))
     };
 
     let result = tokio::select! {
         () = signalled => Ok(()),
         result = serve => result,
-        _ = &mut stopped => return Err(Error("internal error: restart the module".to_owned())),
+        _ = &mut stopped => bail!("internal error: restart the module"),
     };
 
     // The driver commits its last changes before it stops.
     let _ = sender.send(QueuedInput::Stop).await;
     stopped
         .await
-        .unwrap_or_else(|_| Err(Error("internal error while stopping".to_owned())))
+        .unwrap_or_else(|_| Err(anyhow!("internal error while stopping")))
         .and(result)
 }
 
@@ -202,7 +202,7 @@ fn open_data_folder(
     embedded: bool,
     limits: &LimitCounters,
     notifier: Notifier,
-) -> Result<OpenedFolder, Error> {
+) -> Result<OpenedFolder> {
     let is_new = folder::is_new(&options.data);
     let mut store = Store::open(&options.data, is_new)?;
     let secrets = ModuleSecrets::open(&options.data)?;
@@ -211,7 +211,7 @@ fn open_data_folder(
     let is_new_demo = options.demo && is_new && store.load(embedded)?.points.is_empty();
     if is_new_demo {
         let saved = store.save(&demo::simulate_past(clock::now().wall));
-        saved.map_err(|error| Error(format!("cannot save the demo's history: {error}. Check the disk")))?;
+        saved.map_err(|error| anyhow!("cannot save the demo's history: {error}. Check the disk"))?;
     }
 
     let saved = SavedHouse {
@@ -234,23 +234,20 @@ fn open_data_folder(
 
     driver
         .set_owner(secret::hash(&secrets.owner_key))
-        .map_err(|problem| Error(format!("cannot save the owner's key: {}", problem.detail)))?;
+        .context("cannot save the owner's key")?;
 
     // With a provider, edited settings would replace those that the home may already have there.
     if is_new_demo && options.provider.is_none() {
         driver
             .edit_settings(demo::add_first_settings)
-            .map_err(|problem| Error(format!("cannot save the demo's settings: {}", problem.detail)))?;
+            .context("cannot save the demo's settings")?;
     }
 
     Ok(OpenedFolder { driver, secrets, retained, demo })
 }
 
 /// Starts the driver's thread. The returned receiver gets the driver's result when it stops.
-fn spawn_driver(
-    driver: Driver,
-    inputs: mpsc::Receiver<QueuedInput>,
-) -> io::Result<oneshot::Receiver<Result<(), Error>>> {
+fn spawn_driver(driver: Driver, inputs: mpsc::Receiver<QueuedInput>) -> io::Result<oneshot::Receiver<Result<()>>> {
     let (result, stopped) = oneshot::channel();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let thread = thread::Builder::new().name("driver".to_owned()).stack_size(8 << 20);
@@ -291,7 +288,7 @@ async fn start_embedded_broker(
     home: &HomeHandle,
     driver: &mpsc::Sender<QueuedInput>,
     tasks: &mut JoinSet<()>,
-) -> Result<Endpoint, Error> {
+) -> Result<Endpoint> {
     let address = options.mqtt.unwrap_or(([0, 0, 0, 0], 1883).into());
     let password = secrets.mqtt_password.clone();
     let (address, broker) =
@@ -320,7 +317,7 @@ async fn start_broker_link(
     home: &HomeHandle,
     driver: &mpsc::Sender<QueuedInput>,
     tasks: &mut JoinSet<()>,
-) -> Result<Endpoint, Error> {
+) -> Result<Endpoint> {
     // Brokers need not accept ids of over 23 characters.
     let client_id = format!("hearsayhome{}", &folder::random_hex()?[..12]);
     tasks.spawn(external::run(

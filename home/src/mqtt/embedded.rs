@@ -10,6 +10,7 @@ use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use anyhow::{Result, anyhow};
 use async_trait::async_trait;
 use bytes::Bytes;
 use hearsay_home_core::house::OutgoingMessage;
@@ -33,7 +34,6 @@ use super::{
     RetainedProperties, message_size, publish_packet,
 };
 use crate::clock;
-use crate::error::Error;
 use crate::limits::LimitCounters;
 use crate::mutex::lock;
 
@@ -102,11 +102,9 @@ pub(crate) async fn start<I: DriverInput>(
     saved: Vec<(String, RetainedMessage)>,
     driver: mpsc::Sender<I>,
     limits: LimitCounters,
-) -> Result<(SocketAddr, impl Future<Output = ()> + use<I>), Error> {
+) -> Result<(SocketAddr, impl Future<Output = ()> + use<I>)> {
     let failed = |error| {
-        Error(format!(
-            "cannot listen for MQTT at {address}: {error}. Use the broker there with --broker, or change --mqtt"
-        ))
+        anyhow!("cannot listen for MQTT at {address}: {error}. Use the broker there with --broker, or change --mqtt")
     };
     let listener = listener_builder(address).bind().map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?;

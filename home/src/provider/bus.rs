@@ -12,6 +12,7 @@
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use anyhow::Result;
 use async_nats::connection::State;
 use async_nats::{Client, HeaderMap, Request, RequestErrorKind, Subscriber};
 use bytes::Bytes;
@@ -149,7 +150,7 @@ pub(super) enum Bus {
 
 impl Bus {
     /// Returns a bus on NATS. It connects in the background, and reconnects after each loss.
-    pub(super) async fn nats(url: &str, limits: LimitCounters) -> Result<Self, String> {
+    pub(super) async fn nats(url: &str, limits: LimitCounters) -> Result<Self> {
         let (client, last_error) = super::nats::connect(url, &limits).await?;
         Ok(Self::Nats(client, limits, last_error, OnceLock::new()))
     }
@@ -402,7 +403,7 @@ where
         tasks.spawn(async move {
             let result = match work {
                 Ok(work) => work.await.map_err(|problem| problem.detail),
-                Err(error) => Err(format!("a message between roles cannot be read: {error}")),
+                Err(error) => Err(format!("a message between roles cannot be read: {error:#}")),
             };
             drop(permit);
 

@@ -7,11 +7,11 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
+use anyhow::{Context as _, Result};
 use gossip_node::{Agent, Events, State};
 use tokio::sync::watch;
 
 use super::Role;
-use crate::error::Error;
 
 /// The tag of a process that is stopping.
 const DRAINING_TAG: &str = "draining";
@@ -39,7 +39,7 @@ pub(super) async fn join(
     keyring: &Path,
     site: &str,
     roles: &[Role],
-) -> Result<(Agent, Events), Error> {
+) -> Result<(Agent, Events)> {
     let roles: Vec<_> = roles.iter().map(|role| role.name()).collect();
     let mut builder = Agent::builder()
         .network("hearsay-home")
@@ -54,7 +54,7 @@ pub(super) async fn join(
     builder
         .start()
         .await
-        .map_err(|error| Error(format!("cannot gossip with --internal, --join and --keyring: {error}")))
+        .context("cannot gossip with --internal, --join and --keyring")
 }
 
 /// Tags this process as draining, so that gateways prefer other replicas.

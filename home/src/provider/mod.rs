@@ -50,6 +50,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow};
 use axum::Router;
 use axum::routing::any;
 use futures_util::StreamExt as _;
@@ -65,7 +66,6 @@ use tracing::{info, warn};
 
 use crate::api::web;
 use crate::clock;
-use crate::error::Error;
 use crate::folder;
 use crate::http::HttpClient;
 use crate::limits::LimitCounters;
@@ -124,7 +124,7 @@ impl Role {
 
 /// Counts and logs the failure of a part of the provider under `counter`, and returns a 503 error that names the part.
 fn report_unavailable(limits: &LimitCounters, counter: &'static str, part: &str, reason: impl Display) -> Problem {
-    let detail = format!("{part} is not available: {reason}");
+    let detail = format!("{part} is not available: {reason:#}");
     limits.count_exceeded_limit(counter, &detail);
     Problem::new(503, "part unavailable", detail)
 }
@@ -149,7 +149,7 @@ struct ProviderProcess {
 
 /// Runs a provider until SIGTERM or SIGINT. Even a kill loses nothing, because modules repeat every message that has
 /// had no response.
-pub(crate) async fn run(options: ProviderOptions) -> Result<(), Error> {
+pub(crate) async fn run(options: ProviderOptions) -> Result<()> {
     let broker = options
         .broker
         .as_deref()
@@ -207,7 +207,7 @@ pub(crate) async fn run(options: ProviderOptions) -> Result<(), Error> {
     if is_signalled {
         Ok(())
     } else {
-        Err(Error("a task failed: restart the provider".to_owned()))
+        Err(anyhow!("a task failed: restart the provider"))
     }
 }
 
@@ -264,15 +264,13 @@ impl ProviderProcess {
     }
 
     /// Starts the roles and listeners of this process, and announces their addresses.
-    async fn start(&mut self, broker: Option<BrokerUrl>) -> Result<(), Error> {
+    async fn start(&mut self, broker: Option<BrokerUrl>) -> Result<()> {
         let mqtt = self.start_collector(broker).await?;
         let local = web::with_fallbacks(self.start_services(mqtt.as_ref()).await?);
         let (peers, known_peers) = watch::channel(Vec::new());
         let internal = self.start_cluster(local.clone(), peers).await?;
 
-        let tls = TrustStore::pinned(&self.certificate.der)
-            .into_connector()
-            .map_err(|error| Error(error.to_string()))?;
+        let tls = TrustStore::pinned(&self.certificate.der).into_connector()?;
         let gateway = Gateway {
             context: Arc::clone(&self.context),
             roles: self.roles.as_slice().into(),
@@ -346,7 +344,7 @@ impl ProviderProcess {
 
     /// Starts the collector, if this process has that role. Returns the MQTT endpoint for modules, if this process
     /// knows one.
-    async fn start_collector(&mut self, broker: Option<BrokerUrl>) -> Result<Option<Endpoint>, Error> {
+    async fn start_collector(&mut self, broker: Option<BrokerUrl>) -> Result<Option<Endpoint>> {
         if !self.roles.contains(&Role::Collector) {
             return Ok(broker.as_ref().map(Endpoint::external));
         }
@@ -415,7 +413,7 @@ impl ProviderProcess {
     }
 
     /// Starts those of the registry, the commander and telemetry that are roles of this process. Returns their routes.
-    async fn start_services(&mut self, mqtt: Option<&Endpoint>) -> Result<Router, Error> {
+    async fn start_services(&mut self, mqtt: Option<&Endpoint>) -> Result<Router> {
         let shared = Arc::clone(&self.context);
         let mut routes = Router::new();
         let context = || Arc::clone(&shared);
@@ -480,7 +478,7 @@ impl ProviderProcess {
         &mut self,
         routes: Router,
         peers: watch::Sender<Vec<cluster::Peer>>,
-    ) -> Result<Option<Endpoint>, Error> {
+    ) -> Result<Option<Endpoint>> {
         let ProviderOptions {
             internal: Some(address),
             keyring: Some(keyring),

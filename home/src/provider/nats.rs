@@ -5,6 +5,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail};
 use async_nats::{Auth, AuthError, Client, ConnectOptions, Event, ServerAddr};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -30,7 +31,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns a client that connects in the background, and reconnects after each loss. The shared string holds the latest
 /// reason why the client was not connected.
-pub(super) async fn connect(url: &str, limits: &LimitCounters) -> Result<(Client, Arc<Mutex<String>>), String> {
+pub(super) async fn connect(url: &str, limits: &LimitCounters) -> Result<(Client, Arc<Mutex<String>>)> {
     let address = parse_urls(url)?;
     let servers: Result<Vec<ServerAddr>, _> = address.servers.iter().map(|server| server.parse()).collect();
 
@@ -62,8 +63,8 @@ pub(super) async fn connect(url: &str, limits: &LimitCounters) -> Result<(Client
             .tls_client_config(Arc::unwrap_or_clone(config));
     }
 
-    let client = options.connect(servers.map_err(|error| error.to_string())?).await;
-    Ok((client.map_err(|error| error.to_string())?, last_error))
+    let client = options.connect(servers?).await;
+    Ok((client?, last_error))
 }
 
 /// Sends a request, and repeats it until any copy gets a response. The repeats are needed because a NATS cluster keeps
@@ -93,7 +94,7 @@ pub(super) async fn hedge<F: Future>(repeats: Option<(Duration, &Semaphore)>, se
 
 /// Parses a list of NATS URLs, after rewriting two conventions of NATS for the common address parser: the scheme for
 /// TLS is `tls`, and a login without a colon is a token.
-fn parse_urls(list: &str) -> Result<ServiceAddress, String> {
+fn parse_urls(list: &str) -> Result<ServiceAddress> {
     let normalise = |url: &str| {
         let Some((scheme, rest)) = url.split_once("://") else {
             return url.to_owned();
@@ -115,20 +116,20 @@ fn parse_urls(list: &str) -> Result<ServiceAddress, String> {
     let list = Vec::from_iter(address::split_urls(list).into_iter().map(normalise)).join(",");
     let plain_and_tls_ports = [4222; 2];
     ServiceAddress::parse(&list, "nats", plain_and_tls_ports, &["ca", "cert", "key", "creds"])
-        .map_err(|reason| reason.replace("natss:", "tls:"))
+        .map_err(|reason| anyhow!(format!("{reason:#}").replace("natss:", "tls:")))
 }
 
 /// Returns the options that authenticate with a token, a password or a credentials file, as the address specifies.
-fn auth_options(address: &ServiceAddress) -> Result<ConnectOptions, String> {
+fn auth_options(address: &ServiceAddress) -> Result<ConnectOptions> {
     Ok(match (address.login.clone(), address.options.get("creds").cloned()) {
-        (Some(_), Some(_)) => return Err("give either a login or creds=FILE".to_owned()),
+        (Some(_), Some(_)) => bail!("give either a login or creds=FILE"),
         (Some((user, token)), None) if user.is_empty() => ConnectOptions::with_token(token),
         (Some((user, password)), None) => ConnectOptions::with_user_and_password(user, password),
         (None, Some(file)) => {
             // A trial signature reports an unusable file now, before the first connection.
             sign_challenge(&file, &[])?;
             ConnectOptions::with_auth_callback(move |nonce| {
-                std::future::ready(sign_challenge(&file, &nonce).map_err(AuthError::new))
+                std::future::ready(sign_challenge(&file, &nonce).map_err(|error| AuthError::new(format!("{error:#}"))))
             })
         }
         (None, None) => ConnectOptions::new(),
@@ -137,9 +138,9 @@ fn auth_options(address: &ServiceAddress) -> Result<ConnectOptions, String> {
 
 /// Signs a server's challenge with the seed in a credentials file. The file is read each time, because the JWT in it
 /// expires and is renewed.
-fn sign_challenge(file: &str, nonce: &[u8]) -> Result<Auth, String> {
+fn sign_challenge(file: &str, nonce: &[u8]) -> Result<Auth> {
     let creds_error =
-        |problem: String| format!("creds={file}: {problem}. Name a credentials file, or one with an NKey seed");
+        |problem: String| anyhow!("creds={file}: {problem}. Name a credentials file, or one with an NKey seed");
     let text = std::fs::read_to_string(file).map_err(|error| creds_error(error.to_string()))?;
     let line_starting_with = |start| {
         text.trim_start_matches('\u{feff}')
@@ -198,7 +199,7 @@ mod tests {
             );
         }
 
-        assert!(parse_urls("a:4222").err().unwrap().ends_with("tls://"));
+        assert!(parse_urls("a:4222").err().unwrap().to_string().ends_with("tls://"));
     }
 
     #[tokio::test]
@@ -238,7 +239,7 @@ mod tests {
         assert_eq!(answer(&key.seed().unwrap()).unwrap().nkey, Some(key.public_key()));
 
         for damaged in ["", "SU", "SUAA", &key.seed().unwrap()[..40]] {
-            assert!(answer(damaged).err().unwrap().contains("no valid seed"));
+            assert!(answer(damaged).err().unwrap().to_string().contains("no valid seed"));
         }
     }
 }

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result};
 use hearsay_home_core::model::check_id;
 
 use super::activity::ModuleActivity;
@@ -163,10 +164,9 @@ pub(crate) struct ProviderOptions {
 }
 
 /// Parses the name of a site or a region.
-fn parse_name(text: &str) -> Result<String, String> {
-    check_id("", text.trim())
-        .map(|()| text.trim().to_owned())
-        .map_err(|error| error.to_string())
+fn parse_name(text: &str) -> Result<String> {
+    check_id("", text.trim())?;
+    Ok(text.trim().to_owned())
 }
 
 /// Parses the value of `--drain-delay`.
@@ -204,8 +204,8 @@ fn parse_uplink(text: &str) -> Result<String, &'static str> {
 }
 
 /// Returns the parsed value of a flag, or exits with a usage error.
-fn valid_or_exit<T>(flag: &str, result: Result<T, String>) -> T {
-    result.unwrap_or_else(|reason| usage_error(&format!("invalid {flag}: {reason}")))
+fn valid_or_exit<T>(flag: &str, result: Result<T>) -> T {
+    result.unwrap_or_else(|reason| usage_error(&format!("invalid {flag}: {reason:#}")))
 }
 
 impl ProviderOptions {
@@ -306,11 +306,11 @@ impl ProviderOptions {
 }
 
 /// Parses one `REGION=URL` of `--series`. Returns the region, its history store, and the store's address.
-fn parse_series(text: &str, limits: &LimitCounters) -> Result<(String, Arc<dyn HistoryStore>, String), String> {
+fn parse_series(text: &str, limits: &LimitCounters) -> Result<(String, Arc<dyn HistoryStore>, String)> {
     let parts = text
         .split_once('=')
         .and_then(|(region, url)| Some((parse_name(region).ok()?, url)));
-    let (region, url) = parts.ok_or("write REGION=URL, with a region of the characters a-z, 0-9, _ and -")?;
+    let (region, url) = parts.context("write REGION=URL, with a region of the characters a-z, 0-9, _ and -")?;
     let name = format!("the history store of the region {region}");
 
     if url.to_lowercase().starts_with("http") {

@@ -6,11 +6,11 @@ use std::fmt::Display;
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail};
 use rusqlite::Connection;
 use tracing::info;
 
 use super::sql::{CREATE_VERSIONS_TABLE, Sql, SqlCell, SqlError, Statement, Transaction, cells};
-use crate::error::Error;
 use crate::flags::usage_error;
 use crate::limits::LimitCounters;
 use crate::store::PROVIDER_FILE;
@@ -52,20 +52,15 @@ const COUNT_ROWS_QUERY: &str = "SELECT
     (SELECT count(*) FROM home_commands), (SELECT count(*) FROM home_cursors), (SELECT count(*) FROM home_series),
     (SELECT count(*) FROM home_readings), (SELECT count(*) FROM home_summaries), (SELECT count(*) FROM home_progress)";
 
-pub(crate) async fn restore(file: &Path, url: &str) -> Result<(), Error> {
+pub(crate) async fn restore(file: &Path, url: &str) -> Result<()> {
     let sql = Sql::postgres(url.trim(), "the database", LimitCounters::new(&[]));
-    let sql = sql.unwrap_or_else(|reason| usage_error(&format!("invalid --database: {reason}")));
+    let sql = sql.unwrap_or_else(|reason| usage_error(&format!("invalid --database: {reason:#}")));
 
-    let failed = |Error(reason)| {
-        Error(format!(
-            "cannot restore {}: {reason}. Nothing was changed",
-            file.display()
-        ))
-    };
+    let failed = |reason: anyhow::Error| anyhow!("cannot restore {}: {reason:#}. Nothing was changed", file.display());
     let (source, database_file, _secrets) = open_backup(file)?;
     if database_file != PROVIDER_FILE {
-        return Err(failed(Error(
-            "it is a module's backup, so use --data in place of --database".to_owned(),
+        return Err(failed(anyhow!(
+            "it is a module's backup, so use --data in place of --database"
         )));
     }
     let counts = count_backup_rows(&source).map_err(failed)?;
@@ -74,13 +69,13 @@ pub(crate) async fn restore(file: &Path, url: &str) -> Result<(), Error> {
         .with_timeout(STATEMENT_TIMEOUT)
         .begin()
         .await
-        .map_err(|failure| failed(failure.into()))?;
+        .map_err(|failure| failed(postgres_failure(failure)))?;
     fill_database(&source, &counts, &mut target).await.map_err(failed)?;
     target.commit().await.map_err(|failure| {
-        Error(format!(
-            "the commit failed at {}. Repeat this: if the database is not empty then, it is whole",
-            Error::from(failure)
-        ))
+        anyhow!(
+            "the commit failed at {:#}. Repeat this: if the database is not empty then, it is whole",
+            postgres_failure(failure)
+        )
     })?;
 
     let shown = Vec::from_iter(
@@ -95,19 +90,17 @@ pub(crate) async fn restore(file: &Path, url: &str) -> Result<(), Error> {
     Ok(())
 }
 
-impl From<SqlError> for Error {
-    fn from(failure: SqlError) -> Self {
-        Self(format!("PostgreSQL: {}", failure.into_reason()))
-    }
+fn postgres_failure(failure: SqlError) -> anyhow::Error {
+    anyhow!(failure.into_reason()).context("PostgreSQL")
 }
 
-fn unreadable(error: impl Display) -> Error {
-    Error(format!("it is damaged ({error})"))
+fn unreadable(error: impl Display) -> anyhow::Error {
+    anyhow!("it is damaged ({error})")
 }
 
 /// Returns the number of rows in each table of the backup. Fails if the backup has an unknown part or version, whose
 /// data would be lost.
-fn count_backup_rows(source: &Connection) -> Result<Vec<(&'static str, i64)>, Error> {
+fn count_backup_rows(source: &Connection) -> Result<Vec<(&'static str, i64)>> {
     let read_versions = || {
         source
             .prepare("SELECT part, version FROM home_versions")?
@@ -118,9 +111,7 @@ fn count_backup_rows(source: &Connection) -> Result<Vec<(&'static str, i64)>, Er
     let versions = versions.map_err(unreadable)?;
     for (part, version) in versions.iter().filter(|(part, _)| part != DISPOSABLE_PART) {
         if *version != 1 || !SCHEMA_PARTS.iter().any(|(known, ..)| known == part) {
-            return Err(Error(format!(
-                "it has version {version} of the part {part:?}, so use a newer hearsay-home"
-            )));
+            bail!("it has version {version} of the part {part:?}, so use a newer hearsay-home");
         }
     }
 
@@ -136,47 +127,54 @@ fn count_backup_rows(source: &Connection) -> Result<Vec<(&'static str, i64)>, Er
 }
 
 /// Creates the tables in an empty database, copies all rows, and checks their numbers against `counts`.
-async fn fill_database(
-    source: &Connection,
-    counts: &[(&'static str, i64)],
-    target: &mut Transaction,
-) -> Result<(), Error> {
+async fn fill_database(source: &Connection, counts: &[(&'static str, i64)], target: &mut Transaction) -> Result<()> {
     // Any `Schema` statement takes the lock under which processes create tables, so no process can create one after the
     // check below.
     target
         .execute(Statement::Schema(
             "SET LOCAL idle_in_transaction_session_timeout = '10min'",
         ))
-        .await?;
+        .await
+        .map_err(postgres_failure)?;
     let tables =
         "SELECT tablename::text FROM pg_tables WHERE schemaname = ANY (current_schemas(false)) ORDER BY 1 LIMIT 1";
-    if let Some(row) = target.execute(Statement::One(tables, cells![])).await?.first() {
+    if let Some(row) = target
+        .execute(Statement::One(tables, cells![]))
+        .await
+        .map_err(postgres_failure)?
+        .first()
+    {
         let remedy = "Create a new one, and restore before a provider starts on it";
-        return Err(Error(format!(
-            "the database is not empty: it has the table {}. {remedy}",
-            row.text(0)
-        )));
+        bail!("the database is not empty: it has the table {}. {remedy}", row.text(0));
     }
 
-    target.execute(Statement::Schema(CREATE_VERSIONS_TABLE)).await?;
+    target
+        .execute(Statement::Schema(CREATE_VERSIONS_TABLE))
+        .await
+        .map_err(postgres_failure)?;
     // `home_versions` gets a row with each part's name and its version, which is 1.
     for (part, schema, _) in SCHEMA_PARTS {
-        target.execute(Statement::Schema(schema)).await?;
+        target
+            .execute(Statement::Schema(schema))
+            .await
+            .map_err(postgres_failure)?;
         target
             .execute(Statement::One("INSERT INTO home_versions VALUES (?1, 1)", cells![part]))
-            .await?;
+            .await
+            .map_err(postgres_failure)?;
     }
 
     for &(table, _) in counts.iter().filter(|&&(_, count)| count > 0) {
         copy_table(source, table, target)
             .await
-            .map_err(|error| Error(format!("in {table}, {error}")))?;
+            .map_err(|error| anyhow!("in {table}, {error:#}"))?;
     }
 
     for (name, version, json) in held_home_settings(source).map_err(unreadable)? {
         target
             .execute(Statement::One(UPDATE_HOME_SETTINGS, cells![&name, version, &json]))
-            .await?;
+            .await
+            .map_err(postgres_failure)?;
     }
 
     // The id of a deleted series must never be used again, because some of its readings may remain.
@@ -187,14 +185,18 @@ async fn fill_database(
             "SELECT setval(pg_get_serial_sequence('home_series', 'id'), greatest(?1, max(id), 1)) FROM home_series";
         target
             .execute(Statement::One(set_sequence, cells![last_series_id]))
-            .await?;
+            .await
+            .map_err(postgres_failure)?;
     }
 
-    let found = target.execute(Statement::One(COUNT_ROWS_QUERY, cells![])).await?;
+    let found = target
+        .execute(Statement::One(COUNT_ROWS_QUERY, cells![]))
+        .await
+        .map_err(postgres_failure)?;
     for (column, (table, count)) in counts.iter().enumerate() {
         let found = found.first().map_or(0, |row| row.int(column));
         if found != *count {
-            return Err(Error(format!("{table} got {found} of {count} rows")));
+            bail!("{table} got {found} of {count} rows");
         }
     }
 
@@ -202,12 +204,13 @@ async fn fill_database(
         .execute(Statement::Schema(
             "ANALYZE home_homes, home_series, home_readings, home_summaries",
         ))
-        .await?;
+        .await
+        .map_err(postgres_failure)?;
     Ok(())
 }
 
 /// Copies all rows of one table in batches.
-async fn copy_table(source: &Connection, table: &'static str, target: &mut Transaction) -> Result<(), Error> {
+async fn copy_table(source: &Connection, table: &'static str, target: &mut Transaction) -> Result<()> {
     let read_types = || {
         source
             .prepare("SELECT type FROM pragma_table_info(?1)")?
@@ -224,7 +227,10 @@ async fn copy_table(source: &Connection, table: &'static str, target: &mut Trans
         if batch.is_empty() {
             return Ok(());
         }
-        target.execute(Statement::Append(table, batch)).await?;
+        target
+            .execute(Statement::Append(table, batch))
+            .await
+            .map_err(postgres_failure)?;
     }
 }
 

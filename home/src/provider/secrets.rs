@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use hearsay_base::stored::is_missing;
 use hearsay_service::folder::write_secret;
 use hearsay_service::identity::Identity;
@@ -14,7 +15,6 @@ use rusqlite::{Connection, OptionalExtension as _};
 use tracing::warn;
 
 use super::database::{Database, Home};
-use crate::error::Error;
 use crate::folder::{CERTIFICATE_FILE, KEY_LENGTH_MIN, random_hex, read_or_create_secret};
 use crate::problem::Problem;
 use crate::store::PROVIDER_FILE;
@@ -32,7 +32,7 @@ const REPLACED_SQLITE_FILE: &str = "provider.db.replaced";
 ///
 /// Deleting the key's file replaces the operator's key with a new one. An existing file overrides the database only in
 /// a new folder or if the database is not shared, because otherwise the file may be outdated.
-pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> Result<Identity, Error> {
+pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> Result<Identity> {
     let certificate = data.join(CERTIFICATE_FILE);
     let key_file = data.join(OPERATOR_KEY_NAME);
     let is_new = is_missing(&certificate);
@@ -42,9 +42,7 @@ pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> R
     if is_shared && has_sqlite {
         set_sqlite_aside(data, database).await.map_err(|reason| {
             let remedy = "Move them with `backup` and `restore --database`, or name a new folder with --data";
-            Error(format!(
-                "--database would ignore the homes in {folder}: {reason}. {remedy}"
-            ))
+            anyhow!("--database would ignore the homes in {folder}: {reason:#}. {remedy}")
         })?;
     }
     if !is_missing(&data.join(REPLACED_SQLITE_FILE)) {
@@ -55,17 +53,17 @@ pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> R
     }
 
     let empty_database_error = || {
-        Error(format!(
+        anyhow!(
             "the database is empty, but a provider has run in {folder}, and a new identity would void all its tokens: \
             restore a backup, check --database, or name a new folder with --data"
-        ))
+        )
     };
     let remedy = if is_shared {
         "Check it and --database"
     } else {
         "Check --data"
     };
-    let unavailable = |problem: Problem| Error(format!("{}. {remedy}", problem.detail));
+    let unavailable = |problem: Problem| anyhow!("{}. {remedy}", problem.detail);
     // This check comes before the tables are created, because even empty tables would block a restore.
     let may_create_tables =
         is_new || has_sqlite || (is_shared && database.exists_in_postgres().await.map_err(unavailable)?);
@@ -114,17 +112,16 @@ pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> R
 
 /// Renames the folder's SQLite database, provided that PostgreSQL has the same identity and the same homes. Without the
 /// rename, a later start or backup without `--database` would use outdated data.
-async fn set_sqlite_aside(data: &Path, database: &Database) -> Result<(), Error> {
+async fn set_sqlite_aside(data: &Path, database: &Database) -> Result<()> {
     let file = data.join(PROVIDER_FILE);
     let former = data.join(REPLACED_SQLITE_FILE);
     if !database.exists_in_postgres().await? {
-        return Err(Error("PostgreSQL is empty".to_owned()));
+        bail!("PostgreSQL is empty");
     }
 
-    let (identity, homes) =
-        read_sqlite(&file).map_err(|error| Error(format!("cannot read {PROVIDER_FILE}: {error}")))?;
+    let (identity, homes) = read_sqlite(&file).map_err(|error| anyhow!("cannot read {PROVIDER_FILE}: {error}"))?;
     if identity != database.secret(IDENTITY_SECRET).await? {
-        return Err(Error("PostgreSQL has another provider".to_owned()));
+        bail!("PostgreSQL has another provider");
     }
 
     let versions: BTreeMap<_, _> = homes.iter().map(|(name, _, _, version, _)| (name, *version)).collect();
@@ -137,18 +134,18 @@ async fn set_sqlite_aside(data: &Path, database: &Database) -> Result<(), Error>
     let restored: HomeStates = database.homes().await?.into_iter().map(state).collect();
     if let Some((name, ..)) = homes.symmetric_difference(&restored).next() {
         let changes = "added, deleted, moved, suspended, resumed, or given other settings or a new token";
-        return Err(Error(format!("the home {name} was {changes} after the backup")));
+        bail!("the home {name} was {changes} after the backup");
     }
 
     // The last connection deletes the write-ahead log when it closes, so a remaining log means that another is open.
     if !is_missing(&data.join("provider.db-wal")) {
-        return Err(Error(format!("another program has {PROVIDER_FILE} open")));
+        bail!("another program has {PROVIDER_FILE} open");
     }
     if !is_missing(&former) {
-        return Err(Error(format!("an earlier {REPLACED_SQLITE_FILE} is in the way")));
+        bail!("an earlier {REPLACED_SQLITE_FILE} is in the way");
     }
 
-    std::fs::rename(file, former).map_err(|error| Error(format!("cannot rename {PROVIDER_FILE}: {error}")))
+    std::fs::rename(file, former).with_context(|| format!("cannot rename {PROVIDER_FILE}"))
 }
 
 /// For each home: its name, the hash of its password, its region, the version of its settings, and whether it is

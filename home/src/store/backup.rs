@@ -10,6 +10,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Result, anyhow, bail};
 use hearsay_base::atomic::{folder_of, sync_folder};
 use hearsay_base::stored::is_missing;
 use hearsay_service::folder::{lock_folder, write_secret};
@@ -17,12 +18,11 @@ use rusqlite::{Connection, OptionalExtension as _};
 use tracing::warn;
 
 use super::{MODULE_FILE, PROVIDER_FILE, open_reader, outdated, schema_version};
-use crate::error::Error;
 use crate::flags::DATABASE_VARIABLE;
 use crate::folder::{SECRET_FILES, read_text, save_replaced};
 
 /// Writes a backup of a data folder, whether or not a server is running there.
-pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
+pub(crate) fn backup(data: &Path, file: &Path) -> Result<()> {
     let name = if is_missing(&data.join(PROVIDER_FILE)) {
         MODULE_FILE
     } else {
@@ -30,14 +30,14 @@ pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
     };
     let database = data.join(name);
     let target = file.display();
-    let failed = |error: &dyn Display| Error(format!("cannot write the backup {target}: {error}"));
+    let failed = |error: &dyn Display| anyhow!("cannot write the backup {target}: {error}");
     if !is_missing(file) {
         return Err(failed(&"the file exists. Name another, or delete it"));
     }
 
     let unreadable = |error: &dyn Display| {
         let remedy = "Name the server's folder with --data. For PostgreSQL, use pg_dump";
-        Error(format!("cannot read {}: {error}. {remedy}", database.display()))
+        anyhow!("cannot read {}: {error}. {remedy}", database.display())
     };
     File::open(&database).map_err(|error| unreadable(&error))?;
     let source = open_reader(&database).map_err(|error| unreadable(&error))?;
@@ -50,7 +50,7 @@ pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
         match read_text(&data.join(name)) {
             Ok(text) => secrets.push((name, text)),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => return Err(Error(format!("cannot read {}: {error}", data.join(name).display()))),
+            Err(error) => bail!("cannot read {}: {error}", data.join(name).display()),
         }
     }
 
@@ -69,7 +69,7 @@ pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
 }
 
 /// Restores a backup into a folder that has no database.
-pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
+pub(crate) fn restore(file: &Path, data: &Path) -> Result<()> {
     let (source, name, secrets) = open_backup(file)?;
     if name == PROVIDER_FILE && std::env::var_os(DATABASE_VARIABLE).is_some() {
         warn!(
@@ -80,7 +80,7 @@ pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
 
     let _lock = lock_folder(data)?;
     let database = data.join(name);
-    let failed = |error: &dyn Display| Error(format!("cannot restore into {}: {error}", data.display()));
+    let failed = |error: &dyn Display| anyhow!("cannot restore into {}: {error}", data.display());
 
     // A leftover write-ahead log counts too, because SQLite would apply it to the restored file.
     let database_files = [MODULE_FILE, "home.db-wal", PROVIDER_FILE, "provider.db-wal"];
@@ -110,10 +110,10 @@ pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
 
 /// Writes one secret file of the backup into the data folder. An existing file with other content is kept under a new
 /// name, because a folder that has lost its database may have newer secrets than the backup, or those of another home.
-fn restore_secret(data: &Path, name: &str, text: &str) -> Result<(), Error> {
+fn restore_secret(data: &Path, name: &str, text: &str) -> Result<()> {
     let path = data.join(name);
     if !is_missing(&path) {
-        let unreadable = |error| Error(format!("cannot read {}: {error}. Move it away", path.display()));
+        let unreadable = |error| anyhow!("cannot read {}: {error}. Move it away", path.display());
         let existing = read_text(&path).map_err(unreadable)?;
         // The text is decoded for the comparison, because earlier releases stored a secret with its byte order mark and
         // its original line endings.
@@ -134,7 +134,7 @@ type SecretFiles = Vec<(&'static str, String)>;
 
 /// Returns the file name that the database has in a data folder, which differs between module and provider. Returns
 /// `None` if the database is empty.
-fn database_name(database: &Connection, path: &Path) -> Result<Option<&'static str>, Error> {
+fn database_name(database: &Connection, path: &Path) -> Result<Option<&'static str>> {
     // This table identifies a provider's database.
     if database.table_exists(None, "home_versions").unwrap_or_default() {
         return Ok(Some(PROVIDER_FILE));
@@ -143,12 +143,12 @@ fn database_name(database: &Connection, path: &Path) -> Result<Option<&'static s
 }
 
 /// Opens a backup and checks its integrity. Returns the connection, the file name of its database, and its secrets.
-pub(crate) fn open_backup(file: &Path) -> Result<(Connection, &'static str, SecretFiles), Error> {
+pub(crate) fn open_backup(file: &Path) -> Result<(Connection, &'static str, SecretFiles)> {
     let invalid = |error: &dyn Display| {
-        Error(format!(
+        anyhow!(
             "cannot restore {}: {error}. Name a file that `hearsay-home backup` wrote",
             file.display()
-        ))
+        )
     };
 
     File::open(file).map_err(|error| invalid(&error))?;

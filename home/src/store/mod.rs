@@ -26,12 +26,12 @@ mod summaries;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::anyhow;
 use bytes::Bytes;
 use hearsay_home_core::house::{SavedHouse, SavedPoint, Series, UnsavedChanges};
 use rusqlite::types::Type;
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Result, Row, TransactionBehavior, params};
 
-use crate::error::Error;
 use column::Column;
 pub(crate) use prune::Retention;
 use summaries::SummaryBacklog;
@@ -72,14 +72,12 @@ pub(crate) struct Store {
 impl Store {
     /// Opens the database in a data folder, and upgrades its schema. A missing or empty database is an error unless the
     /// folder `is_new`.
-    pub(crate) fn open(folder: &Path, is_new: bool) -> Result<Self, Error> {
+    pub(crate) fn open(folder: &Path, is_new: bool) -> anyhow::Result<Self> {
         let path = folder.join(MODULE_FILE);
         let failed = |error| unusable_database(&path, &error);
         let missing = || {
             let path = path.display();
-            Error(format!(
-                "{path} is missing or empty: restore a backup, or name a new folder with --data"
-            ))
+            anyhow!("{path} is missing or empty: restore a backup, or name a new folder with --data")
         };
 
         if !is_new && !path.exists() {
@@ -114,7 +112,7 @@ impl Store {
 
     /// Settles the commands and MQTT wills that the previous process left open, and reads the initial state of the
     /// house. Retained messages are read only if the module uses its `embedded` broker.
-    pub(crate) fn load(&self, embedded: bool) -> Result<SavedHouse, Error> {
+    pub(crate) fn load(&self, embedded: bool) -> anyhow::Result<SavedHouse> {
         let load = || {
             // Every MQTT client lost its connection when the previous process ended, so its will is due. The columns of
             // `retained` are the topic, the payload and the MQTT properties.
@@ -293,7 +291,7 @@ fn open_reader(path: &Path) -> Result<Connection> {
 
 /// Returns the schema version of a database, which is 0 if the database is empty. Fails if this release cannot use the
 /// database.
-fn schema_version(connection: &Connection, path: &Path) -> Result<i64, Error> {
+fn schema_version(connection: &Connection, path: &Path) -> anyhow::Result<i64> {
     let sql = "SELECT user_version, (SELECT count(*) FROM sqlite_schema),
         EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'readings') FROM pragma_user_version";
     let found = connection.query_row(sql, [], |row| Ok((row.get(0)?, row.get::<_, i64>(1)?, row.get(2)?)));
@@ -303,19 +301,19 @@ fn schema_version(connection: &Connection, path: &Path) -> Result<i64, Error> {
     match found {
         (0, 0, _) => Ok(0),
         (version @ 1..=SCHEMA_VERSION, _, true) => Ok(version),
-        (version, _, true) if version > SCHEMA_VERSION => Err(Error(format!(
+        (version, _, true) if version > SCHEMA_VERSION => Err(anyhow!(
             "{path} has version {version}, and this release reads up to version {SCHEMA_VERSION}: \
              use a newer hearsay-home"
-        ))),
-        _ => Err(Error(format!(
+        )),
+        _ => Err(anyhow!(
             "{path} is not a database of hearsay-home: name another file or folder"
-        ))),
+        )),
     }
 }
 
-fn unusable_database(path: &Path, error: &rusqlite::Error) -> Error {
-    Error(format!(
+fn unusable_database(path: &Path, error: &rusqlite::Error) -> anyhow::Error {
+    anyhow!(
         "cannot use {}: {error}. Check its permissions and the disk, or use a backup",
         path.display()
-    ))
+    )
 }

@@ -6,15 +6,15 @@ use std::cmp::Reverse;
 use std::path::PathBuf;
 use std::{fs, io};
 
+use anyhow::Result;
 use hearsay_home_core::model::settings::{REPLACED_MAX, ReplacedSettings};
 
 use super::Store;
-use crate::error::Error;
 use crate::folder;
 
 impl Store {
     /// Saves lost entries in a file, and returns its path.
-    pub(crate) fn save_replaced(&self, replaced: &ReplacedSettings) -> Result<PathBuf, Error> {
+    pub(crate) fn save_replaced(&self, replaced: &ReplacedSettings) -> Result<PathBuf> {
         folder::save_replaced(
             &self.folder,
             "settings",

@@ -9,7 +9,6 @@ use rusqlite::types::Type;
 use rusqlite::{Connection, Result, Row};
 
 use super::{MODULE_FILE, Store, unusable_database};
-use crate::error::Error;
 use crate::mqtt::{RetainedMessage, RetainedProperties};
 
 /// The properties of the retained messages that the next transaction saves, by topic.
@@ -28,7 +27,7 @@ impl Store {
     pub(crate) fn attach_stored_properties(
         &self,
         messages: &[(String, Bytes)],
-    ) -> Result<Vec<(String, RetainedMessage)>, Error> {
+    ) -> anyhow::Result<Vec<(String, RetainedMessage)>> {
         let read = |row: &Row<'_>| {
             let properties = serde_json::from_str(row.get_ref(1)?.as_str()?)
                 .map_err(|error| rusqlite::Error::FromSqlConversionFailure(1, Type::Text, error.into()))?;

@@ -154,7 +154,7 @@ async fn run_connection<T: From<UplinkEvent>>(
                 // Retained messages are ignored, because they are out of date.
                 ConnectionEvent::Message(publish) if !publish.retain => {
                     let unreadable =
-                        |error| DownMessage::error(format!("it sent a message that cannot be read: {error}"));
+                        |error| DownMessage::error(format!("it sent a message that cannot be read: {error:#}"));
                     let down = decode(&publish.payload).unwrap_or_else(unreadable);
                     // `seen` is the provider's acknowledgement of a live message.
                     if down.seen.is_some() {

@@ -15,6 +15,7 @@ pub(crate) mod sender;
 mod tests;
 pub(crate) mod token;
 
+use anyhow::{Result, anyhow};
 use bytes::Bytes;
 use hearsay_home_core::model::command::{Command, CommandState, RemoteCommand};
 use hearsay_home_core::model::point::{Description, PointSample, TEXT_BYTES_MAX, Value};
@@ -322,8 +323,8 @@ pub(crate) fn encode(message: &impl Serialize) -> Bytes {
     rmp_serde::to_vec_named(message).unwrap_or_default().into()
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes);
     deserializer.set_max_depth(DEPTH_MAX);
-    T::deserialize(&mut deserializer).map_err(|error| format!("{:.200}", error.to_string()))
+    T::deserialize(&mut deserializer).map_err(|error| anyhow!("{:.200}", error.to_string()))
 }

@@ -156,7 +156,7 @@ fn damaged_and_deep_messages_are_errors() {
         ..LiveMessage::default()
     };
     let bytes = encode(&live);
-    assert_eq!(decode(&bytes), Ok(live));
+    assert_eq!(decode(&bytes).ok(), Some(live));
 
     assert!((0..bytes.len()).all(|length| decode::<LiveMessage>(&bytes[..length]).is_err()));
     // In MessagePack, this is a map whose field `x` holds 100,000 nested arrays.

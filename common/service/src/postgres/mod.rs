@@ -13,10 +13,10 @@ mod tls;
 mod url;
 mod verify;
 
-use std::error::Error as _;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use anyhow::anyhow;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use rand::TryRng as _;
@@ -31,19 +31,14 @@ use url::{PostgresHost, PostgresUrl};
 
 /// The reason why PostgreSQL cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct PostgresError(String);
+#[error("{0:#}")]
+pub struct PostgresError(anyhow::Error);
 
 type Result<T> = std::result::Result<T, PostgresError>;
 
 impl From<tokio_postgres::Error> for PostgresError {
     fn from(error: tokio_postgres::Error) -> Self {
-        // The driver's error names only its kind, and the details are in its source.
-        Self(
-            error
-                .source()
-                .map_or_else(|| error.to_string(), |source| format!("{error}: {source}")),
-        )
+        Self(error.into())
     }
 }
 
@@ -125,11 +120,11 @@ impl PostgresTarget {
     }
 
     /// Adds the remedy to a failure of TLS that the URL has not asked for.
-    fn explain_default_tls(&self, PostgresError(reason): PostgresError) -> PostgresError {
-        if !self.url.tls.is_verified_by_default || !reason.contains("TLS") {
-            return PostgresError(reason);
+    fn explain_default_tls(&self, reason: PostgresError) -> PostgresError {
+        if !self.url.tls.is_verified_by_default || !reason.to_string().contains("TLS") {
+            return reason;
         }
-        PostgresError(format!(
+        PostgresError(anyhow!(
             "{reason}. A server on another machine must prove its name: add sslrootcert=FILE to the URL, or \
              sslmode=prefer if you trust the network"
         ))
@@ -154,7 +149,7 @@ impl PostgresTarget {
             let resolved = timeout(self.url.connect_timeout, lookup_host((&*host.name, host.port))).await;
             let resolved = resolved
                 .map_err(|_| self.timeout_error("the name server"))?
-                .map_err(|error| PostgresError(error.to_string()))?;
+                .map_err(|error| PostgresError(error.into()))?;
             addresses = resolved.map(|address| Some(address.ip())).collect();
         }
         addresses.sort_by_key(|&address| last_good.is_none_or(|last_good| last_good.address != address));
@@ -169,7 +164,7 @@ impl PostgresTarget {
 
     /// Returns the error for a timeout. `suspects` tells the user what to check.
     fn timeout_error(&self, suspects: &str) -> PostgresError {
-        PostgresError(format!(
+        PostgresError(anyhow!(
             "no answer within {} s: check {suspects}",
             self.url.connect_timeout.as_secs()
         ))
@@ -201,12 +196,12 @@ async fn race_attempts<T>(
             Ok(Some((_, Ok(found)))) => fallback = fallback.or(Some(found)),
             Ok(Some((name, Err(reason)))) => {
                 reasons.push(if is_only_attempt {
-                    reason.0
+                    reason.to_string()
                 } else {
                     format!("{name}: {reason}")
                 });
             }
-            Ok(None) => return fallback.ok_or_else(|| PostgresError(reasons.join("; "))),
+            Ok(None) => return fallback.ok_or_else(|| PostgresError(anyhow!(reasons.join("; ")))),
             Err(_) => {}
         }
     }
@@ -245,7 +240,7 @@ mod tests {
             "silent" => std::future::pending().await,
             "standby" => Ok((name, ServerFit::Fallback)),
             "primary" => Ok((name, ServerFit::Best)),
-            _ => Err(PostgresError("refused".to_owned())),
+            _ => Err(PostgresError(anyhow!("refused"))),
         };
         let among = |names: &[&'static str]| {
             race_attempts(names.iter().map(|&name| (name.to_owned(), attempt(name))).collect())
@@ -256,6 +251,9 @@ mod tests {
             "primary"
         );
         assert_eq!(among(&["standby", "a"]).await.unwrap().0, "standby");
-        assert_eq!(among(&["a", "b"]).await.unwrap_err().0, "a: refused; b: refused");
+        assert_eq!(
+            among(&["a", "b"]).await.unwrap_err().to_string(),
+            "a: refused; b: refused"
+        );
     }
 }

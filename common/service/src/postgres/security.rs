@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use anyhow::anyhow;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
@@ -73,15 +74,15 @@ impl TlsSettings {
             TlsMode::Prefer
         });
         if is_system && mode != TlsMode::VerifyFull {
-            return Err(PostgresError("sslrootcert=system needs sslmode=verify-full".to_owned()));
+            return Err(PostgresError(anyhow!("sslrootcert=system needs sslmode=verify-full")));
         }
 
         let certificate = parameters.take("sslcert");
         let key = parameters.take("sslkey");
         if certificate.is_some() != key.is_some() {
-            return Err(PostgresError(
-                "give both sslcert=FILE and sslkey=FILE, which may be the same file".to_owned(),
-            ));
+            return Err(PostgresError(anyhow!(
+                "give both sslcert=FILE and sslkey=FILE, which may be the same file"
+            )));
         }
 
         // This parameter is accepted and ignored, because PostgreSQL servers no longer compress.
@@ -113,7 +114,7 @@ impl TlsSettings {
             .filter(|(minor, _)| self.versions.contains(minor));
         let versions: Vec<_> = versions.map(|(_, version)| version).collect();
         let config = ClientConfig::builder_with_provider(crypto_provider()).with_protocol_versions(&versions);
-        let config = config.map_err(|error| PostgresError(format!("cannot set up TLS: {error}")))?;
+        let config = config.map_err(|error| PostgresError(anyhow!("cannot set up TLS: {error}")))?;
 
         // Only `verify-full` also checks the server's name.
         let verifier = Arc::new(LibpqVerifier::new(
@@ -147,9 +148,9 @@ impl TlsSettings {
             return Ok(Some(hearsay_base::pem::system_authorities()));
         }
         if file.is_none() && self.mode >= TlsMode::VerifyCa {
-            return Err(PostgresError(
-                "this sslmode needs an authority: add sslrootcert=FILE or sslrootcert=system".into(),
-            ));
+            return Err(PostgresError(anyhow!(
+                "this sslmode needs an authority: add sslrootcert=FILE or sslrootcert=system"
+            )));
         }
         file.as_deref().map(read_authorities).transpose()
     }
@@ -157,7 +158,7 @@ impl TlsSettings {
 
 fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>> {
     crate::tls::read_trusted_certificates(file).map_err(|error| {
-        PostgresError(format!(
+        PostgresError(anyhow!(
             "sslrootcert {}: {error}. Name a PEM file with the database's authority",
             file.display()
         ))
@@ -203,7 +204,7 @@ mod tests {
                 .and_then(|security| security.connector())
                 .err()
                 .expect(query);
-            assert!(error.0.contains(reason), "{query}: {error}");
+            assert!(error.to_string().contains(reason), "{query}: {error}");
         }
     }
 }

@@ -4,6 +4,7 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use anyhow::anyhow;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 use tokio_postgres::config::SslMode;
@@ -157,7 +158,7 @@ async fn query_role_fit(client: &Client, wanted: TargetSessionAttrs) -> Result<R
     let is_standby = is_true(0);
     let is_read_only = is_true(1);
 
-    let refuse = |state| PostgresError(format!("it is {state}, which target_session_attrs excludes"));
+    let refuse = |state| PostgresError(anyhow!("it is {state}, which target_session_attrs excludes"));
     Ok(wanted.rank(is_standby, is_read_only).map_err(refuse))
 }
 
@@ -170,7 +171,7 @@ fn driver_config(url: &PostgresUrl, host: &PostgresHost) -> Result<Config> {
     }
 
     if let Some(file) = url.passfile.as_ref().filter(|_| config.get_password().is_none()) {
-        let text = std::fs::read_to_string(file).map_err(|error| PostgresError(format!("passfile {file}: {error}")))?;
+        let text = std::fs::read_to_string(file).map_err(|error| PostgresError(anyhow!("passfile {file}: {error}")))?;
         let port = host.port.to_string();
         let user = url.config.get_user().unwrap_or_default();
         let mut names = std::iter::once(&*host.name).chain(host.is_socket().then_some("localhost"));
@@ -206,7 +207,7 @@ async fn negotiate_tls(
         _ => return Err(error.into()),
     };
     let both_failed = |second_error| {
-        PostgresError(format!(
+        PostgresError(anyhow!(
             "{}; and {with_or_without} TLS: {}",
             PostgresError::from(error),
             PostgresError::from(second_error)

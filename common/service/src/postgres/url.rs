@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use percent_encoding::percent_decode_str;
 use tokio_postgres::Config;
 
@@ -80,7 +81,7 @@ impl PostgresUrl {
             .into_iter()
             .find(|name| parameters.take(name).is_some())
         {
-            return Err(PostgresError(format!("the parameter {name} is not supported: omit it")));
+            return Err(PostgresError(anyhow!("the parameter {name} is not supported: omit it")));
         }
 
         // These two parameters are only validated, since none of the accepted values changes anything.
@@ -125,7 +126,7 @@ impl UrlParameters {
             .into_iter()
             .find_map(|scheme| url.strip_prefix(scheme));
         let rest =
-            rest.ok_or_else(|| PostgresError("use a URL such as postgres://USER:PASSWORD@HOST/NAME".to_owned()))?;
+            rest.ok_or_else(|| PostgresError(anyhow!("use a URL such as postgres://USER:PASSWORD@HOST/NAME")))?;
         let (login, rest) = rest
             .split_once('@')
             .filter(|(login, _)| !has_query(login))
@@ -135,14 +136,14 @@ impl UrlParameters {
         let (servers, database) = rest.split_once('/').unwrap_or((rest, ""));
 
         if rest.contains('@') && !rest.contains("://") {
-            return Err(PostgresError(
-                "write the login once, before the first host, and an `@` in it as %40".to_owned(),
-            ));
+            return Err(PostgresError(anyhow!(
+                "write the login once, before the first host, and an `@` in it as %40"
+            )));
         }
         if rest.contains("://") {
-            return Err(PostgresError(
-                "write the scheme once: postgres://USER:PASSWORD@HOST,HOST/NAME".to_owned(),
-            ));
+            return Err(PostgresError(anyhow!(
+                "write the scheme once: postgres://USER:PASSWORD@HOST,HOST/NAME"
+            )));
         }
 
         let (hosts, ports): (Vec<_>, Vec<_>) = servers.split(',').map(split_port).unzip();
@@ -152,7 +153,7 @@ impl UrlParameters {
         let mut parameters = BTreeMap::<_, Vec<u8>>::new();
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             let pair = parameter.split_once('=').filter(|(name, _)| is_parameter_name(name));
-            let pair = pair.ok_or_else(|| PostgresError("write each parameter after `?` as NAME=VALUE".to_owned()))?;
+            let pair = pair.ok_or_else(|| PostgresError(anyhow!("write each parameter after `?` as NAME=VALUE")))?;
             let (name, value) = if pair == ("ssl", "true") {
                 ("sslmode", "require")
             } else {
@@ -206,14 +207,14 @@ impl UrlParameters {
         let chosen = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(&given));
         chosen.map(|&(_, value)| Some(value)).ok_or_else(|| {
             let words: Vec<_> = choices.iter().map(|&(word, _)| word).collect();
-            PostgresError(format!("{name} {given:?} is none of {}", words.join(", ")))
+            PostgresError(anyhow!("{name} {given:?} is none of {}", words.join(", ")))
         })
     }
 
     /// Removes a parameter whose value must be a whole number, and returns the number. A negative number counts as 0.
     fn take_number(&mut self, name: &str) -> Result<Option<u64>> {
         let number = self.take(name).map(|text| text.trim().parse::<i32>()).transpose();
-        let number = number.map_err(|_| PostgresError(format!("{name} must be a whole number, without a unit")))?;
+        let number = number.map_err(|_| PostgresError(anyhow!("{name} must be a whole number, without a unit")))?;
         Ok(number.map(|number| number.try_into().unwrap_or(0)))
     }
 
@@ -229,10 +230,10 @@ impl UrlParameters {
             .iter()
             .any(|length| ![0, count].contains(length))
         {
-            return Err(PostgresError("give one hostaddr for each host".to_owned()));
+            return Err(PostgresError(anyhow!("give one hostaddr for each host")));
         }
         if ![0, 1, count].contains(&ports.len()) {
-            return Err(PostgresError("give one port for all hosts, or one for each".to_owned()));
+            return Err(PostgresError(anyhow!("give one port for all hosts, or one for each")));
         }
 
         let host = |index: usize| {
@@ -240,10 +241,10 @@ impl UrlParameters {
             let [name, address, port] = [&names, &addresses, &ports]
                 .map(|list| list.get(index).or(list.first()).filter(|text| !text.is_empty()));
             let address = address.map(|address| address.parse::<IpAddr>()).transpose();
-            let address = address.map_err(|_| PostgresError("hostaddr must be an IP address".to_owned()))?;
+            let address = address.map_err(|_| PostgresError(anyhow!("hostaddr must be an IP address")))?;
             let port = port.map_or(Some(5432), |port| port.parse().ok().filter(|&port| port > 0));
             let port =
-                port.ok_or_else(|| PostgresError("write each host as HOST:PORT, with a port up to 65535".into()))?;
+                port.ok_or_else(|| PostgresError(anyhow!("write each host as HOST:PORT, with a port up to 65535")))?;
             let name = name
                 .map(|&name| name.to_owned())
                 .or_else(|| address.map(|address| address.to_string()));
@@ -289,7 +290,7 @@ impl UrlParameters {
             // The driver's error quotes the parameter, which may be the rest of a password that has a `&`.
             Err(_) if has_password_parameter => {
                 let reason = "a parameter after `?` is unknown or invalid. Write an `&` in a password as %26";
-                return Err(PostgresError(reason.to_owned()));
+                return Err(PostgresError(anyhow!(reason)));
             }
             parsed => parsed?,
         };
@@ -411,7 +412,7 @@ mod tests {
             let error = PostgresUrl::parse(&format!("postgres://u:secret@{rest}"))
                 .err()
                 .expect(rest)
-                .0;
+                .to_string();
             assert!(error.contains(reason) && !error.contains("secret"), "{rest}: {error}");
         }
     }
@@ -430,7 +431,7 @@ mod tests {
                     !url.hosts.is_empty() && url.config.get_password() == Some(b"secret"),
                     "{rest}"
                 ),
-                Err(PostgresError(reason)) => assert!(!reason.contains("secret"), "{rest}: {reason}"),
+                Err(reason) => assert!(!reason.to_string().contains("secret"), "{rest}: {reason}"),
             }
         }
     }

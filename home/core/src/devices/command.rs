@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use minijinja::context;
 use minijinja::value::merge_maps;
 
@@ -111,7 +112,7 @@ impl CommandSpec {
 
     /// Returns the messages that set a value, with the report that would confirm it. The error is a sentence for the
     /// user. `meter` limits the work that a template may do.
-    pub(super) fn encode(&self, value: &Value, meter: &mut FuelMeter) -> Result<EncodedCommand, String> {
+    pub(super) fn encode(&self, value: &Value, meter: &mut FuelMeter) -> Result<EncodedCommand> {
         let mut topic = &self.topic;
         // For a colour, this is how far each RGB channel of the report may differ from the expected one.
         let mut tolerance = 0;
@@ -123,7 +124,7 @@ impl CommandSpec {
             };
             template
                 .render(merge_maps([context! { state => !is_off }, variables]), meter)
-                .map_err(|error| format!("The device's template for commands failed: {}.", error.reason()))
+                .map_err(|error| anyhow!("The device's template for commands failed: {}.", error.reason()))
         };
 
         let (payload, expected) = match (&self.encode, value) {
@@ -131,7 +132,7 @@ impl CommandSpec {
                 let (_, plain) = table
                     .iter()
                     .find(|(candidate, _)| candidate == value)
-                    .ok_or(VALUE_NOT_ACCEPTED)?;
+                    .context(VALUE_NOT_ACCEPTED)?;
                 (render(plain, context! { value => plain.as_str() })?, value.clone())
             }
 
@@ -139,7 +140,7 @@ impl CommandSpec {
                 topic = &topics
                     .iter()
                     .find(|(candidate, _)| candidate == action)
-                    .ok_or(VALUE_NOT_ACCEPTED)?
+                    .context(VALUE_NOT_ACCEPTED)?
                     .1;
                 (String::new(), value.clone())
             }
@@ -172,11 +173,11 @@ impl CommandSpec {
             }
 
             (ValueEncoder::Color(space, texts), Value::Text(text)) => {
-                let color = Color::parse(text).ok_or("A colour has the form #rrggbb, such as #ff8000.")?;
+                let color = Color::parse(text).context("A colour has the form #rrggbb, such as #ff8000.")?;
                 let numbers = space
                     .encode(color)
-                    .ok_or("This lamp cannot show black: turn it off instead.")?;
-                let shown = space.decode(&numbers).ok_or(VALUE_NOT_ACCEPTED)?;
+                    .context("This lamp cannot show black: turn it off instead.")?;
+                let shown = space.decode(&numbers).context(VALUE_NOT_ACCEPTED)?;
                 let (plain, variables) = format_color(*space, texts, &numbers, shown);
                 tolerance = space.tolerance();
                 (render(&plain, variables)?, Value::Text(shown.to_string()))
@@ -195,7 +196,7 @@ impl CommandSpec {
             (ValueEncoder::Effect, Value::Text(text)) => {
                 (render(text, context! { effect => text.as_str() })?, value.clone())
             }
-            _ => return Err(VALUE_NOT_ACCEPTED.to_owned()),
+            _ => bail!(VALUE_NOT_ACCEPTED),
         };
 
         let command = Publish { topic: topic.clone(), payload };
@@ -239,16 +240,16 @@ impl CommandSpec {
 }
 
 /// Checks a text's length and pattern. If the pattern cannot be compiled here, checking it is left to the device.
-fn check_text(text: &str, min: usize, max: usize, pattern: Option<&str>) -> Result<(), String> {
+fn check_text(text: &str, min: usize, max: usize, pattern: Option<&str>) -> Result<()> {
     if !(min..=max).contains(&text.chars().count()) {
-        return Err(format!("The device takes {min} to {max} characters."));
+        bail!("The device takes {min} to {max} characters.");
     }
 
     let ignore_case = false;
     match pattern.and_then(|pattern| template::compile_pattern(pattern, ignore_case)) {
         // A text that is not ASCII is not checked, because the character classes of patterns only know ASCII.
         Some(regex) if text.is_ascii() && regex.find(text.as_bytes()).is_none_or(|found| found.start() > 0) => {
-            Err(format!("The device takes only texts that match {regex}."))
+            Err(anyhow!("The device takes only texts that match {regex}."))
         }
         _ => Ok(()),
     }
@@ -258,13 +259,13 @@ const VALUE_NOT_ACCEPTED: &str = "The point does not take this value.";
 
 /// Converts a point's number to the device's scale. Returns that number, and the value that the point will have when
 /// the device reports it.
-fn to_device_scale(scale: NumberScale, number: f64) -> Result<(f64, Value), &'static str> {
+fn to_device_scale(scale: NumberScale, number: f64) -> Result<(f64, Value)> {
     let raw = scale.to_device_value(number);
     if !raw.is_finite() {
-        return Err(VALUE_NOT_ACCEPTED);
+        bail!(VALUE_NOT_ACCEPTED);
     }
 
-    let expected = scale.to_point_value(raw).ok_or(VALUE_NOT_ACCEPTED)?;
+    let expected = scale.to_point_value(raw).context(VALUE_NOT_ACCEPTED)?;
     Ok((raw, Value::Number(expected)))
 }
 

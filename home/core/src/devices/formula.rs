@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use anyhow::{Context as _, Result, anyhow, bail};
+
 use super::DeviceTranslator;
 use super::limits::FuelMeter;
 use super::reading::ExtractError;
@@ -21,20 +23,18 @@ pub struct Formula(Arc<Template>);
 
 impl Formula {
     /// Compiles a template for the given number of inputs. The error says what is wrong with it.
-    pub fn compile(source: &str, input_count: usize) -> Result<Self, String> {
+    pub fn compile(source: &str, input_count: usize) -> Result<Self> {
         let template = TemplateCache::default().compile(source, &mut FuelMeter::default())?;
 
         let input_names = &INPUT_NAMES[..input_count.min(INPUT_NAMES.len())];
         let is_known = |name: &String| name == ALL_INPUTS_NAME || input_names.contains(&name.as_str());
         if let Some(name) = template.free_variables().into_iter().find(|name| !is_known(name)) {
             let known = input_names.join(", ");
-            return Err(format!(
-                "it uses `{name:.64}`, but its inputs are called {known}, and together `{ALL_INPUTS_NAME}`"
-            ));
+            bail!("it uses `{name:.64}`, but its inputs are called {known}, and together `{ALL_INPUTS_NAME}`");
         }
 
         if !source.contains("{{") && !source.contains("{%") {
-            return Err("it would only print itself: put the formula between {{ and }}".to_owned());
+            bail!("it would only print itself: put the formula between {{{{ and }}}}");
         }
         Ok(Self(template))
     }
@@ -42,7 +42,7 @@ impl Formula {
 
 impl DeviceTranslator {
     /// Runs a formula, and reads its output as a value of the type `kind`. The error says why there is no value.
-    pub(crate) fn evaluate(&mut self, formula: &Formula, inputs: &[Value], kind: PointKind) -> Result<Value, String> {
+    pub(crate) fn evaluate(&mut self, formula: &Formula, inputs: &[Value], kind: PointKind) -> Result<Value> {
         let inputs = Vec::from_iter(inputs.iter().map(|input| match input {
             Value::Bool(value) => minijinja::Value::from(*value),
             Value::Number(number) => number_value(*number),
@@ -55,9 +55,9 @@ impl DeviceTranslator {
         let output = formula
             .0
             .render(minijinja::Value::from(variables), &mut self.meter)
-            .map_err(|error: ExtractError| format!("its template failed: {}", error.reason()))?;
+            .map_err(|error: ExtractError| anyhow!("its template failed: {}", error.reason()))?;
 
-        parse_output(&output, kind).ok_or_else(|| {
+        parse_output(&output, kind).with_context(|| {
             let expected = match kind {
                 PointKind::Text => "a text of up to 255 bytes",
                 kind => kind.describe_expected(),
@@ -96,7 +96,11 @@ mod tests {
             "{% for value in values %}{{ value }}{{ loop.index }}{% endfor %}",
             "{{ a > 3 and now().hour < 7 }}",
         ] {
-            assert_eq!(Formula::compile(source, 2).err(), None, "{source}");
+            assert_eq!(
+                Formula::compile(source, 2).err().map(|error| error.to_string()),
+                None,
+                "{source}"
+            );
         }
 
         for (source, reason) in [
@@ -105,7 +109,7 @@ mod tests {
             ("a - b", "between {{ and }}"),
             ("{{ a - }}", "incomplete"),
         ] {
-            let error = Formula::compile(source, 2).err().unwrap();
+            let error = format!("{:#}", Formula::compile(source, 2).err().unwrap());
             assert!(error.contains(reason), "{source}: {error}");
         }
     }

@@ -37,6 +37,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use jiff::tz::TimeZone;
 
 use self::color::Color;
@@ -286,9 +287,9 @@ impl DeviceTranslator {
 
     /// Returns the messages that set a writable point to a value, which must fit the point's description. The error
     /// explains to the user why that is not possible.
-    pub fn encode(&self, point: PointHandle, value: &Value) -> Result<EncodedCommand, String> {
-        let spec = self.registry.spec(point).ok_or("The point no longer exists.")?;
-        let command = spec.command.as_ref().ok_or("The point is read-only.")?;
+    pub fn encode(&self, point: PointHandle, value: &Value) -> Result<EncodedCommand> {
+        let spec = self.registry.spec(point).context("The point no longer exists.")?;
+        let command = spec.command.as_ref().context("The point is read-only.")?;
         let meter = &mut FuelMeter::default();
         meter.clock = self.meter.clock.clone();
 
@@ -411,13 +412,13 @@ impl DeviceTranslator {
                 return true;
             }
             Ok(_) => {}
-            Err(reason) => self.reject_description(topic, &reason),
+            Err(reason) => self.reject_description(topic, &format!("{reason:#}")),
         }
         false
     }
 
     /// Parses a description, with the parser of the family to which its topic belongs.
-    fn parse_description(&mut self, topic: &str, payload: &[u8]) -> Result<ParsedDescription, String> {
+    fn parse_description(&mut self, topic: &str, payload: &[u8]) -> Result<ParsedDescription> {
         let root = reading::parse_object(payload)?;
         if let Some(address) = DiscoveryTopic::parse(topic, &self.prefixes) {
             return discovery::parse_description(&address, &root, &mut self.templates, &mut self.meter);
@@ -444,7 +445,7 @@ impl DeviceTranslator {
             .and_then(|parsed| self.install_description(topic, &payload, parsed, changes));
         if let Err(reason) = installed {
             self.remove_description(topic, changes);
-            self.reject_description(topic, &reason);
+            self.reject_description(topic, &format!("{reason:#}"));
         }
     }
 
@@ -456,7 +457,7 @@ impl DeviceTranslator {
         payload: &[u8],
         mut parsed: ParsedDescription,
         changes: &mut Vec<DeviceChange>,
-    ) -> Result<bool, String> {
+    ) -> Result<bool> {
         // Several descriptions may want the same point id. One of them owns it, and the others get alternative ids.
         for loser in self.owners.settle_contests(topic, &parsed, &self.registry) {
             self.reparse_description(&loser, changes);
@@ -481,14 +482,14 @@ impl DeviceTranslator {
         }
         if parsed.specs.is_empty() && !parsed.keep_empty {
             self.remove_description(topic, changes);
-            return parsed.problems.map_or(Ok(false), Err);
+            return parsed.problems.map_or(Ok(false), |problems| Err(anyhow!(problems)));
         }
 
         let estimated_bytes = limits::SOURCE_OVERHEAD_BYTES + topic.len() + payload.len() + parsed.estimated_bytes;
         let total_bytes = self.estimated_bytes - former_bytes + estimated_bytes;
         if total_bytes > limits::ALL_DESCRIPTIONS_BYTES_MAX {
             self.meter.count_exceeded_limit(Limit::DescriptionMemory);
-            return Err("All descriptions together would take more than 64 MiB.".to_owned());
+            bail!("All descriptions together would take more than 64 MiB.");
         }
         self.estimated_bytes = total_bytes;
 

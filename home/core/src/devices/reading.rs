@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
 use std::sync::Arc;
 
+use anyhow::{Result, anyhow};
 use serde_json::{Map, Value as Json};
 
 use super::color;
@@ -27,11 +28,11 @@ fn trim_payload(payload: &[u8]) -> &[u8] {
 }
 
 /// Parses the payload of a device's description, which must be a JSON object.
-pub(super) fn parse_object(payload: &[u8]) -> Result<JsonObject, String> {
+pub(super) fn parse_object(payload: &[u8]) -> Result<JsonObject> {
     match serde_json::from_str(&String::from_utf8_lossy(trim_payload(payload))) {
         Ok(Json::Object(object)) => Ok(object),
-        Ok(_) => Err("The description is not a JSON object.".to_owned()),
-        Err(error) => Err(format!("The description is not valid JSON: {error}.")),
+        Ok(_) => Err(anyhow!("The description is not a JSON object.")),
+        Err(error) => Err(anyhow!("The description is not valid JSON: {error}.")),
     }
 }
 

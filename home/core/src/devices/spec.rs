@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use anyhow::{Result, bail};
+
 use super::command::CommandSpec;
 use super::decode::{NumberScale, ValueDecoder};
 use super::ids::EntityOrigin;
@@ -183,13 +185,10 @@ impl PointSpec {
     }
 
     /// Checks that the point's ids and topics are valid.
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<()> {
         for id in [&self.description.device, &self.description.point] {
             if id.is_empty() || id.len() > TEXT_BYTES_MAX {
-                return Err(format!(
-                    "The id \"{}\" is empty or longer than 255 bytes.",
-                    truncate(id, 40)
-                ));
+                bail!("The id \"{}\" is empty or longer than 255 bytes.", truncate(id, 40));
             }
         }
         self.slots().try_for_each(|input| topics::check_filter(&input.topic))?;
@@ -341,7 +340,7 @@ impl ParsedDescription {
     /// Adds a point, or notes why it cannot be used.
     pub(super) fn add(&mut self, spec: PointSpec) {
         if let Err(reason) = spec.validate() {
-            self.note_problem(&reason);
+            self.note_problem(&format!("{reason:#}"));
         } else if self.specs.len() >= limits::POINTS_MAX {
             self.note_exceeded(Limit::Points, "There would be more than 10,000 points.");
         } else if self.estimated_bytes > limits::PARSED_BYTES_MAX {

@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use anyhow::{Result, anyhow, bail};
+
 use super::PointHandle;
 use super::limits::{self, FuelMeter, Limit};
 use super::spec::truncate;
@@ -208,7 +210,7 @@ fn filter_matches(filter: &str, name: &str) -> bool {
 }
 
 /// Checks that a topic filter is valid to listen to. The error is a sentence for the user.
-pub(super) fn check_filter(filter: &str) -> Result<(), String> {
+pub(super) fn check_filter(filter: &str) -> Result<()> {
     // Brokers may close a connection that uses a control character or a Unicode noncharacter in a topic.
     let is_forbidden = |c: char| c.is_control() || matches!(c, '\u{fdd0}'..='\u{fdef}') || c as u32 & 0xfffe == 0xfffe;
     let fault = if filter.is_empty() {
@@ -223,16 +225,16 @@ pub(super) fn check_filter(filter: &str) -> Result<(), String> {
         return Ok(());
     };
 
-    Err(format!("The topic {:?} {fault}.", truncate(filter, 80)))
+    Err(anyhow!("The topic {:?} {fault}.", truncate(filter, 80)))
 }
 
 /// Checks that a topic is valid to publish commands on.
-pub(super) fn check_name(name: &str) -> Result<(), String> {
+pub(super) fn check_name(name: &str) -> Result<()> {
     if has_wildcard(name) || name.starts_with('$') {
-        return Err(format!(
+        bail!(
             "The topic {:?} for commands has a wildcard or starts with $.",
             truncate(name, 80)
-        ));
+        );
     }
     check_filter(name)
 }

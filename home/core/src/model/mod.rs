@@ -103,7 +103,7 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 pub fn invalid(field: &str, detail: impl Display) -> Error {
     Error::Invalid {
         field: Some(field.to_owned()),
-        detail: detail.to_string(),
+        detail: format!("{detail:#}"),
     }
 }
 

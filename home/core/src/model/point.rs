@@ -1,6 +1,7 @@
 //! Defines points and their values. A point is one thing that a device reports or that can be set, such as a
 //! temperature or a relay. A report is *fresh* if the device has just sent it, unlike a retained MQTT message.
 
+use anyhow::{Result, anyhow, bail};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{Error, invalid};
@@ -213,19 +214,19 @@ impl Description {
     }
 
     /// Checks a value against the point's type, range and options. The error says why the value does not fit.
-    pub(crate) fn check(&self, value: &Value) -> Result<(), String> {
+    pub(crate) fn check(&self, value: &Value) -> Result<()> {
         if !self.kind.admits(value) {
-            return Err(format!("this point takes {}", self.kind.describe_expected()));
+            bail!("this point takes {}", self.kind.describe_expected());
         }
 
         match (value, self.min, self.max) {
-            (Value::Number(number), Some(min), _) if *number < min => Err(format!("the minimum is {min}")),
-            (Value::Number(number), _, Some(max)) if *number > max => Err(format!("the maximum is {max}")),
+            (Value::Number(number), Some(min), _) if *number < min => Err(anyhow!("the minimum is {min}")),
+            (Value::Number(number), _, Some(max)) if *number > max => Err(anyhow!("the maximum is {max}")),
             (Value::Text(text), ..) if text.len() > TEXT_BYTES_MAX => {
-                Err(format!("use at most {TEXT_BYTES_MAX} bytes"))
+                Err(anyhow!("use at most {TEXT_BYTES_MAX} bytes"))
             }
             (Value::Text(text), ..) if !self.options.is_empty() && !self.options.contains(text) => {
-                Err(format!("this point takes one of {:?}", self.options))
+                Err(anyhow!("this point takes one of {:?}", self.options))
             }
             _ => Ok(()),
         }

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow};
 use hearsay_service::tls;
 use redis::aio::MultiplexedConnection;
-use redis::{AsyncConnectionConfig, FromRedisValue, Pipeline, RedisConnectionInfo};
+use redis::{AsyncConnectionConfig, FromRedisValue, Pipeline, RedisConnectionInfo, RedisError};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
@@ -30,7 +31,7 @@ pub(super) struct ValkeyLink {
 }
 
 impl ValkeyDialler {
-    pub(super) async fn dial(&self, server: &str) -> Result<ValkeyLink, String> {
+    pub(super) async fn dial(&self, server: &str) -> Result<ValkeyLink> {
         let mut info = RedisConnectionInfo::default().set_db(self.database.into());
         if let Some((user, password)) = &self.login {
             if !user.is_empty() {
@@ -39,13 +40,11 @@ impl ValkeyDialler {
             info = info.set_password(password);
         }
 
-        let stream = tls::connect(server, self.tls.as_ref())
-            .await
-            .map_err(|error| error.to_string())?;
+        let stream = tls::connect(server, self.tls.as_ref()).await?;
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let (connection, driver) = MultiplexedConnection::new_with_config(&info, stream, config)
             .await
-            .map_err(|error| error.to_string())?;
+            .map_err(redis_failure)?;
         Ok(ValkeyLink {
             connection,
             _driver: Arc::new(JoinSet::from_iter([driver])),
@@ -54,17 +53,19 @@ impl ValkeyDialler {
 }
 
 impl ValkeyLink {
-    pub(super) async fn query<T: FromRedisValue>(&mut self, commands: &Pipeline) -> Result<T, String> {
-        commands
-            .query_async(&mut self.connection)
-            .await
-            .map_err(|error| error.to_string())
+    pub(super) async fn query<T: FromRedisValue>(&mut self, commands: &Pipeline) -> Result<T> {
+        commands.query_async(&mut self.connection).await.map_err(redis_failure)
     }
 }
 
+/// Hides the source of an error, which its own message already includes.
+fn redis_failure(error: RedisError) -> anyhow::Error {
+    anyhow::Error::msg(error)
+}
+
 /// Runs `work`, and fails if it takes longer than `RESPONSE_TIMEOUT`.
-pub(super) async fn with_timeout<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+pub(super) async fn with_timeout<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     timeout(RESPONSE_TIMEOUT, work)
         .await
-        .unwrap_or_else(|_| Err(format!("no response within {} s", RESPONSE_TIMEOUT.as_secs())))
+        .unwrap_or_else(|_| Err(anyhow!("no response within {} s", RESPONSE_TIMEOUT.as_secs())))
 }

@@ -1,6 +1,7 @@
 //! Parses the URL of a provider's `--cache`, and finds Valkey's primary from it: either the URL names the primary, or
 //! it names Sentinels that know it.
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use hearsay_service::address::{self, ServiceAddress};
 use hearsay_service::tls;
 use percent_encoding::percent_decode_str;
@@ -26,7 +27,7 @@ enum PrimaryDiscovery {
 }
 
 impl CacheRoute {
-    pub(super) fn parse(url: &str) -> Result<Self, String> {
+    pub(super) fn parse(url: &str) -> Result<Self> {
         let given_scheme = url.trim().split("://").next().unwrap_or_default().to_lowercase();
         let scheme = if given_scheme.starts_with("valkey") {
             "valkey"
@@ -40,10 +41,12 @@ impl CacheRoute {
         // The default port is the same with and without TLS.
         let address = ServiceAddress::parse(url, scheme, [6379; 2], &URL_OPTIONS[..3])?;
         let [server] = &address.servers[..] else {
-            return Err("name one server, the primary, or use redis+sentinel://HOST,HOST/SERVICE".to_owned());
+            bail!("name one server, the primary, or use redis+sentinel://HOST,HOST/SERVICE");
         };
         let database = address.path.strip_prefix('/').map_or(Ok(0), str::parse);
-        let database = database.map_err(|_| "its path must be the number of a database, such as /0")?;
+        let database = database
+            .ok()
+            .context("its path must be the number of a database, such as /0")?;
 
         Ok(Self {
             location: format!("{}/{database}", server.to_lowercase()),
@@ -57,7 +60,7 @@ impl CacheRoute {
     }
 
     /// Parses a URL, or a list of URLs, whose scheme ends with `+sentinel`.
-    fn parse_sentinels(list: &str, scheme: &str) -> Result<Self, String> {
+    fn parse_sentinels(list: &str, scheme: &str) -> Result<Self> {
         // `ServiceAddress::parse` knows only the plain schemes, so the suffix is removed here and put back into its
         // errors.
         let without_suffix = |url: &str| {
@@ -66,16 +69,16 @@ impl CacheRoute {
         };
         let list = Vec::from_iter(address::split_urls(list).into_iter().map(without_suffix)).join(",");
         let address = ServiceAddress::parse(&list, scheme, [26379; 2], &URL_OPTIONS);
-        let mut address = address.map_err(|reason| reason.replace("://", "+sentinel://"))?;
+        let mut address = address.map_err(|reason| anyhow!(format!("{reason:#}").replace("://", "+sentinel://")))?;
 
         let path = address.path.strip_prefix('/').unwrap_or_default();
         let (service, database) = path.split_once('/').unwrap_or((path, "0"));
         let database = database.parse().ok().filter(|_| !service.is_empty());
-        let database = database.ok_or("its path must be /SERVICE or /SERVICE/DB, such as /mymaster/0")?;
+        let database = database.context("its path must be /SERVICE or /SERVICE/DB, such as /mymaster/0")?;
         let service = percent_decode_str(service).decode_utf8_lossy().into_owned();
 
         let sentinel_login = match ["sentinel_username", "sentinel_password"].map(|name| address.options.remove(name)) {
-            [Some(_), None] => return Err("sentinel_username= needs sentinel_password=".to_owned()),
+            [Some(_), None] => bail!("sentinel_username= needs sentinel_password="),
             [user, password] => password.map(|password| (user.unwrap_or_default(), password)),
         };
 
@@ -103,7 +106,7 @@ impl CacheRoute {
     }
 
     /// Finds the primary. Only Sentinels report its `epoch`, a number that grows with each failover, and its replicas.
-    pub(super) async fn primary(&self) -> Result<Primary, String> {
+    pub(super) async fn primary(&self) -> Result<Primary> {
         match &self.discovery {
             PrimaryDiscovery::Direct(server) => Ok(Primary { server: server.clone(), epoch: None, replicas: 0 }),
             PrimaryDiscovery::Sentinels(sentinels) => sentinels.primary().await,
@@ -128,7 +131,7 @@ fn urls_give_a_location_or_a_remedy() {
             Err("needs sentinel_password"),
         ),
     ] {
-        match CacheRoute::parse(url) {
+        match CacheRoute::parse(url).map_err(|error| format!("{error:#}")) {
             Ok(route) => assert_eq!(Ok(&*route.location), expected),
             Err(error) => assert!(
                 error.contains(expected.unwrap_err()) && !error.contains("secret"),

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -30,7 +31,7 @@ pub(super) struct Primary {
 /// The Sentinels' reports, and the primary that has been chosen from them.
 struct SentinelReports {
     /// The latest report of each Sentinel, or `None` before its first.
-    latest: Vec<Option<Result<Primary, String>>>,
+    latest: Vec<Option<Result<Primary>>>,
     /// The chosen primary. It is kept while no Sentinel responds.
     primary: Option<Primary>,
 }
@@ -41,7 +42,7 @@ impl SentinelReports {
     /// An epoch lower than the present primary's comes from a Sentinel that has missed a failover, or from Sentinels
     /// that were set up anew. Only the latter can be a majority, so a lower epoch is accepted only if most Sentinels
     /// respond.
-    fn record(&mut self, index: usize, report: Result<Primary, String>) {
+    fn record(&mut self, index: usize, report: Result<Primary>) {
         self.latest[index] = Some(report);
 
         let named = || self.latest.iter().flatten().flatten();
@@ -79,12 +80,15 @@ pub(super) struct PrimaryQuery {
 
 impl Sentinels {
     pub(super) fn new(servers: Vec<String>, query: PrimaryQuery) -> Self {
-        let reports = watch::Sender::new(SentinelReports { latest: vec![None; servers.len()], primary: None });
+        let reports = watch::Sender::new(SentinelReports {
+            latest: servers.iter().map(|_| None).collect(),
+            primary: None,
+        });
         Self { servers, query, reports, tasks: OnceLock::new() }
     }
 
     /// Returns the current primary. The first call waits until a Sentinel has named one, or all have failed.
-    pub(super) async fn primary(&self) -> Result<Primary, String> {
+    pub(super) async fn primary(&self) -> Result<Primary> {
         let poll =
             |(index, server): (usize, &String)| self.query.clone().poll(server.clone(), index, self.reports.clone());
         self.tasks
@@ -94,13 +98,13 @@ impl Sentinels {
         let reports = changes
             .wait_for(|reports| reports.primary.is_some() || reports.latest.iter().all(Option::is_some))
             .await;
-        let reports = reports.map_err(|error| error.to_string())?;
-        reports.primary.clone().ok_or_else(|| {
+        let reports = reports?;
+        reports.primary.clone().with_context(|| {
             let reasons: Vec<_> = reports
                 .latest
                 .iter()
                 .flatten()
-                .filter_map(|report| report.clone().err())
+                .filter_map(|report| Some(format!("{:#}", report.as_ref().err()?)))
                 .collect();
             format!(
                 "no Sentinel names a primary of {:?}: {}",
@@ -121,20 +125,20 @@ impl PrimaryQuery {
                     link = Some(working_link);
                     Ok(primary)
                 }
-                Err(reason) => Err(format!("{server}: {reason}")),
+                Err(reason) => Err(reason.context(server.clone())),
             };
             reports.send_modify(|reports| reports.record(index, report));
             sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn connect_and_query(&self, server: &str, link: Option<ValkeyLink>) -> Result<(ValkeyLink, Primary), String> {
+    async fn connect_and_query(&self, server: &str, link: Option<ValkeyLink>) -> Result<(ValkeyLink, Primary)> {
         if let Some(link) = link {
             return self.query_primary(link).await;
         }
 
         match self.query_primary(self.dialler.dial(server).await?).await {
-            Err(reason) if reason.contains("NOAUTH") && self.fallback_login.is_some() => {
+            Err(reason) if format!("{reason:#}").contains("NOAUTH") && self.fallback_login.is_some() => {
                 let dialler = ValkeyDialler {
                     login: self.fallback_login.clone(),
                     ..self.dialler.clone()
@@ -142,14 +146,14 @@ impl PrimaryQuery {
                 let link = dialler
                     .dial(server)
                     .await
-                    .map_err(|reason| format!("{reason} (?sentinel_password= sets its own)"))?;
+                    .map_err(|reason| anyhow!("{reason:#} (?sentinel_password= sets its own)"))?;
                 self.query_primary(link).await
             }
             result => result,
         }
     }
 
-    async fn query_primary(&self, mut link: ValkeyLink) -> Result<(ValkeyLink, Primary), String> {
+    async fn query_primary(&self, mut link: ValkeyLink) -> Result<(ValkeyLink, Primary)> {
         let mut commands = redis::pipe();
         // The address in the response to `MASTER` changes only at the end of a failover, so the address is asked for
         // separately.
@@ -181,7 +185,7 @@ impl PrimaryQuery {
 
 #[test]
 fn the_latest_failover_wins_and_outlasts_the_sentinels() {
-    let mut reports = SentinelReports { latest: vec![None; 3], primary: None };
+    let mut reports = SentinelReports { latest: vec![None, None, None], primary: None };
     for (index, report, expected) in [
         (0, Some(("a", 0)), "a"),
         (1, Some(("b", 1)), "b"),
@@ -198,7 +202,7 @@ fn the_latest_failover_wins_and_outlasts_the_sentinels() {
             epoch: Some(epoch),
             replicas: 1,
         });
-        reports.record(index, report.ok_or_else(String::new));
+        reports.record(index, report.context("no response"));
         assert_eq!(reports.primary.as_ref().unwrap().server, expected);
     }
 }

@@ -9,6 +9,7 @@
 
 use std::sync::OnceLock;
 
+use anyhow::{Result, bail};
 use hearsay_home_core::model::point::PointSample;
 use redis::{FromRedisValue, Pipeline};
 use tokio::sync::Mutex;
@@ -46,7 +47,7 @@ pub(in crate::provider) struct Valkey {
 }
 
 impl Valkey {
-    pub(in crate::provider) fn new(url: &str, limits: LimitCounters) -> Result<Self, String> {
+    pub(in crate::provider) fn new(url: &str, limits: LimitCounters) -> Result<Self> {
         Ok(Self {
             provider_id: OnceLock::new(),
             route: CacheRoute::parse(url)?,
@@ -148,7 +149,7 @@ impl Valkey {
     }
 
     /// Waits until the replicas have confirmed a deletion, so that a failover cannot bring the values back.
-    async fn await_replicas(&self, Primary { server, replicas, .. }: &Primary) -> Result<(), String> {
+    async fn await_replicas(&self, Primary { server, replicas, .. }: &Primary) -> Result<()> {
         // WAIT blocks its connection, so it gets a new one. It covers only what precedes the last write on that
         // connection, so the check script writes first.
         let mut commands = self.script_pipeline(script!(include_str!("check.lua")), "");
@@ -157,7 +158,7 @@ impl Valkey {
         let (count,) = link.query::<(usize,)>(&commands).await?;
 
         if count < *replicas {
-            return Err(format!("only {count} of {replicas} replicas confirm a deletion"));
+            bail!("only {count} of {replicas} replicas confirm a deletion");
         }
         Ok(())
     }
@@ -192,7 +193,7 @@ impl Valkey {
     }
 
     /// Returns the shared connection to `server`, and opens it if there is none.
-    async fn connect(&self, server: &str) -> Result<ValkeyLink, String> {
+    async fn connect(&self, server: &str) -> Result<ValkeyLink> {
         let mut shared = self.connection.lock().await;
         if let Some((_, link)) = shared.as_ref().filter(|(connected_to, _)| connected_to == server) {
             return Ok(link.clone());
@@ -209,7 +210,7 @@ impl Valkey {
             .map_err(|reason| self.report_failure(&reason))
     }
 
-    fn report_failure(&self, reason: &str) -> Problem {
+    fn report_failure(&self, reason: &anyhow::Error) -> Problem {
         report_unavailable(&self.limits, "cache", "the cache (Valkey)", reason)
     }
 }

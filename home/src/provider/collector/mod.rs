@@ -15,6 +15,7 @@ mod suspension;
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::fmt::Display;
 use std::mem;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -150,8 +151,8 @@ impl Collector {
     }
 
     /// Counts and logs a message that is not valid, and returns the error for the module.
-    fn report_malformed(&self, home: &Home, reason: &str) -> Problem {
-        let reason = reason.escape_debug();
+    fn report_malformed(&self, home: &Home, reason: impl Display) -> Problem {
+        let reason = format!("{reason:#}").escape_debug().to_string();
         self.context.limits.count_exceeded_limit(
             "malformed",
             format_args!("dropped a message of the home {}: {reason}", home.name),
@@ -167,7 +168,7 @@ impl Collector {
         // The permits limit the bytes of the batches that are in progress for this store.
         let mut _permit = shard.byte_permits.acquire_many(size).await;
 
-        let decode_batch = || decode::<ReadingsBatch>(payload).map_err(|reason| self.report_malformed(home, &reason));
+        let decode_batch = || decode::<ReadingsBatch>(payload).map_err(|reason| self.report_malformed(home, reason));
         let mut batch = decode_batch()?;
         batch.validate().map_err(|reason| self.report_malformed(home, reason))?;
 
@@ -224,7 +225,7 @@ impl Collector {
     async fn on_live(&self, mut home: Home, payload: &[u8]) -> Result<DownMessage, Problem> {
         let ProviderContext { bus, database, .. } = &*self.context;
         let mut down = DownMessage::default();
-        let mut live: LiveMessage = decode(payload).map_err(|reason| self.report_malformed(&home, &reason))?;
+        let mut live: LiveMessage = decode(payload).map_err(|reason| self.report_malformed(&home, reason))?;
         live.validate().map_err(|reason| self.report_malformed(&home, reason))?;
 
         self.context.activity.record_message(&home, |tally| {

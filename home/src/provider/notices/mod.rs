@@ -16,6 +16,7 @@ mod trust;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow};
 use futures_util::future::join_all;
 use hearsay_home_core::house::DeliveryError;
 use hearsay_home_core::model::channel::Channel;
@@ -105,12 +106,12 @@ struct OutageWatch {
     deliveries: JoinSet<()>,
 }
 
-fn parse_offline_after(text: &str) -> Result<i64, String> {
+fn parse_offline_after(text: &str) -> Result<i64> {
     let time = crate::flags::parse_period(text)?;
     if (OFFLINE_AFTER_MIN..=DAY).contains(&time) {
         Ok(time)
     } else {
-        Err("write a time from 40s to 24h".to_owned())
+        Err(anyhow!("write a time from 40s to 24h"))
     }
 }
 

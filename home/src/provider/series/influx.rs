@@ -15,6 +15,7 @@ use std::fmt::{Display, Write as _};
 use std::ops::Range;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use async_trait::async_trait;
 use axum::body::Body;
 use axum::http::{Request, header};
@@ -84,13 +85,13 @@ pub(in crate::provider) struct InfluxStore {
 }
 
 impl InfluxStore {
-    pub(in crate::provider) fn new(url: &str, name: &str, limits: LimitCounters) -> Result<Self, String> {
+    pub(in crate::provider) fn new(url: &str, name: &str, limits: LimitCounters) -> Result<Self> {
         let plain_and_tls_ports = [8086; 2];
         let address = ServiceAddress::parse(url, "http", plain_and_tls_ports, &["ca"])?;
         let database = address.path.trim_start_matches('/').to_owned();
         let is_valid_name = !database.is_empty() && percent_encode(&database).to_string() == database;
         let ([server], true) = (&address.servers[..], is_valid_name) else {
-            return Err("use http://HOST:PORT/DATABASE, with a name of letters, digits, _ and -".to_owned());
+            bail!("use http://HOST:PORT/DATABASE, with a name of letters, digits, _ and -");
         };
 
         let http = HttpClient::new(tls::client_config(&address)?.map(Connector));
@@ -117,7 +118,7 @@ impl InfluxStore {
 
     /// Sends a request, and returns the body of the response or the reason for a failure. `path` must end with a query
     /// string.
-    async fn post(&self, path: &str, body: String) -> Result<bytes::Bytes, String> {
+    async fn post(&self, path: &str, body: String) -> Result<bytes::Bytes> {
         let mut request = Request::post(format!("{}/{path}&db={}", self.origin, self.database));
         if path.starts_with("query") {
             request = request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
@@ -125,13 +126,13 @@ impl InfluxStore {
         if let Some(authorization) = &self.authorization {
             request = request.header(header::AUTHORIZATION, authorization);
         }
-        let request = request.body(Body::from(body)).map_err(|error| error.to_string())?;
+        let request = request.body(Body::from(body))?;
 
         let response = self
             .http
             .fetch(request, REQUEST_TIMEOUT)
             .await
-            .map_err(|failure| failure.reason)?;
+            .map_err(|failure| anyhow!(failure.reason))?;
         if response.status().is_success() {
             return Ok(response.into_body());
         }
@@ -139,16 +140,16 @@ impl InfluxStore {
         // Only the start of an error is passed on, because the rest can quote another home's readings.
         let text = String::from_utf8_lossy(response.body());
         if let Some(limit) = INDEX_LIMITS.iter().find(|&limit| text.contains(limit)) {
-            return Err(format!(
+            bail!(
                 "it has reached its {limit}, so a module with a new point keeps its readings. The operator must \
                 raise that setting or move homes to another region, and can limit homes with --quota-points"
-            ));
+            );
         }
         let text = text.trim().trim_start_matches("{\"error\":").trim_end_matches('}');
-        Err(format!("status {}: {text:.60}", response.status()))
+        Err(anyhow!("status {}: {text:.60}", response.status()))
     }
 
-    async fn try_query(&self, query: &str) -> Result<Vec<Vec<Json>>, String> {
+    async fn try_query(&self, query: &str) -> Result<Vec<Vec<Json>>> {
         // Without chunks, `max-row-limit` would cut the result short.
         let form = format!("q={}", percent_encode(query));
         let body = self.post("query?epoch=ms&chunked=true", form).await?;
@@ -159,7 +160,8 @@ impl InfluxStore {
     /// is missing.
     async fn query(&self, query: &str) -> Result<Vec<Vec<Json>>, Problem> {
         let rows = match self.try_query(query).await {
-            Err(reason) if reason.contains("database not found") => {
+            // InfluxDB has no codes for its errors.
+            Err(reason) if format!("{reason:#}").contains("database not found") => {
                 let create = format!("CREATE DATABASE \"{}\"", self.database);
                 self.try_query(&create)
                     .await
@@ -194,7 +196,7 @@ impl InfluxStore {
     }
 
     /// Counts a failure, and returns the error that says that this store is unavailable.
-    fn report_failure(&self, reason: String) -> Problem {
+    fn report_failure(&self, reason: anyhow::Error) -> Problem {
         report_unavailable(&self.limits, "database", &self.name, reason)
     }
 }
@@ -227,19 +229,19 @@ fn home_condition(home: &str, range: Range<i64>) -> String {
 }
 
 /// Parses the chunks of a response into rows. Fails if the response reports an error or is incomplete.
-fn parse_rows(body: &[u8]) -> Result<Vec<Vec<Json>>, String> {
+fn parse_rows(body: &[u8]) -> Result<Vec<Vec<Json>>> {
     let chunks: Result<Vec<ResponseChunk>, _> = serde_json::Deserializer::from_slice(body).into_iter().collect();
     let chunks = chunks
         .ok()
         .filter(|chunks| !chunks.is_empty())
-        .ok_or("it is not InfluxDB 1")?;
+        .context("it is not InfluxDB 1")?;
 
     let mut rows = Vec::new();
     let mut is_partial = false;
     for chunk in chunks {
-        let outcome = chunk.results.into_iter().next().ok_or("it sent no result")?;
+        let outcome = chunk.results.into_iter().next().context("it sent no result")?;
         if let Some(error) = outcome.error {
-            return Err(error);
+            bail!(error);
         }
 
         is_partial = outcome.partial;
@@ -254,7 +256,7 @@ fn parse_rows(body: &[u8]) -> Result<Vec<Vec<Json>>, String> {
     }
 
     if is_partial {
-        Err("it sent only a part of a result: set its max-row-limit to 0".to_owned())
+        Err(anyhow!("it sent only a part of a result: set its max-row-limit to 0"))
     } else {
         Ok(rows)
     }
@@ -582,6 +584,7 @@ fn a_result_that_ends_with_a_partial_chunk_is_an_error() {
     assert!(
         parse_rows(chunk(true).to_string().as_bytes())
             .unwrap_err()
+            .to_string()
             .contains("max-row-limit")
     );
 }

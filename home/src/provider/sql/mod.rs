@@ -13,6 +13,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Result;
+
 use crate::limits::LimitCounters;
 use crate::problem::Problem;
 pub(super) use transaction::Transaction;
@@ -232,7 +234,7 @@ impl Sql {
         }
     }
 
-    pub(super) fn postgres(url: &str, name: &str, limits: LimitCounters) -> Result<Self, String> {
+    pub(super) fn postgres(url: &str, name: &str, limits: LimitCounters) -> Result<Self> {
         let name = format!("{name} (PostgreSQL)").into();
         let engine = Arc::new(SqlEngine::Postgres(pool::PostgresPool::new(url, Arc::clone(&name))?));
         Ok(Self {

@@ -10,6 +10,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail};
 use deadpool::Runtime;
 use deadpool::managed::{self, Metrics, Object, PoolError, QueueMode, RecycleError, RecycleResult, Timeouts};
 use hearsay_service::postgres::{self, PostgresSession, PostgresTarget, ServerAddress, ServerFit};
@@ -38,7 +39,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The result of the last search for a server: the new term, or the reason for the failure. It is `None` until the
 /// first search has ended.
-type SearchResult = Option<Result<Arc<ServerTerm>, String>>;
+type SearchResult = Option<Result<Arc<ServerTerm>, Arc<postgres::PostgresError>>>;
 
 pub(super) struct PostgresPool {
     monitor: Arc<ServerMonitor>,
@@ -84,8 +85,8 @@ pub(super) struct ConnectionLease {
 }
 
 impl PostgresPool {
-    pub(super) fn new(url: &str, name: Arc<str>) -> Result<Self, String> {
-        let target = Arc::new(PostgresTarget::parse(url).map_err(|failure| failure.to_string())?);
+    pub(super) fn new(url: &str, name: Arc<str>) -> Result<Self> {
+        let target = Arc::new(PostgresTarget::parse(url)?);
         let monitor = Arc::new(ServerMonitor {
             target,
             name,
@@ -134,7 +135,8 @@ impl PostgresPool {
         let last = searches.borrow_and_update().clone();
         let reason = match last {
             Some(Ok(term)) if !term.ended.is_cancelled() => return Ok(term),
-            Some(last) => Some(last.err().unwrap_or_else(|| "none of its servers responds".to_owned())),
+            Some(Ok(_)) => Some("none of its servers responds".to_owned()),
+            Some(Err(failure)) => Some(failure.to_string()),
             None => None,
         };
 
@@ -155,7 +157,7 @@ impl PostgresPool {
             .borrow()
             .clone()
             .ok_or_else(connection_lost)?
-            .map_err(SqlError::Other)
+            .map_err(|reason| SqlError::Other(reason.to_string()))
     }
 }
 
@@ -181,15 +183,16 @@ impl ServerMonitor {
             let successor = tokio::select! {
                 successor = self.probe_server(&session, fit, &term) => successor,
                 better = self.find_at_least(ServerFit::Best), if fit < ServerFit::Best => Ok(better),
-                () = session.closed() => Err("the connection is lost".to_owned()),
-                () = term.ended.cancelled() => Err("its role has changed".to_owned()),
+                () = session.closed() => Err(anyhow!("the connection is lost")),
+                () = term.ended.cancelled() => Err(anyhow!("its role has changed")),
             };
 
             term.ended.cancel();
             term.pools.iter().for_each(managed::Pool::close);
-            let reason = successor
-                .as_ref()
-                .map_or_else(String::as_str, |_| "another connection serves better");
+            let reason = successor.as_ref().map_or_else(
+                |reason| format!("{reason:#}"),
+                |_| "another connection serves better".to_owned(),
+            );
             warn!("{} leaves the server {}: {reason}", self.name, session.server());
             drop(session);
 
@@ -207,13 +210,13 @@ impl ServerMonitor {
         session: &PostgresSession,
         fit: ServerFit,
         term: &ServerTerm,
-    ) -> Result<(PostgresSession, ServerFit), String> {
+    ) -> Result<(PostgresSession, ServerFit)> {
         loop {
             sleep(PROBE_INTERVAL).await;
             tokio::select! {
                 biased;
-                current_fit = session.query_fit() => if current_fit.map_err(|reason| reason.to_string())? != fit {
-                    return Err("its role has changed".to_owned());
+                current_fit = session.query_fit() => if current_fit? != fit {
+                    bail!("its role has changed");
                 },
                 successor = self.find_at_least(fit) => return Ok(successor),
             }
@@ -230,7 +233,7 @@ impl ServerMonitor {
         loop {
             match self.search().await {
                 Ok(found) => return found,
-                Err(reason) => drop(self.last_search.send_replace(Some(Err(reason.to_string())))),
+                Err(reason) => drop(self.last_search.send_replace(Some(Err(Arc::new(reason))))),
             }
 
             sleep(SEARCH_RETRY_DELAY).await;

@@ -5,6 +5,8 @@
 //! that sets it, from the options `KEY_command_topic` and `KEY_command_template`. `secondary_point` takes the suffix of
 //! the point's id, its name and its kind.
 
+use anyhow::Result;
+
 use super::entity::Entity;
 use super::kinds::{EntityPoints, choice_point, encode_options, parse_options, parse_range};
 use crate::devices::command::ValueEncoder;
@@ -78,7 +80,7 @@ pub(super) fn climate_points(entity: &mut Entity<'_>) -> EntityPoints {
 
 /// Returns the point for a thermostat's preset, if that can be set. Many radiator valves follow their own schedule
 /// until the preset is changed.
-fn preset_point(entity: &mut Entity<'_>) -> Result<Option<PointSpec>, String> {
+fn preset_point(entity: &mut Entity<'_>) -> Result<Option<PointSpec>> {
     let mut presets = parse_options(entity.config.list("preset_modes"))?;
     if presets.is_empty() {
         return Ok(None);
@@ -101,7 +103,7 @@ fn preset_point(entity: &mut Entity<'_>) -> Result<Option<PointSpec>, String> {
 }
 
 /// Returns the input of `KEY_state_topic`, through `KEY_state_template` or else `value_template`.
-fn state_input(entity: &mut Entity<'_>, key: &str) -> Result<Option<PointInput>, String> {
+fn state_input(entity: &mut Entity<'_>, key: &str) -> Result<Option<PointInput>> {
     entity.input(
         &format!("{key}_state_topic"),
         &[&format!("{key}_state_template"), "value_template"],
@@ -110,7 +112,7 @@ fn state_input(entity: &mut Entity<'_>, key: &str) -> Result<Option<PointInput>,
 
 /// Turns `point` into a choice among the modes that the option `KEYs` lists, or else the `default` modes. If there are
 /// no modes, the point gets no topics.
-fn mode_point(entity: &mut Entity<'_>, point: PointSpec, key: &str, default: &[&str]) -> Result<PointSpec, String> {
+fn mode_point(entity: &mut Entity<'_>, point: PointSpec, key: &str, default: &[&str]) -> Result<PointSpec> {
     let modes = match entity.config.get(&format!("{key}s")) {
         Some(_) => parse_options(entity.config.list(&format!("{key}s")))?,
         None => default.iter().map(|&mode| mode.to_owned()).collect(),

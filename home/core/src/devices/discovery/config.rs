@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use anyhow::{Context as _, Result, bail};
 use serde_json::Value as Json;
 
 use crate::devices::limits;
@@ -271,7 +272,7 @@ impl<'a> DiscoveryConfig<'a> {
 
     /// Returns an option as a finite number, which may be given as a text. Returns `None` if the option is absent or
     /// null, and fails if it has any other value that is not a finite number.
-    pub(super) fn number(self, key: &str) -> Result<Option<f64>, String> {
+    pub(super) fn number(self, key: &str) -> Result<Option<f64>> {
         let Some(json) = self.get(key).filter(|json| !json.is_null()) else {
             return Ok(None);
         };
@@ -280,18 +281,18 @@ impl<'a> DiscoveryConfig<'a> {
             .filter(|number| number.is_finite());
         number
             .map(Some)
-            .ok_or_else(|| format!("The option {key} is not a number."))
+            .with_context(|| format!("The option {key} is not a number."))
     }
 
     /// Returns an option as a topic, with `~` expanded. An empty topic counts as absent.
-    pub(super) fn topic(self, key: &str) -> Result<Option<String>, String> {
+    pub(super) fn topic(self, key: &str) -> Result<Option<String>> {
         self.non_empty_text(key)
             .map(|topic| self.expand_topic(&topic))
             .transpose()
     }
 
     /// Replaces `~` at the start or the end of a topic with the base topic, the value of the option `~`.
-    pub(super) fn expand_topic(self, topic: &str) -> Result<String, String> {
+    pub(super) fn expand_topic(self, topic: &str) -> Result<String> {
         let base = self.text("~");
         let parts = match (base.as_deref(), topic.strip_prefix('~'), topic.strip_suffix('~')) {
             (Some(base), Some(rest), _) => [base, rest],
@@ -300,7 +301,7 @@ impl<'a> DiscoveryConfig<'a> {
         };
 
         if parts[0].len() + parts[1].len() > limits::TOPIC_BYTES_MAX {
-            return Err("A topic is longer than 1,024 bytes.".to_owned());
+            bail!("A topic is longer than 1,024 bytes.");
         }
         Ok(parts.concat())
     }

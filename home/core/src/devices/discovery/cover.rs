@@ -1,6 +1,7 @@
 //! Builds the points of covers (such as blinds and garage doors) and valves from their entities in Home Assistant's
 //! MQTT discovery. A point is one value that is read or set, such as a position.
 
+use anyhow::{Result, anyhow};
 use serde_json::Value as Json;
 
 use super::entity::Entity;
@@ -66,7 +67,7 @@ pub(super) fn cover_points(entity: &mut Entity<'_>) -> EntityPoints {
 }
 
 /// Returns the point that tells whether a cover without a position, such as a garage door, is open.
-fn state_point(entity: &mut Entity<'_>) -> Result<Option<PointSpec>, String> {
+fn state_point(entity: &mut Entity<'_>) -> Result<Option<PointSpec>> {
     let Some(input) = state_input(entity)? else {
         return Ok(None);
     };
@@ -92,11 +93,11 @@ fn with_travel(mut input: PointInput, closed: f64, open: f64) -> PointInput {
 }
 
 /// Reads the device's numbers for closed and open from the options with these keys. They default to 0 and 100.
-fn travel_ends(entity: &Entity<'_>, closed_key: &str, open_key: &str) -> Result<(f64, f64), String> {
+fn travel_ends(entity: &Entity<'_>, closed_key: &str, open_key: &str) -> Result<(f64, f64)> {
     let closed = entity.config.number(closed_key)?.unwrap_or(0.0);
     let open = entity.config.number(open_key)?.unwrap_or(100.0);
     if closed == open {
-        Err(format!("The options {open_key} and {closed_key} are equal."))
+        Err(anyhow!("The options {open_key} and {closed_key} are equal."))
     } else {
         Ok((closed, open))
     }
@@ -110,7 +111,7 @@ fn percent_point(entity: &Entity<'_>, suffix: &str, name: &str) -> PointSpec {
         .with_range(0.0, 100.0, 1.0)
 }
 
-fn tilt_point(entity: &mut Entity<'_>) -> Result<PointSpec, String> {
+fn tilt_point(entity: &mut Entity<'_>) -> Result<PointSpec> {
     let (closed, open) = travel_ends(entity, "tilt_min", "tilt_max")?;
     let scale = NumberScale::Position { closed, open };
     let input = entity

@@ -8,6 +8,8 @@
 
 use std::sync::Arc;
 
+use anyhow::{Context as _, Result, anyhow, bail};
+
 use super::DiscoveryTopic;
 use super::config::DiscoveryConfig;
 use crate::devices::command::{CommandSpec, ValueEncoder};
@@ -49,12 +51,12 @@ impl<'a> Entity<'a> {
         device: Option<DiscoveryConfig<'_>>,
         templates: &'a mut TemplateCache,
         meter: &'a mut FuelMeter,
-    ) -> Result<Self, String> {
+    ) -> Result<Self> {
         let identifier = device.and_then(|device| scalar_text(device.list("identifiers").first()?));
         let identifier = identifier.as_deref().filter(|device_id| !device_id.is_empty());
         let device_id = identifier.or(address.node).unwrap_or(address.object);
         if device_id.len() > TEXT_BYTES_MAX {
-            return Err("The id of the device is longer than 255 bytes.".to_owned());
+            bail!("The id of the device is longer than 255 bytes.");
         }
 
         let device_name = device
@@ -127,7 +129,7 @@ impl<'a> Entity<'a> {
 
     /// Builds an optional point, and adds it if it has a topic. An error in its options is only noted, so that the
     /// entity keeps its other points.
-    pub(super) fn add_optional_point(&mut self, build: impl FnOnce(&mut Self) -> Result<PointSpec, String>) {
+    pub(super) fn add_optional_point(&mut self, build: impl FnOnce(&mut Self) -> Result<PointSpec>) {
         // A template that only an optional point uses must not mark the whole entity as newly supported.
         let was_newly_supported = self.is_newly_supported;
         match build(self) {
@@ -135,7 +137,7 @@ impl<'a> Entity<'a> {
             Ok(spec) => self
                 .optional_points
                 .push(PointSpec { is_newly_supported: true, ..spec }),
-            Err(reason) => self.problems.push(reason),
+            Err(reason) => self.problems.push(format!("{reason:#}")),
         }
         self.is_newly_supported = was_newly_supported;
     }
@@ -155,12 +157,12 @@ impl<'a> Entity<'a> {
     }
 
     /// Returns the input of `KEY_state_topic`, through `KEY_value_template`.
-    pub(super) fn input_for(&mut self, key: &str) -> Result<Option<PointInput>, String> {
+    pub(super) fn input_for(&mut self, key: &str) -> Result<Option<PointInput>> {
         self.input(&format!("{key}_state_topic"), &[&format!("{key}_value_template")])
     }
 
     /// Returns the command of `KEY_command_topic`, through `KEY_command_template`.
-    pub(super) fn command_for(&mut self, key: &str, encode: ValueEncoder) -> Result<Option<CommandSpec>, String> {
+    pub(super) fn command_for(&mut self, key: &str, encode: ValueEncoder) -> Result<Option<CommandSpec>> {
         self.command(
             &format!("{key}_command_topic"),
             Some(&format!("{key}_command_template")),
@@ -184,23 +186,19 @@ impl<'a> Entity<'a> {
     }
 
     /// Compiles the template in the option `key`, if it is given.
-    pub(super) fn compile_template(
-        &mut self,
-        config: DiscoveryConfig<'_>,
-        key: &str,
-    ) -> Result<Option<Arc<Template>>, String> {
+    pub(super) fn compile_template(&mut self, config: DiscoveryConfig<'_>, key: &str) -> Result<Option<Arc<Template>>> {
         let compiled = config
             .non_empty_text(key)
             .map(|source| self.templates.compile(&source, self.meter));
         self.is_newly_supported |= matches!(&compiled, Some(Ok(template)) if template.is_newly_supported());
         compiled
             .transpose()
-            .map_err(|reason| format!("The option {key} cannot be used: {reason}."))
+            .map_err(|reason| anyhow!("The option {key} cannot be used: {reason:#}."))
     }
 
     /// Returns the input for the topic in the option `topic`, or `None` if that is absent. It uses the first of the
     /// options `templates` that is given.
-    pub(super) fn input(&mut self, topic: &str, templates: &[&str]) -> Result<Option<PointInput>, String> {
+    pub(super) fn input(&mut self, topic: &str, templates: &[&str]) -> Result<Option<PointInput>> {
         let Some(topic) = self.config.topic(topic)? else {
             return Ok(None);
         };
@@ -222,7 +220,7 @@ impl<'a> Entity<'a> {
         topic: &str,
         template: Option<&str>,
         encode: ValueEncoder,
-    ) -> Result<Option<CommandSpec>, String> {
+    ) -> Result<Option<CommandSpec>> {
         let Some(topic) = self.config.topic(topic)? else {
             return Ok(None);
         };
@@ -235,23 +233,25 @@ impl<'a> Entity<'a> {
 
     /// Reads the topics that say whether the entity is available, from the list `availability` or else from
     /// `availability_topic`.
-    fn parse_availability(&mut self) -> Result<Availability, String> {
+    fn parse_availability(&mut self) -> Result<Availability> {
         let config = self.config;
         let entries = config.list("availability");
         if entries.len() > limits::AVAILABILITY_TOPICS_MAX {
-            return Err("There are more than 16 topics for availability.".to_owned());
+            bail!("There are more than 16 topics for availability.");
         }
 
         let mut signals = Vec::with_capacity(entries.len().max(1));
         for entry in entries {
             let entry = DiscoveryConfig::new(
-                entry.as_object().ok_or("An entry of availability is not an object.")?,
+                entry
+                    .as_object()
+                    .context("An entry of availability is not an object.")?,
                 None,
             );
             let topic = config.expand_topic(
                 &entry
                     .non_empty_text("topic")
-                    .ok_or("An entry of availability has no topic.")?,
+                    .context("An entry of availability has no topic.")?,
             )?;
             signals.push(self.parse_signal(topic, entry, "value_template")?);
         }
@@ -275,7 +275,7 @@ impl<'a> Entity<'a> {
         topic: String,
         config: DiscoveryConfig<'_>,
         template_key: &str,
-    ) -> Result<AvailabilitySignal, String> {
+    ) -> Result<AvailabilitySignal> {
         let extract = self
             .compile_template(config, template_key)?
             .map_or(Extractor::Whole, Extractor::Template);

@@ -3,6 +3,8 @@
 //!
 //! `input_for(KEY)` uses the entity's option `KEY_state_topic`, and `command_for(KEY, …)` its `KEY_command_topic`.
 
+use anyhow::{Result, bail};
+
 use super::entity::Entity;
 use super::kinds::{EntityPoints, choice_point, encode_options, parse_options, required};
 use crate::devices::command::ValueEncoder;
@@ -33,13 +35,13 @@ pub(super) fn fan_points(entity: &mut Entity<'_>) -> EntityPoints {
     ])
 }
 
-fn speed_point(entity: &mut Entity<'_>) -> Result<PointSpec, String> {
+fn speed_point(entity: &mut Entity<'_>) -> Result<PointSpec> {
     let config = entity.config;
     // The device's number for off lies just below its lowest speed.
     let off = config.number("speed_range_min")?.unwrap_or(1.0) - 1.0;
     let steps = config.number("speed_range_max")?.unwrap_or(100.0) - off;
     if steps < 1.0 {
-        return Err("The option speed_range_min is above speed_range_max.".to_owned());
+        bail!("The option speed_range_min is above speed_range_max.");
     }
 
     // The scale converts between the device's speeds and the point's percent.
@@ -55,7 +57,7 @@ fn speed_point(entity: &mut Entity<'_>) -> Result<PointSpec, String> {
     Ok(point.with_command(entity.command_for("percentage", ValueEncoder::Number(scale))?))
 }
 
-fn preset_point(entity: &mut Entity<'_>) -> Result<PointSpec, String> {
+fn preset_point(entity: &mut Entity<'_>) -> Result<PointSpec> {
     let point = entity.secondary_point("preset", "Preset", PointKind::Text);
     let presets = parse_options(entity.config.list("preset_modes"))?;
     if presets.is_empty() {
@@ -74,7 +76,7 @@ fn preset_point(entity: &mut Entity<'_>) -> Result<PointSpec, String> {
     Ok(point)
 }
 
-fn oscillation_point(entity: &mut Entity<'_>) -> Result<PointSpec, String> {
+fn oscillation_point(entity: &mut Entity<'_>) -> Result<PointSpec> {
     let on = entity.config.text_or("payload_oscillation_on", "oscillate_on");
     let off = entity.config.text_or("payload_oscillation_off", "oscillate_off");
     let point = entity.secondary_point("oscillation", "Oscillation", PointKind::Bool);
@@ -82,7 +84,7 @@ fn oscillation_point(entity: &mut Entity<'_>) -> Result<PointSpec, String> {
     Ok(point.with_command(entity.command_for("oscillation", ValueEncoder::on_off(&on, &off))?))
 }
 
-fn direction_point(entity: &mut Entity<'_>) -> Result<PointSpec, String> {
+fn direction_point(entity: &mut Entity<'_>) -> Result<PointSpec> {
     let options = ["forward", "reverse"].map(str::to_owned);
     let input = entity.input_for("direction")?;
     let command = entity.command_for("direction", encode_options(&options))?;

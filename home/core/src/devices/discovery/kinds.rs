@@ -5,6 +5,7 @@
 //! topic from which a point reads. Its method `field` selects a field of a JSON payload, and `BareText` says what a
 //! payload means that is plain text instead.
 
+use anyhow::{Context as _, Result, bail};
 use serde_json::{Value as Json, json};
 
 use super::entity::Entity;
@@ -16,7 +17,7 @@ use crate::devices::spec::{PointInput, PointSpec, bounded_text, humanize, trunca
 use crate::model::point::{CounterKind, PointCategory, PointKind, TEXT_BYTES_MAX, Value};
 
 /// The points of an entity, or the reason why the entity cannot be used.
-pub(super) type EntityPoints = Result<Vec<PointSpec>, String>;
+pub(super) type EntityPoints = Result<Vec<PointSpec>>;
 
 /// The device classes of sensors whose values are not numbers.
 const TEXT_CLASSES: [&str; 4] = ["date", "enum", "timestamp", "uptime"];
@@ -25,17 +26,17 @@ const TEXT_CLASSES: [&str; 4] = ["date", "enum", "timestamp", "uptime"];
 const SIREN_SECONDS_MAX: f64 = 1800.0;
 
 /// Turns an absent option into an error that names its key.
-pub(super) fn required<T>(option: Option<T>, key: &str) -> Result<T, String> {
-    option.ok_or_else(|| format!("The option {key} is missing."))
+pub(super) fn required<T>(option: Option<T>, key: &str) -> Result<T> {
+    option.with_context(|| format!("The option {key} is missing."))
 }
 
 /// Returns the input of `state_topic`, through `value_template`.
-pub(super) fn state_input(entity: &mut Entity<'_>) -> Result<Option<PointInput>, String> {
+pub(super) fn state_input(entity: &mut Entity<'_>) -> Result<Option<PointInput>> {
     entity.input("state_topic", &["value_template"])
 }
 
 /// Returns the command of `command_topic`, which is required. The `Option` is always `Some`, to suit `with_command`.
-fn required_command(entity: &mut Entity<'_>, encode: ValueEncoder) -> Result<Option<CommandSpec>, String> {
+fn required_command(entity: &mut Entity<'_>, encode: ValueEncoder) -> Result<Option<CommandSpec>> {
     required(
         entity.command("command_topic", Some("command_template"), encode)?,
         "command_topic",
@@ -48,7 +49,7 @@ fn seconds_to_millis(seconds: f64) -> i64 {
 }
 
 /// Returns the required input of an entity that only reports, and applies its option `expire_after`.
-fn sensor_input(entity: &mut Entity<'_>) -> Result<[PointInput; 1], String> {
+fn sensor_input(entity: &mut Entity<'_>) -> Result<[PointInput; 1]> {
     let seconds = entity.config.number("expire_after")?.filter(|&seconds| seconds >= 1.0);
     entity.device.expire_after = seconds.map(seconds_to_millis);
     Ok([required(state_input(entity)?, "state_topic")?])
@@ -86,7 +87,7 @@ pub(super) fn sensor_points(entity: &mut Entity<'_>) -> EntityPoints {
         let was_newly_supported = entity.is_newly_supported;
         match entity.compile_template(config, "last_reset_value_template") {
             Ok(template) => point.last_reset = template.map(|template| Box::new(Extractor::Template(template))),
-            Err(reason) => entity.problems.push(reason),
+            Err(reason) => entity.problems.push(format!("{reason:#}")),
         }
         entity.is_newly_supported = was_newly_supported;
     }
@@ -224,7 +225,7 @@ pub(super) fn action_point(
     mut point: PointSpec,
     name: &str,
     payload: &str,
-) -> Result<PointSpec, String> {
+) -> Result<PointSpec> {
     point.description.options = vec![name.to_owned()];
     let encode = ValueEncoder::Table(vec![(Value::Text(name.to_owned()), payload.to_owned())]);
     Ok(point.with_command(required_command(entity, encode)?))
@@ -275,7 +276,7 @@ pub(super) fn siren_points(entity: &mut Entity<'_>) -> EntityPoints {
 }
 
 /// Builds the point that sounds a siren for a number of seconds. `on` is the siren's payload for on.
-fn siren_duration_point(entity: &mut Entity<'_>, on: &str) -> Result<PointSpec, String> {
+fn siren_duration_point(entity: &mut Entity<'_>, on: &str) -> Result<PointSpec> {
     let command = required_command(entity, ValueEncoder::SirenDuration(on.to_owned()))?
         .map(|command| CommandSpec { turns_on: Some(entity.id.clone()), ..command });
 
@@ -371,23 +372,23 @@ pub(super) fn trigger_points(entity: &mut Entity<'_>) -> EntityPoints {
 
 /// Reads a minimum, maximum and step. `keys` has the option's key and the default for each. A step that is not positive
 /// is replaced by its default.
-pub(super) fn parse_range(entity: &Entity<'_>, keys: [(&str, f64); 3]) -> Result<(f64, f64, f64), String> {
+pub(super) fn parse_range(entity: &Entity<'_>, keys: [(&str, f64); 3]) -> Result<(f64, f64, f64)> {
     let [min, max, step] = keys.map(|(key, default)| entity.config.number(key).map(|given| given.unwrap_or(default)));
     let min = min?;
     let max = max?;
     let step = step?;
     let [(min_key, _), (max_key, _), (_, default_step)] = keys;
     if min > max {
-        return Err(format!("The option {min_key} is above {max_key}."));
+        bail!("The option {min_key} is above {max_key}.");
     }
     Ok((min, max, if step > 0.0 { step } else { default_step }))
 }
 
 /// Returns the items of a list of options as texts, without duplicates. Items count as equal if they are equal after
 /// `bounded_text` has cut them to the size limit for values.
-pub(super) fn parse_options(items: &[Json]) -> Result<Vec<String>, String> {
+pub(super) fn parse_options(items: &[Json]) -> Result<Vec<String>> {
     if items.len() > limits::OPTIONS_MAX {
-        return Err("There are more than 1,000 options.".to_owned());
+        bail!("There are more than 1,000 options.");
     }
     let mut seen = std::collections::BTreeSet::new();
     Ok(items
@@ -399,7 +400,7 @@ pub(super) fn parse_options(items: &[Json]) -> Result<Vec<String>, String> {
 }
 
 /// Returns the list of options under `key`. An empty list counts as missing.
-fn required_options(entity: &Entity<'_>, key: &str) -> Result<Vec<String>, String> {
+fn required_options(entity: &Entity<'_>, key: &str) -> Result<Vec<String>> {
     let listed = parse_options(entity.config.list(key))?;
     required((!listed.is_empty()).then_some(listed), key)
 }

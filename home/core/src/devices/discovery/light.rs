@@ -2,6 +2,7 @@
 //! basic, JSON and template. A point is one value that is read or set: on and off, brightness, colour temperature,
 //! colour or effect.
 
+use anyhow::{Result, anyhow, bail};
 use serde_json::json;
 
 use super::config::DiscoveryConfig;
@@ -16,9 +17,9 @@ use crate::devices::spec::{PointInput, PointSpec, bounded_text, truncate};
 use crate::model::point::{PointCategory, PointKind, Value};
 
 /// A function that returns a numeric point of a light, as yet without topics, and the scale of the device's numbers.
-type LevelBuilder = fn(&Entity<'_>) -> Result<(PointSpec, NumberScale), String>;
+type LevelBuilder = fn(&Entity<'_>) -> Result<(PointSpec, NumberScale)>;
 /// The input and the command of a point, each of which may be absent.
-type InputAndCommand = Result<(Option<PointInput>, Option<CommandSpec>), String>;
+type InputAndCommand = Result<(Option<PointInput>, Option<CommandSpec>)>;
 
 /// The numeric points of a light, each with the prefix of its options.
 const LEVELS: [(&str, LevelBuilder); 2] = [("brightness", brightness_point), ("color_temp", color_temp_point)];
@@ -29,7 +30,7 @@ pub(super) fn light_points(entity: &mut Entity<'_>) -> EntityPoints {
         "basic" | "default" => basic_schema_points(entity, &topic),
         "json" => json_schema_points(entity, &topic),
         "template" => template_schema_points(entity, &topic),
-        other => Err(format!("Lights with the schema \"{other}\" are not supported.")),
+        other => Err(anyhow!("Lights with the schema \"{other}\" are not supported.")),
     }
 }
 
@@ -217,7 +218,7 @@ fn template_schema_points(entity: &mut Entity<'_>, topic: &str) -> EntityPoints 
             let extracts = channels.map(|key| Ok(input(entity, key)?.map(|input| input.extract)));
             let list = extracts
                 .into_iter()
-                .collect::<Result<Option<_>, String>>()?
+                .collect::<Result<Option<_>>>()?
                 .map(Extractor::List);
             let input = config
                 .topic("state_topic")?
@@ -270,10 +271,10 @@ fn add_effect(entity: &mut Entity<'_>, input_and_command: impl FnOnce(&mut Entit
     });
 }
 
-fn brightness_point(entity: &Entity<'_>) -> Result<(PointSpec, NumberScale), String> {
+fn brightness_point(entity: &Entity<'_>) -> Result<(PointSpec, NumberScale)> {
     let max = entity.config.number("brightness_scale")?.unwrap_or(255.0);
     if max < 1.0 {
-        return Err("The option brightness_scale is below 1.".to_owned());
+        bail!("The option brightness_scale is below 1.");
     }
 
     let point = entity
@@ -283,7 +284,7 @@ fn brightness_point(entity: &Entity<'_>) -> Result<(PointSpec, NumberScale), Str
     Ok((point, NumberScale::Brightness(max)))
 }
 
-fn color_temp_point(entity: &Entity<'_>) -> Result<(PointSpec, NumberScale), String> {
+fn color_temp_point(entity: &Entity<'_>) -> Result<(PointSpec, NumberScale)> {
     let config = entity.config;
     let min = mireds_bound(config, "min_mireds", "max_kelvin")?.unwrap_or(153.0);
     let max = mireds_bound(config, "max_mireds", "min_kelvin")?.unwrap_or(500.0);
@@ -299,7 +300,7 @@ fn color_temp_point(entity: &Entity<'_>) -> Result<(PointSpec, NumberScale), Str
 }
 
 /// Reads a bound of the colour temperature, in mireds. The option in mireds takes precedence over that in kelvins.
-fn mireds_bound(config: DiscoveryConfig<'_>, mireds_key: &str, kelvin_key: &str) -> Result<Option<f64>, String> {
+fn mireds_bound(config: DiscoveryConfig<'_>, mireds_key: &str, kelvin_key: &str) -> Result<Option<f64>> {
     let converted = config
         .number(kelvin_key)?
         .and_then(|raw| NumberScale::Kelvin.to_point_value(raw));

@@ -14,6 +14,7 @@ mod light;
 
 use std::sync::Arc;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use serde_json::Value as Json;
 
 use self::config::DiscoveryConfig;
@@ -90,9 +91,9 @@ pub(super) fn parse_description(
     root: &JsonObject,
     templates: &mut TemplateCache,
     meter: &mut FuelMeter,
-) -> Result<ParsedDescription, String> {
+) -> Result<ParsedDescription> {
     if address.object.is_empty() || address.object.contains('/') || address.node == Some("") {
-        return Err("The topic is not of the form PREFIX/KIND/[NODE/]OBJECT/config.".to_owned());
+        bail!("The topic is not of the form PREFIX/KIND/[NODE/]OBJECT/config.");
     }
 
     let mut parsed = ParsedDescription::default();
@@ -108,7 +109,7 @@ pub(super) fn parse_description(
             .map(|device| device.object("child_device").unwrap_or(device));
         add_entity(*address, config, device, templates, meter, &mut parsed)?;
         return if parsed.specs.is_empty() {
-            Err(parsed.problems.unwrap_or_default())
+            Err(anyhow!(parsed.problems.unwrap_or_default()))
         } else {
             Ok(parsed)
         };
@@ -141,7 +142,7 @@ pub(super) fn parse_description(
                 object: id,
             };
             if let Err(reason) = add_component(address, component, root, device, templates, meter, &mut parsed) {
-                parsed.note_problem(&format!("{}: {reason}", truncate(id, 80)));
+                parsed.note_problem(&format!("{}: {reason:#}", truncate(id, 80)));
             }
             if parsed.exceeded_limit.is_some() || meter.is_exhausted() {
                 parsed.note_problem("The remaining components were not read.");
@@ -153,7 +154,7 @@ pub(super) fn parse_description(
     if has_components {
         Ok(parsed)
     } else {
-        Err("The description has no components.".to_owned())
+        Err(anyhow!("The description has no components."))
     }
 }
 
@@ -166,10 +167,10 @@ fn add_component(
     templates: &mut TemplateCache,
     meter: &mut FuelMeter,
     parsed: &mut ParsedDescription,
-) -> Result<(), String> {
-    let options = component.as_object().ok_or("The component is not a JSON object.")?;
+) -> Result<()> {
+    let options = component.as_object().context("The component is not a JSON object.")?;
     let config = DiscoveryConfig::new(options, Some(root));
-    let kind = config.text("platform").ok_or("The component has no platform.")?;
+    let kind = config.text("platform").context("The component has no platform.")?;
     // A component that names only its platform is being removed.
     if options.len() == 1 {
         return Ok(());
@@ -194,9 +195,9 @@ fn add_entity(
     templates: &mut TemplateCache,
     meter: &mut FuelMeter,
     parsed: &mut ParsedDescription,
-) -> Result<(), String> {
+) -> Result<()> {
     let build = points_builder(address.kind)
-        .ok_or_else(|| format!("The kind \"{}\" is not supported.", truncate(address.kind, 40)))?;
+        .with_context(|| format!("The kind \"{}\" is not supported.", truncate(address.kind, 40)))?;
 
     let mut entity = Entity::new(address, config, device, templates, meter)?;
     let mut specs = build(&mut entity)?;
@@ -210,10 +211,8 @@ fn add_entity(
     }
 
     if specs.is_empty() {
-        return Err(entity
-            .problems
-            .pop()
-            .unwrap_or_else(|| "The description has no topic for a state or a command.".to_owned()));
+        let last_problem = entity.problems.pop();
+        bail!(last_problem.unwrap_or_else(|| "The description has no topic for a state or a command.".to_owned()));
     }
 
     let category = entity.category(specs.iter().any(|spec| spec.description.writable));

@@ -13,6 +13,7 @@ mod virtuals;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use anyhow::{Result, bail};
 use serde_json::{Value as Json, json};
 
 use self::outline::RpcAnswer;
@@ -167,14 +168,14 @@ pub(super) fn online_topic(source: &str) -> Option<String> {
 }
 
 /// Returns the points of an outline. `topic` is the topic on which the device answers.
-pub(super) fn parse_outline(topic: &str, root: &JsonObject) -> Result<ParsedDescription, String> {
+pub(super) fn parse_outline(topic: &str, root: &JsonObject) -> Result<ParsedDescription> {
     let (Some(prefix), Some(Json::String(id)), Some(Json::Object(status))) =
         (prefix_of(topic), root.get("src"), root.get("result"))
     else {
-        return Err("The status lacks src or result.".to_owned());
+        bail!("The status lacks src or result.");
     };
     if id.len() > TEXT_BYTES_MAX {
-        return Err("The id of the device is longer than 255 bytes.".to_owned());
+        bail!("The id of the device is longer than 255 bytes.");
     }
 
     // Beside the status, an outline has the owner's `names` by component, and the list of `dynamic` components. The

@@ -8,6 +8,7 @@ mod units;
 
 use std::sync::Arc;
 
+use anyhow::{Result, bail};
 use serde_json::Value as Json;
 
 use super::color::ColorSpace;
@@ -68,9 +69,9 @@ struct Tasmota<'a> {
 }
 
 impl<'a> Tasmota<'a> {
-    fn new(mac: &str, config: &'a JsonObject) -> Result<Self, String> {
+    fn new(mac: &str, config: &'a JsonObject) -> Result<Self> {
         if mac.is_empty() || mac.len() > TEXT_BYTES_MAX {
-            return Err("The id of the device is empty or longer than 255 bytes.".to_owned());
+            bail!("The id of the device is empty or longer than 255 bytes.");
         }
 
         let field = |key| {
@@ -81,7 +82,7 @@ impl<'a> Tasmota<'a> {
         };
         // `ft` is the setting FullTopic, a pattern for all topics, and `t` is the setting Topic.
         let (Some(pattern), Some(topic)) = (field("ft"), field("t")) else {
-            return Err("The description lacks ft or t.".to_owned());
+            bail!("The description lacks ft or t.");
         };
 
         let [command_prefix, result_prefix, telemetry_prefix] =
@@ -528,7 +529,7 @@ fn expand_full_topic(pattern: &str, tokens: [(&str, &str); 4]) -> String {
 }
 
 /// Returns the points of a `config` message: relays, lights, shutters, switches and buttons.
-pub(super) fn parse_config(mac: &str, config: &JsonObject) -> Result<ParsedDescription, String> {
+pub(super) fn parse_config(mac: &str, config: &JsonObject) -> Result<ParsedDescription> {
     let tasmota = Tasmota::new(mac, config)?;
     let mut parsed = ParsedDescription::default();
     // The description is kept even if it has no points.
@@ -589,13 +590,9 @@ pub(super) fn parse_config(mac: &str, config: &JsonObject) -> Result<ParsedDescr
 }
 
 /// Returns the points of a `sensors` message. There are none until the device's `config` is known.
-pub(super) fn parse_sensors(
-    mac: &str,
-    config: Option<&JsonObject>,
-    root: &JsonObject,
-) -> Result<ParsedDescription, String> {
+pub(super) fn parse_sensors(mac: &str, config: Option<&JsonObject>, root: &JsonObject) -> Result<ParsedDescription> {
     let Some(json @ Json::Object(sample)) = root.get("sn") else {
-        return Err("The description lacks sn.".to_owned());
+        bail!("The description lacks sn.");
     };
     let mut parsed = ParsedDescription::default();
     parsed.keep_empty = true;

@@ -8,6 +8,7 @@
 //! Rewritten templates also use three helpers that other modules define: `_copied` makes a deep copy of a value,
 //! `_pairs` builds a map from pairs, and `_sum` adds and subtracts values that may be dates.
 
+use anyhow::{Result, anyhow, bail};
 use minijinja::value::ValueKind;
 use minijinja::{Environment, Error, State, Value};
 
@@ -29,7 +30,7 @@ const BINARY_OPERATORS: [&str; 19] = [
 const ARITHMETIC_OPERATORS: [&str; 8] = ["+", "-", "*", "/", "//", "%", "**", "~"];
 
 /// Rewritten template text, or the reason why the template is refused.
-type RewriteResult = Result<String, String>;
+type RewriteResult = Result<String>;
 
 /// The optional parts of the language that a template uses.
 #[derive(Clone, Copy, Default)]
@@ -99,14 +100,14 @@ pub(super) fn charge_for_value(state: &State<'_, '_>, value: &Value, depth: usiz
 }
 
 /// Returns the template with each of its tags rewritten, and the optional features that it uses.
-pub(super) fn rewrite(source: &str, tags: &[TemplateTag<'_>]) -> Result<(String, UsedFeatures), String> {
+pub(super) fn rewrite(source: &str, tags: &[TemplateTag<'_>]) -> Result<(String, UsedFeatures)> {
     let is_operator = |token: &&Token<'_>| match token {
         Token::Punct(sign) => !",:)]}".contains(sign),
         Token::Word(word) => BINARY_OPERATORS.contains(word) || matches!(*word, "not" | "is" | "elif"),
         Token::Number(_) | Token::Quoted(_) => false,
     };
     if tags.iter().flat_map(|tag| &tag.tokens).filter(is_operator).count() > OPERATORS_MAX {
-        return Err("the template has more than 256 operators".to_owned());
+        bail!("the template has more than 256 operators");
     }
 
     let mut tokens = tags.iter().flat_map(|tag| &tag.tokens);
@@ -146,11 +147,11 @@ fn rewrite_tags(source: &str, tags: &[TemplateTag<'_>], uses: &mut UsedFeatures)
 }
 
 /// Returns `name` if it is among `names`, or else an error that calls it an unsupported `kind`.
-fn check_supported<'a>(kind: &str, name: &'a str, names: &[&str]) -> Result<&'a str, String> {
+fn check_supported<'a>(kind: &str, name: &'a str, names: &[&str]) -> Result<&'a str> {
     if names.contains(&name) {
         Ok(name)
     } else {
-        Err(format!("the {kind} {} is not supported", truncate(name, 40)))
+        Err(anyhow!("the {kind} {} is not supported", truncate(name, 40)))
     }
 }
 
@@ -177,14 +178,14 @@ impl<'a> TagRewriter<'a> {
         self.peek() == text && !self.advance().is_empty()
     }
 
-    fn unexpected_token(&self) -> String {
+    fn unexpected_token(&self) -> anyhow::Error {
         match self.peek() {
-            "" => "an expression is incomplete".to_owned(),
-            text => format!("{} is not expected", truncate(text, 40)),
+            "" => anyhow!("an expression is incomplete"),
+            text => anyhow!("{} is not expected", truncate(text, 40)),
         }
     }
 
-    fn expect_word(&mut self) -> Result<&'a str, String> {
+    fn expect_word(&mut self) -> Result<&'a str> {
         if matches!(self.rest, [Token::Word(_), ..]) {
             Ok(self.advance())
         } else {
@@ -200,7 +201,7 @@ impl<'a> TagRewriter<'a> {
         name: &'a str,
         general_names: &[&str],
         date_names: &[&str],
-    ) -> Result<&'a str, String> {
+    ) -> Result<&'a str> {
         self.uses.dates |= date_names.contains(&name);
         check_supported(kind, name, general_names).or_else(|_| check_supported(kind, name, date_names))
     }
@@ -232,7 +233,7 @@ impl<'a> TagRewriter<'a> {
         }
 
         match keyword {
-            "if" | "for" if *open_blocks == NESTING_DEPTH_MAX => return Err("blocks are nested too deeply".to_owned()),
+            "if" | "for" if *open_blocks == NESTING_DEPTH_MAX => bail!("blocks are nested too deeply"),
             "if" | "for" => *open_blocks += 1,
             "endif" | "endfor" => *open_blocks = open_blocks.saturating_sub(1),
             _ => {}
@@ -282,7 +283,7 @@ impl<'a> TagRewriter<'a> {
 
             if operator_before == "*" || token_after == "*" {
                 if operand.starts_with('[') && operand.ends_with("]|_paid") {
-                    return Err("lists cannot be multiplied".to_owned());
+                    bail!("lists cannot be multiplied");
                 }
                 output.push_str("|_factor");
             }

@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
+use anyhow::{Result, anyhow, bail};
 use minijinja::value::Serde;
 use minijinja::{Environment, ErrorKind, Value, context};
 use serde_json::Value as Json;
@@ -55,7 +56,7 @@ enum CompiledTemplate {
 }
 
 impl CompiledTemplate {
-    fn new(source: &str) -> Result<Self, String> {
+    fn new(source: &str) -> Result<Self> {
         let tags = scan::scan_tags(source)?;
         if let Some(path) = scan::printed_path(source, &tags) {
             return Ok(Self::Path(path));
@@ -65,7 +66,7 @@ impl CompiledTemplate {
         let (rewritten, uses) = guard::rewrite(source, &tags)?;
         environment
             .add_template_owned(TEMPLATE_NAME, rewritten)
-            .map_err(|error| describe_error(&error))?;
+            .map_err(|error| anyhow!(describe_error(&error)))?;
         Ok(Self::Program(Box::new(environment), uses))
     }
 
@@ -199,10 +200,10 @@ pub(super) struct TemplateCache {
 
 impl TemplateCache {
     /// Returns a new use of the template with the text `source`, and compiles the text unless it is in the cache.
-    pub(super) fn compile(&mut self, source: &str, meter: &mut FuelMeter) -> Result<Arc<Template>, String> {
+    pub(super) fn compile(&mut self, source: &str, meter: &mut FuelMeter) -> Result<Arc<Template>> {
         if source.len() > limits::TEMPLATE_BYTES_MAX {
             meter.count_exceeded_limit(Limit::TemplateSize);
-            return Err("the template is longer than 8 KiB".to_owned());
+            bail!("the template is longer than 8 KiB");
         }
 
         meter.spend(source.len() / 16);
@@ -229,7 +230,7 @@ impl TemplateCache {
 
         if self.estimated_bytes + new_bytes > limits::ALL_TEMPLATES_BYTES_MAX {
             meter.count_exceeded_limit(Limit::DescriptionMemory);
-            return Err("all templates together would take more than 32 MiB".to_owned());
+            bail!("all templates together would take more than 32 MiB");
         }
 
         self.estimated_bytes += new_bytes;

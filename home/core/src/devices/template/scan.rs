@@ -1,6 +1,8 @@
 //! Splits a device's Jinja template into tags and tokens, and recognises templates that only print a field of the
 //! message.
 
+use anyhow::{Context as _, Result, bail};
+
 use crate::devices::reading::PathStep;
 
 /// The maximum nesting depth of brackets, and also of `if` and `for` blocks.
@@ -39,14 +41,14 @@ pub(super) struct TemplateTag<'a> {
 }
 
 /// Returns the tags of a template. Comments and plain text are skipped.
-pub(super) fn scan_tags(source: &str) -> Result<Vec<TemplateTag<'_>>, String> {
+pub(super) fn scan_tags(source: &str) -> Result<Vec<TemplateTag<'_>>> {
     let mut tags = Vec::new();
     let mut offset = 0;
     while let Some(found) = source[offset..].find('{') {
         offset += found + 1;
         match source.as_bytes().get(offset) {
             // This skips a comment: its `#`, its text and the closing `#}`.
-            Some(b'#') => offset += 3 + source[offset + 1..].find("#}").ok_or("a comment is not closed")?,
+            Some(b'#') => offset += 3 + source[offset + 1..].find("#}").context("a comment is not closed")?,
             Some(kind @ (b'{' | b'%')) => {
                 let tag = scan_tag(source, offset + 1, *kind == b'%')?;
                 offset = tag.end;
@@ -59,7 +61,7 @@ pub(super) fn scan_tags(source: &str) -> Result<Vec<TemplateTag<'_>>, String> {
 }
 
 /// Reads the tag whose opening delimiter ends at the offset `opened`.
-fn scan_tag(source: &str, opened: usize, is_statement: bool) -> Result<TemplateTag<'_>, String> {
+fn scan_tag(source: &str, opened: usize, is_statement: bool) -> Result<TemplateTag<'_>> {
     let closing = if is_statement { "%}" } else { "}}" };
     let start = opened + usize::from(source[opened..].starts_with(['-', '+']));
 
@@ -83,10 +85,10 @@ fn scan_tag(source: &str, opened: usize, is_statement: bool) -> Result<TemplateT
         let token = scan_token(rest, tokens.last() == Some(&Token::Punct(".")))?;
         match token {
             Token::Punct("(" | "[" | "{") if depth == NESTING_DEPTH_MAX => {
-                return Err("brackets are nested too deeply".to_owned());
+                bail!("brackets are nested too deeply");
             }
             Token::Punct("(" | "[" | "{") => depth += 1,
-            Token::Punct(")" | "]" | "}") => depth = depth.checked_sub(1).ok_or("a bracket is not opened")?,
+            Token::Punct(")" | "]" | "}") => depth = depth.checked_sub(1).context("a bracket is not opened")?,
             _ => {}
         }
 
@@ -96,13 +98,13 @@ fn scan_tag(source: &str, opened: usize, is_statement: bool) -> Result<TemplateT
 }
 
 /// Reads the token at the start of a text. After a dot, digits are an index and have no fraction.
-fn scan_token(text: &str, after_dot: bool) -> Result<Token<'_>, &'static str> {
-    let first = text.chars().next().ok_or("a tag is not closed")?;
+fn scan_token(text: &str, after_dot: bool) -> Result<Token<'_>> {
+    let first = text.chars().next().context("a tag is not closed")?;
     let word_length = text
         .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
         .unwrap_or(text.len());
     Ok(match first {
-        '\'' | '"' => Token::Quoted(&text[..quoted_length(text).ok_or("a string is not closed")?]),
+        '\'' | '"' => Token::Quoted(&text[..quoted_length(text).context("a string is not closed")?]),
         '0'..='9' => Token::Number(&text[..number_length(text.as_bytes(), after_dot)]),
         _ if word_length > 0 => Token::Word(&text[..word_length]),
         _ => Token::Punct(

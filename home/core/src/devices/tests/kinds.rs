@@ -287,7 +287,7 @@ fn a_failing_command_template_sends_nothing() {
         .devices
         .encode(home.handle("button.x"), &Value::Text("press".to_owned()))
         .unwrap_err();
-    assert!(error.contains("template"), "{error}");
+    assert!(format!("{error:#}").contains("template"), "{error:#}");
 }
 
 #[test]

@@ -241,6 +241,7 @@ impl TestHome {
     fn encode(&self, point: &str, value: impl Into<Json>) -> Result<EncodedCommand, String> {
         self.devices
             .encode(self.handle(point), &serde_json::from_value(value.into()).unwrap())
+            .map_err(|error| format!("{error:#}"))
     }
 
     /// Calls a method of `DeviceTranslator`, and applies the changes that it produces.

@@ -3,6 +3,8 @@
 //! Each run of a rule is identified by a `serial` number. A *point* is one value of a device, and a *chain* lists the
 //! rules that have led to a run. A *channel* is a destination for notifications.
 
+use anyhow::{Result, anyhow};
+
 use super::conditions::Truth;
 use super::entry::RuleEntry;
 use super::status::bool_labels;
@@ -62,7 +64,7 @@ impl RuleEntry {
             }
             Action::Copy { device, point, from } => match house.copied_target(device, point, &from, now) {
                 Ok(target) => target,
-                Err(detail) => return self.fail_action(house, run.serial, &detail, now),
+                Err(reason) => return self.fail_action(house, run.serial, &format!("{reason:#}"), now),
             },
             // Existing scenes have been replaced by their values, so this scene does not exist.
             Action::Scene(name) => {
@@ -282,9 +284,9 @@ impl House {
     }
 
     /// Returns the target that gives a point the present value of another, within its own range.
-    fn copied_target(&self, device: String, point: String, from: &PointIds, now: Now) -> Result<PointTarget, String> {
+    fn copied_target(&self, device: String, point: String, from: &PointIds, now: Now) -> Result<PointTarget> {
         let source = self.find_point(&from.device, &from.point).ok();
-        let failure = |reason: &str| format!("{} {reason}", self.point_title(&from.device, &from.point));
+        let failure = |reason: &str| anyhow!("{} {reason}", self.point_title(&from.device, &from.point));
         let value = source.and_then(|(handle, _)| self.current_value(handle, now));
         let mut value = value.ok_or_else(|| failure("has no current value"))?.clone();
 

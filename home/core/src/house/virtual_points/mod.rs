@@ -19,6 +19,7 @@ use crate::model::Now;
 use crate::model::point::{CounterKind, Value};
 use crate::model::view::SkippedMessage;
 use crate::model::virtual_point::{Computation, VirtualPoint, device_id, virtual_name};
+use anyhow::{Context as _, Result, anyhow, bail};
 use compute::EnergyIntegral;
 use meter_sum::MeterSum;
 
@@ -55,7 +56,7 @@ struct ComputedPoint {
     /// True if the point depends on a cycle of computed points.
     is_cyclic: bool,
     /// Each input with the factor that converts its unit, or the reason why an input does not suit.
-    inputs: Result<Vec<(PointHandle, f64)>, String>,
+    inputs: Result<Vec<(PointHandle, f64)>>,
     /// The reason why the point has no value although no input is merely away.
     problem: Option<String>,
     /// True until the first value of a definition that the owner has just saved. That value counts as fresh.
@@ -126,7 +127,7 @@ impl ComputedPoint {
             .map(|(source, input_count)| Formula::compile(source, input_count));
         let (formula, template_error) = match compiled.transpose() {
             Ok(formula) => (formula, None),
-            Err(reason) => (None, Some(reason)),
+            Err(reason) => (None, Some(format!("{reason:#}"))),
         };
 
         Self {
@@ -256,12 +257,12 @@ impl House {
         self.virtual_points.outdate_all();
     }
 
-    fn find_inputs(&self, point: &ComputedPoint) -> Result<Vec<(PointHandle, f64)>, String> {
+    fn find_inputs(&self, point: &ComputedPoint) -> Result<Vec<(PointHandle, f64)>> {
         if let Some(reason) = &point.template_error {
-            return Err(format!("its template is not valid: {reason}"));
+            bail!("its template is not valid: {reason}");
         }
         if point.is_cyclic {
-            return Err("its inputs are computed from each other in a cycle".to_owned());
+            bail!("its inputs are computed from each other in a cycle");
         }
 
         let mut inputs = Vec::new();
@@ -269,11 +270,11 @@ impl House {
             let title = || self.point_title(&input.device, &input.point);
             let (handle, found) = self
                 .find_point(&input.device, &input.point)
-                .map_err(|_| format!("its input {} does not exist", title()))?;
+                .map_err(|_| anyhow!("its input {} does not exist", title()))?;
             let factor = self
                 .settings
                 .check_input(&point.definition, index, &found.description)
-                .map_err(|reason| format!("its input {} has changed ({reason})", title()))?;
+                .map_err(|reason| anyhow!("its input {} has changed ({reason:#})", title()))?;
             inputs.push((handle, factor));
         }
         Ok(inputs)
@@ -319,7 +320,7 @@ impl House {
     fn compute_point(&mut self, point: &mut ComputedPoint, fresh_input: Option<PointHandle>, now: Now) {
         let inputs = self.input_values(point, now);
         if point.definition.compute == Some(Computation::Energy) {
-            point.problem = inputs.as_ref().err().cloned();
+            point.problem = inputs.as_ref().err().map(|reason| format!("{reason:#}"));
             return self.integrate_power(point, inputs.ok().flatten().as_deref(), now);
         }
 
@@ -328,7 +329,7 @@ impl House {
             value.transpose()
         });
         let result = result.map(|value| self.continue_meter_sum(point, value, now));
-        point.problem = result.as_ref().err().cloned();
+        point.problem = result.as_ref().err().map(|reason| format!("{reason:#}"));
         let Ok(Some(value)) = result else {
             return self.set_online(point.handle, false, now);
         };
@@ -383,8 +384,8 @@ impl House {
     }
 
     /// Returns the values of a point's inputs in their wanted units, or `None` if one has no current value.
-    fn input_values(&self, point: &ComputedPoint, now: Now) -> Result<Option<Vec<Value>>, String> {
-        let inputs = point.inputs.as_ref().map_err(String::clone)?;
+    fn input_values(&self, point: &ComputedPoint, now: Now) -> Result<Option<Vec<Value>>> {
+        let inputs = point.inputs.as_ref().map_err(|reason| anyhow!("{reason:#}"))?;
 
         let converted_value = |&(input, factor): &(PointHandle, f64)| {
             Some(match self.current_value(input, now)? {
@@ -395,7 +396,7 @@ impl House {
         Ok(inputs.iter().map(converted_value).collect())
     }
 
-    fn evaluate_definition(&mut self, point: &ComputedPoint, inputs: &[Value], now: Now) -> Result<Value, String> {
+    fn evaluate_definition(&mut self, point: &ComputedPoint, inputs: &[Value], now: Now) -> Result<Value> {
         let value = match &point.formula {
             Some(formula) => {
                 self.translator.set_time(now.wall);
@@ -405,7 +406,7 @@ impl House {
                 .definition
                 .compute
                 .and_then(|computation| compute::combine(computation, inputs))
-                .ok_or("its result is too large")?,
+                .context("its result is too large")?,
         };
         Ok(compute::without_rounding_noise(value))
     }

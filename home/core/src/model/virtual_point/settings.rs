@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anyhow::{Context as _, Result, anyhow, bail};
+
 use super::{Computation, ENERGY_UNIT, POINT_ID, POWER_UNIT, VirtualPoint, device_id, virtual_name};
 use crate::model::command::Order;
 use crate::model::point::{CounterKind, Description, PointKind, Value};
@@ -206,23 +208,23 @@ impl Settings {
         definition: &VirtualPoint,
         index: usize,
         description: &Description,
-    ) -> Result<f64, String> {
+    ) -> Result<f64> {
         if !description.reports || matches!(description.kind, PointKind::Event | PointKind::Action) {
-            return Err("this point has no lasting value: use another".to_owned());
+            bail!("this point has no lasting value: use another");
         }
 
         if let Some(kind) = definition.compute.map(Computation::kind)
             && kind != description.kind
         {
-            return Err(format!("use a point that is {}", kind.describe_expected()));
+            bail!("use a point that is {}", kind.describe_expected());
         }
 
         match (self.unit_of(description), &definition.inputs[index].unit) {
-            (Some(present), Some(wanted)) => conversion_factor(present, wanted).ok_or_else(|| {
+            (Some(present), Some(wanted)) => conversion_factor(present, wanted).with_context(|| {
                 format!("this point is in {present}, which cannot be converted to {wanted}: use another, or a template")
             }),
             (None, _) if definition.compute == Some(Computation::Energy) => {
-                Err("this point has no unit: give it the unit W or kW".to_owned())
+                Err(anyhow!("this point has no unit: give it the unit W or kW"))
             }
             _ => Ok(1.0),
         }
@@ -279,9 +281,9 @@ impl Settings {
                 let title = user.title.as_ref().unwrap_or(user_name);
                 points
                     .description(&input.device, &input.point)
-                    .map_err(|error| error.to_string())
+                    .map_err(anyhow::Error::new)
                     .and_then(|description| self.check_input(user, index, description))
-                    .map_err(|reason| conflict(format!("virtual point {title}"), reason))?;
+                    .map_err(|reason| conflict(format!("virtual point {title}"), format!("{reason:#}")))?;
             }
         }
         Ok(())
