@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tracing::warn;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -39,7 +40,7 @@ impl LimitCounters {
     }
 
     fn update(&self, limit: &'static str, next_count: impl FnOnce(u64) -> u64, detail: impl Display) {
-        let mut counters = self.lock();
+        let mut counters = self.0.lock();
         let counter = counters.entry(limit).or_default();
         let old_count = counter.count;
         let count = next_count(old_count);
@@ -55,7 +56,7 @@ impl LimitCounters {
     /// Appends `totals` and the counters to `text`, in the text format of Prometheus. Each total is a name, a help text
     /// and a count.
     pub(crate) fn write_metrics(&self, text: &mut String, totals: &[(&str, &str, u64)]) {
-        let counters = self.lock();
+        let counters = self.0.lock();
         let limits = counters
             .iter()
             .map(|(limit, counter)| (format!("{{limit=\"{limit}\"}}"), counter.count));
@@ -69,9 +70,5 @@ impl LimitCounters {
             let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} counter");
             text.extend(values.iter().map(|(labels, count)| format!("{name}{labels} {count}\n")));
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, LimitCounter>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

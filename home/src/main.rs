@@ -22,7 +22,6 @@ mod limits;
 mod load;
 mod module;
 mod mqtt;
-mod mutex;
 mod page;
 mod problem;
 mod provider;

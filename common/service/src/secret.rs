@@ -1,8 +1,6 @@
 //! Generates random secrets such as tokens, and hashes them for storage. The control server and the smart home both use
 //! this module.
 
-use std::fmt::Write as _;
-
 use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -28,8 +26,5 @@ pub fn encode(secret: &[u8]) -> String {
 
 /// Returns the SHA-256 of a text, in hexadecimal. Random secrets need no salt, because nobody can guess them.
 pub fn hash(text: &str) -> String {
-    Sha256::digest(text).iter().fold(String::new(), |mut hex, byte| {
-        let _ = write!(hex, "{byte:02x}");
-        hex
-    })
+    hex::encode(Sha256::digest(text))
 }

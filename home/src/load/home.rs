@@ -4,18 +4,18 @@
 //! uses.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hearsay_home_core::model::command::{Command, CommandState, Order, RemoteCommand};
 use hearsay_home_core::model::point::{Description, PointKind, Value};
 use hearsay_home_core::model::settings::Settings;
 use hearsay_service::secret;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use crate::clock;
-use crate::mutex::lock;
 use crate::uplink::DownMessage;
 use crate::uplink::dial::{self, UplinkEvent};
 use crate::uplink::sender::{BatchBuilder, LiveItem, ModuleStatus, UplinkSender, UplinkSource};
@@ -198,7 +198,7 @@ pub(super) async fn run(home: Arc<Mutex<SimulatedHome>>, token: Token) {
             let mut wait_ms = 1000;
             if let Some(link) = &link {
                 uplink
-                    .poll(&mut *lock(&home), now)
+                    .poll(&mut *home.lock(), now)
                     .into_iter()
                     .for_each(|up| drop(mpsc::UnboundedSender::send(link, up)));
                 wait_ms = (uplink.next_poll_at(now) - now).max(0) as u64;
@@ -215,11 +215,11 @@ pub(super) async fn run(home: Arc<Mutex<SimulatedHome>>, token: Token) {
                 }
                 Some(UplinkEvent::Failed(reason, _remedy)) => {
                     link = None;
-                    lock(&home).errors.push(reason);
+                    home.lock().errors.push(reason);
                 }
                 Some(UplinkEvent::Message(down)) => {
                     uplink.receive(&down, clock::now().ticks);
-                    let mut home = lock(&home);
+                    let mut home = home.lock();
                     home.stored = uplink.position();
                     home.on_message(*down);
                 }

@@ -9,12 +9,13 @@ mod report;
 
 use std::collections::HashSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use axum::http::{Method, Uri};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -23,7 +24,6 @@ use tracing::info;
 use crate::client;
 use crate::client::rest::RestClient;
 use crate::folder::random_hex;
-use crate::mutex::lock;
 use crate::server;
 use home::{SWITCH_IDS, SimulatedHome, sensor_ids};
 use report::LoadReport;
@@ -112,7 +112,7 @@ pub(crate) async fn run(options: LoadOptions) -> Result<()> {
 /// Waits until `is_done` holds for all homes. Returns false after a timeout.
 async fn wait_for_all(homes: &SharedHomes, is_done: impl Fn(&SimulatedHome) -> bool) -> bool {
     let end = Instant::now() + SETTLE_TIMEOUT;
-    while !homes.iter().all(|home| is_done(&lock(home))) {
+    while !homes.iter().all(|home| is_done(&home.lock())) {
         if Instant::now() >= end {
             return false;
         }
@@ -163,7 +163,7 @@ impl LoadTest {
         if !wait_for_all(&homes, |home| home.is_joined).await {
             let reason = homes
                 .iter()
-                .find_map(|home| lock(home).errors.pop())
+                .find_map(|home| home.lock().errors.pop())
                 .unwrap_or_default();
             bail!("the homes cannot join: {reason}. Check the provider's --uplink");
         }
@@ -172,7 +172,7 @@ impl LoadTest {
         let start = Instant::now();
         let rate = (rate > 0).then(|| f64::from(rate) / f64::from(count));
         // Setting `running` makes a home produce readings. Without a rate, it fills every batch completely.
-        homes.iter().for_each(|home| lock(home).running = Some((start, rate)));
+        homes.iter().for_each(|home| home.lock().running = Some((start, rate)));
         let mut report = LoadReport {
             homes: homes.len(),
             points,
@@ -185,7 +185,7 @@ impl LoadTest {
 
         info!("waiting for the last readings");
         wait_for_all(&homes, |home| home.stored == home.produced).await;
-        for mut home in homes.iter().map(|home| lock(home)) {
+        for mut home in homes.iter().map(|home| home.lock()) {
             report.readings += home.produced;
             report.unstored += home.produced - home.stored;
             home.errors.drain(..).for_each(|error| report.count_error(error));
@@ -208,7 +208,7 @@ impl LoadTest {
         let send = async |(index, (time, home)): (usize, (Instant, &Arc<Mutex<SimulatedHome>>))| {
             sleep_until(time).await;
             let id = format!("c{index}");
-            let key = lock(home).key.clone();
+            let key = home.lock().key.clone();
             self.rest
                 .call(&key, Method::PUT, &format!("/api/commands/{id}"), &command)
                 .await
@@ -229,7 +229,7 @@ impl LoadTest {
                     continue;
                 }
             };
-            let arrival = || lock(&home).arrivals.get(&id).copied();
+            let arrival = || home.lock().arrivals.get(&id).copied();
             while arrival().is_none() && time.elapsed() < Duration::from_secs(10) {
                 sleep(POLL_INTERVAL).await;
             }
@@ -246,8 +246,8 @@ impl LoadTest {
         let all_sensors =
             (0..sensors).flat_map(|round| homes.iter().zip(round..).map(move |(home, n)| (home, n % sensors)));
         for (home, index) in all_sensors.take(self.options.verify) {
-            let key = lock(home).key.clone();
-            let stored = lock(home).stored;
+            let key = home.lock().key.clone();
+            let stored = home.lock().stored;
 
             let (device, point) = sensor_ids(index);
             let mut from = json!(0);
@@ -300,7 +300,7 @@ async fn stop_at(homes: &SharedHomes, end: Instant) -> i64 {
     sleep_until(end).await;
 
     let stop = |home: &Arc<Mutex<SimulatedHome>>| {
-        let mut home = lock(home);
+        let mut home = home.lock();
         home.update_produced();
         home.running = None;
         home.stored

@@ -7,13 +7,14 @@ use std::collections::HashMap;
 use std::future::pending;
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use async_trait::async_trait;
 use bytes::Bytes;
 use hearsay_home_core::house::OutgoingMessage;
+use parking_lot::{Mutex, MutexGuard};
 use rmqtt::codec::types::QoS;
 use rmqtt::codec::v5::{DisconnectReasonCode, PublishProperties, SubscribeAckReason};
 use rmqtt::context::ServerContext;
@@ -35,7 +36,6 @@ use super::{
 };
 use crate::clock;
 use crate::limits::LimitCounters;
-use crate::mutex::lock;
 
 /// The user name with which all clients log in.
 pub(crate) const USER: &str = "devices";
@@ -174,7 +174,9 @@ impl<I: DriverInput> BrokerState<I> {
         while let Some(OutgoingMessage { message, retain, deadline }) = outbox.recv().await {
             let mut publish = Publish::from(publish_packet(&message.topic, message.payload.into(), retain));
             if retain {
-                lock(&self.retained).set(&message.topic, RetainedMessage::plain(publish.payload.clone()));
+                self.retained
+                    .lock()
+                    .set(&message.topic, RetainedMessage::plain(publish.payload.clone()));
             }
 
             if let Some(deadline) = deadline {
@@ -204,7 +206,7 @@ impl<I: DriverInput> BrokerState<I> {
             return AuthResult::BadUsernameOrPassword;
         }
 
-        let clients = lock(&self.clients);
+        let clients = self.clients.lock();
         if clients.len() >= CONNECTIONS_MAX && !clients.contains_key(&**client.client_id()) {
             self.limits.count_exceeded_limit(
                 "connections",
@@ -235,7 +237,7 @@ impl<I: DriverInput> BrokerState<I> {
     /// restart of the module thus becomes unavailable.
     async fn on_connected(&self, session: &Session) {
         let client = session.id.client_id.to_string();
-        lock(&self.clients).insert(client.clone(), session.id.clone());
+        self.clients.lock().insert(client.clone(), session.id.clone());
 
         let will = will_of(session)
             .await
@@ -274,7 +276,7 @@ impl<I: DriverInput> BrokerState<I> {
         }
 
         if !self.is_replaced(id) {
-            lock(&self.clients).remove(&*id.client_id);
+            self.clients.lock().remove(&*id.client_id);
             let client = id.client_id.to_string();
             let _ = self.driver.send(I::from(LinkEvent::Will { client, will: None })).await;
         }
@@ -282,7 +284,8 @@ impl<I: DriverInput> BrokerState<I> {
 
     /// Returns whether the client of the connection `id` has opened a newer connection.
     fn is_replaced(&self, id: &Id) -> bool {
-        lock(&self.clients)
+        self.clients
+            .lock()
             .get(&*id.client_id)
             .is_some_and(|latest| latest != id)
     }
@@ -355,7 +358,7 @@ impl<I: DriverInput> BrokerState<I> {
 
     /// Locks the retained messages, and removes the expired ones.
     fn lock_retained(&self, now: i64) -> MutexGuard<'_, RetainedStore> {
-        let mut retained = lock(&self.retained);
+        let mut retained = self.retained.lock();
         retained.expire(now);
         retained
     }
@@ -472,7 +475,7 @@ impl<I: DriverInput> RetainStorage for BrokerHooks<I> {
     }
 
     async fn count(&self) -> isize {
-        lock(&self.0.retained).len() as isize
+        self.0.retained.lock().len() as isize
     }
 
     async fn max(&self) -> isize {

@@ -151,7 +151,7 @@ mod tests {
             ("uplot.css", include_str!("vendor/uplot.css")),
         ];
         for (name, text) in files {
-            let sum: String = Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect();
+            let sum = hex::encode(Sha256::digest(text));
             assert!(list.contains(&format!("`{sum}`")), "{name} has the sum {sum}");
         }
     }

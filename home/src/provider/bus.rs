@@ -9,7 +9,7 @@
 //! settings, the *commander*, which keeps values and sends commands, and *telemetry*, which serves history. A *site* is
 //! a group of processes that share a cache.
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -19,6 +19,7 @@ use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
 use hearsay_home_core::model::command::Command;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -27,7 +28,6 @@ use tokio::time::{sleep, timeout};
 
 use super::report_unavailable;
 use crate::limits::LimitCounters;
-use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::uplink::question::Answer;
 use crate::uplink::{decode, encode};
@@ -184,7 +184,7 @@ impl Bus {
     /// Fails while NATS is not connected.
     pub(super) fn check_connected(&self) -> Result<(), Problem> {
         match self {
-            Self::Nats(_, _, last_error, _) if !self.is_connected() => Err(self.report_failure(lock(last_error))),
+            Self::Nats(_, _, last_error, _) if !self.is_connected() => Err(self.report_failure(last_error.lock())),
             _ => Ok(()),
         }
     }
@@ -210,7 +210,7 @@ impl Bus {
             Self::Nats(client, limits, ..) => (client.clone(), limits.clone(), self.provider_id().to_owned()),
             Self::Channels(subscribers) => {
                 let (sender, mut messages) = mpsc::channel(1024);
-                lock(subscribers).push((subject, sender));
+                subscribers.lock().push((subject, sender));
                 let mut stop = Box::pin(stop.fuse());
                 let messages = stream::poll_fn(move |context| {
                     if stop.poll_unpin(context).is_ready() {
@@ -275,7 +275,8 @@ impl Bus {
     async fn deliver_locally(&self, subject: Subject, home: &str, payload: Bytes, reply: Option<ReplyRoute>) {
         let Self::Channels(subscribers) = self else { return };
         // A process has each role only once, so a subject has at most one subscriber.
-        let subscriber = lock(subscribers)
+        let subscriber = subscribers
+            .lock()
             .iter()
             .find(|(subscribed, _)| *subscribed == subject)
             .map(|(_, sender)| sender.clone());

@@ -2,7 +2,7 @@
 //! It turns the URL of `--nats` into a client that survives the loss of a server, and repeats requests that such a loss
 //! leaves unanswered.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
@@ -12,11 +12,11 @@ use futures_util::stream::FuturesUnordered;
 use hearsay_service::address::{self, ServiceAddress};
 use hearsay_service::tls;
 use nkeys::KeyPair;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::limits::LimitCounters;
-use crate::mutex::lock;
 
 /// The interval between pings. The client leaves a server that has sent nothing for three intervals.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
@@ -53,7 +53,7 @@ pub(super) async fn connect(url: &str, limits: &LimitCounters) -> Result<(Client
                     "bus",
                     format_args!("the message bus (NATS): {reason}. Check it and --nats"),
                 );
-                *lock(&callback_error) = reason;
+                *callback_error.lock() = reason;
             }
             async {}
         });

@@ -277,11 +277,11 @@ impl ProviderOptions {
         let cache_place = cache
             .as_ref()
             .map(|valkey| DataPlace::new(PlaceUsage::Cache(&self.site), valkey.location()));
-        let cache = cache.map_or_else(|| Cache::Memory(std::sync::Mutex::default()), Cache::Valkey);
+        let cache = cache.map_or_else(|| Cache::Memory(Default::default()), Cache::Valkey);
 
         let bus = match &self.nats {
             Some(url) => valid_or_exit("--nats", Bus::nats(url, limits.clone()).await),
-            None => Bus::Channels(std::sync::Mutex::default()),
+            None => Bus::Channels(Default::default()),
         };
 
         ProviderContext {

@@ -13,12 +13,12 @@ mod tls;
 mod url;
 mod verify;
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::anyhow;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 use tokio::net::lookup_host;
@@ -90,11 +90,7 @@ impl PostgresTarget {
 
     /// Connects to the server that fits the URL's `target_session_attrs` best. Also returns how well it fits.
     pub async fn connect_best(&self) -> Result<(PostgresSession, ServerFit)> {
-        let last_good = self
-            .last_good_host
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let last_good = self.last_good_host.lock().clone();
         let mut hosts = self.url.hosts.clone();
         if self.url.is_shuffled {
             hosts.sort_by_cached_key(|_| SysRng.try_next_u32().ok());
@@ -115,7 +111,7 @@ impl PostgresTarget {
         let connected = race_attempts(hosts.into_iter().map(attempt).collect()).await;
         let (session, fit) = connected.map_err(|error| self.explain_default_tls(error))?;
 
-        *self.last_good_host.lock().unwrap_or_else(PoisonError::into_inner) = Some(session.server().0.clone());
+        *self.last_good_host.lock() = Some(session.server().0.clone());
         Ok((session, fit))
     }
 

@@ -13,9 +13,10 @@
 mod tally;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -23,7 +24,6 @@ use super::context::ProviderContext;
 use super::database::{Database, Home};
 use super::sql::{SqlCell, SqlRow, Statement, cells};
 use crate::clock;
-use crate::mutex::lock;
 use crate::problem::Problem;
 use tally::SILENCE_MAX;
 pub(super) use tally::{ActivityReport, ActivityTally};
@@ -63,7 +63,7 @@ impl ModuleActivity {
 
     /// Records that a message from the home's module has arrived, and applies `update` to its tally.
     pub(super) fn record_message(&self, home: &Home, update: impl FnOnce(&mut ActivityTally)) {
-        let mut tallies = lock(&self.tallies);
+        let mut tallies = self.tallies.lock();
         let tally = tallies.entry((home.name.clone(), home.id.clone())).or_default();
         tally.record_arrival(clock::now());
         update(tally);
@@ -72,14 +72,14 @@ impl ModuleActivity {
     /// Records the outcome of a batch of readings. This does not count as a sign of life, because it can come long
     /// after the module's last message.
     pub(super) fn record_outcome(&self, home: &Home, update: impl FnOnce(&mut ActivityTally)) {
-        if let Some(tally) = lock(&self.tallies).get_mut(&(home.name.clone(), home.id.clone())) {
+        if let Some(tally) = self.tallies.lock().get_mut(&(home.name.clone(), home.id.clone())) {
             update(tally);
         }
     }
 
     /// Drops the tallies of silent modules, and returns a database row for each report that is due.
     fn due_rows(&self) -> Vec<Vec<SqlCell>> {
-        let mut tallies = lock(&self.tallies);
+        let mut tallies = self.tallies.lock();
         let now = clock::now().ticks;
         tallies.retain(|_, tally| !tally.is_silent(now));
 

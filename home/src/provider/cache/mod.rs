@@ -14,13 +14,12 @@ mod sentinel;
 mod valkey;
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 
 use hearsay_home_core::model::point::PointSample;
+use parking_lot::Mutex;
 
 use super::catalog::{LiveMarker, MessagePosition};
 use crate::clock;
-use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::uplink::LiveMessage;
 pub(super) use valkey::Valkey;
@@ -96,7 +95,7 @@ impl Cache {
     /// missing or the home has too many values.
     pub(super) async fn apply(&self, home: &str, live: &LiveMessage) -> Result<bool, Problem> {
         match self {
-            Self::Memory(homes) => Ok(apply_in_memory(&mut lock(homes), home, live)),
+            Self::Memory(homes) => Ok(apply_in_memory(&mut homes.lock(), home, live)),
             Self::Valkey(valkey) => valkey.apply(home, live).await,
         }
     }
@@ -104,7 +103,8 @@ impl Cache {
     pub(super) async fn presence(&self, home: &str) -> Result<Option<ModulePresence>, Problem> {
         match self {
             Self::Memory(homes) => {
-                Ok(lock(homes)
+                Ok(homes
+                    .lock()
                     .get(home)
                     .map(|CachedHome { presence, arrival, .. }| ModulePresence {
                         silence_ms: clock::now().ticks - arrival,
@@ -117,7 +117,8 @@ impl Cache {
 
     pub(super) async fn values(&self, home: &str) -> Result<Vec<PointSample>, Problem> {
         match self {
-            Self::Memory(homes) => Ok(lock(homes)
+            Self::Memory(homes) => Ok(homes
+                .lock()
                 .get(home)
                 .iter()
                 .flat_map(|entry| entry.values.values().cloned())
@@ -129,7 +130,7 @@ impl Cache {
     pub(super) async fn erase(&self, home: &str) -> Result<(), Problem> {
         match self {
             Self::Memory(homes) => {
-                lock(homes).remove(home);
+                homes.lock().remove(home);
                 Ok(())
             }
             Self::Valkey(valkey) => valkey.erase(home).await,

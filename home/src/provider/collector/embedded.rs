@@ -7,8 +7,8 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -16,6 +16,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use hearsay_service::secret;
 use hearsay_service::tls::Stream;
+use parking_lot::Mutex;
 use rmqtt::codec::types::QoS;
 use rmqtt::codec::v3::{Codec, Connect, ConnectAck, ConnectAckReason, Packet, SubscribeReturnCode};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -28,7 +29,6 @@ use tokio_util::codec::{Decoder as _, Encoder as _};
 use super::recent::RecentCommands;
 use super::{Collector, ConnectionAction, ModuleMessage};
 use crate::mqtt::publish_packet;
-use crate::mutex::lock;
 use crate::provider::bus::BusMessage;
 use crate::uplink::{DownMessage, MESSAGE_BYTES_MAX, UplinkTopic, down_topic, encode};
 
@@ -84,7 +84,9 @@ pub(in crate::provider) async fn run(
     let forward = async {
         while let Some(BusMessage { home, payload, .. }) = down.next().await {
             server.recent_commands.add(&home, &payload);
-            let is_dropped = lock(&server.sessions)
+            let is_dropped = server
+                .sessions
+                .lock()
                 .get(&home)
                 .is_some_and(|outbox| outbox.try_send(ConnectionAction::Forward(payload)).is_err());
             if is_dropped {
@@ -121,7 +123,7 @@ pub(in crate::provider) async fn run(
     }
 
     drop(listener);
-    let sessions: Vec<_> = lock(&server.sessions).values().cloned().collect();
+    let sessions: Vec<_> = server.sessions.lock().values().cloned().collect();
     let closing: Vec<_> = sessions
         .iter()
         .filter(|outbox| outbox.try_send(ConnectionAction::Close).is_ok())
@@ -138,7 +140,7 @@ impl UplinkServer {
 
         let (outbox, queue) = mpsc::channel(QUEUED_MESSAGES_MAX);
         let context = &self.collector.context;
-        if let Some(earlier) = lock(&self.sessions).insert(home.clone(), outbox.clone()) {
+        if let Some(earlier) = self.sessions.lock().insert(home.clone(), outbox.clone()) {
             let remedy = "if this repeats, a copy of the module is running. Stop one";
             context.limits.count_exceeded_limit(
                 "client_id",
@@ -163,7 +165,7 @@ impl UplinkServer {
         let result = session.run(queue).await;
 
         context.totals.modules.fetch_sub(1, Ordering::Relaxed);
-        let mut sessions = lock(&self.sessions);
+        let mut sessions = self.sessions.lock();
         if sessions
             .get(&session.home)
             .is_some_and(|latest| latest.same_channel(&session.outbox))

@@ -17,11 +17,12 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::fmt::Display;
 use std::mem;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use hearsay_home_core::model::settings::SETTINGS_LEVEL;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -32,7 +33,6 @@ use super::context::ProviderContext;
 use super::database::Home;
 use super::shares::{self, FairShareOptions, Quotas};
 use crate::clock;
-use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::uplink::{
     DownMessage, LiveAck, LiveMessage, READING_TIME_MAX, ReadingsBatch, UplinkTopic, check_level, decode, encode,
@@ -76,7 +76,7 @@ impl Collector {
     /// Starts handling a message, or makes it wait if the home has one in progress on the same topic.
     fn receive(self: &Arc<Self>, home: &str, topic: UplinkTopic, message: ModuleMessage) {
         self.context.totals.messages.fetch_add(1, Ordering::Relaxed);
-        match lock(&self.in_progress).entry((home.to_owned(), topic)) {
+        match self.in_progress.lock().entry((home.to_owned(), topic)) {
             Entry::Occupied(mut waiting) => drop(waiting.insert(Some(message))),
             Entry::Vacant(free) => {
                 tokio::spawn(Arc::clone(self).process_messages(free.key().clone(), message));
@@ -101,7 +101,7 @@ impl Collector {
             // If the response is lost, the module repeats its message.
             let _ = message.outbox.try_send(action);
 
-            let mut in_progress = lock(&self.in_progress);
+            let mut in_progress = self.in_progress.lock();
             let Some(next) = in_progress.get_mut(&key).and_then(Option::take) else {
                 in_progress.remove(&key);
                 return;

@@ -6,13 +6,12 @@
 //! Resending is harmless: a command keeps its original deadline, and a module carries out each id only once.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 
 use bytes::Bytes;
 use hearsay_home_core::model::command::{CommandState, DEFAULT_LIFETIME};
+use parking_lot::Mutex;
 
 use crate::clock;
-use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::provider::database::Database;
 use crate::uplink::{DownMessage, decode};
@@ -51,7 +50,7 @@ impl RecentCommands {
         };
 
         // A command is forgotten after `DEFAULT_LIFETIME`, the time for which commands are valid by default.
-        let mut entries = lock(&self.0);
+        let mut entries = self.0.lock();
         let arrival = clock::now().ticks;
         while entries.len() >= COMMANDS_MAX
             || entries
@@ -77,7 +76,7 @@ impl RecentCommands {
         let now = clock::now();
         let mut missed = VecDeque::new();
         let is_wanted = |entry: &&RecentCommand| entry.home == home && now.ticks - entry.arrival <= DEFAULT_LIFETIME;
-        let entries: Vec<_> = lock(&self.0).iter().rev().filter(is_wanted).cloned().collect();
+        let entries: Vec<_> = self.0.lock().iter().rev().filter(is_wanted).cloned().collect();
 
         for RecentCommand { id, payload, .. } in entries {
             let command = database.command(home, &id, now.wall).await?;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
@@ -12,12 +12,12 @@ use hearsay_home_core::model;
 use hearsay_home_core::model::command::{Command, CommandState};
 use hearsay_home_core::model::status::Inquiry;
 use hearsay_home_core::model::view::{DeviceView, STREAMS_MAX, StreamUpdate};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::api::access::{ApiProtocol, ChangeStream, LiveAccess as _};
 use crate::folder::random_hex;
-use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::provider::bus::{BusMessage, ChangeNotice, Subject};
 use crate::provider::context::{Caller, ProviderContext};
@@ -95,7 +95,7 @@ impl NoticeHub {
                 let _ = context.cache.erase(&home).await;
             }
 
-            let mut channels = lock(&self.channels);
+            let mut channels = self.channels.lock();
             // Sending fails when the home has no subscribers left.
             if channels
                 .get(&home)
@@ -107,7 +107,7 @@ impl NoticeHub {
     }
 
     fn subscribe(&self, home: &str) -> (NoticeReceiver, Arc<Semaphore>) {
-        let mut channels = lock(&self.channels);
+        let mut channels = self.channels.lock();
         let new_channel = || (broadcast::Sender::new(256), Arc::new(Semaphore::new(STREAMS_MAX)));
         let (sender, stream_permits) = channels.entry(home.to_owned()).or_insert_with(new_channel);
         (sender.subscribe(), Arc::clone(stream_permits))

@@ -5,17 +5,16 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use axum::http::{StatusCode, header};
 use axum::routing::post;
 use axum::{Json, Router};
 use clap::{Args as _, FromArgMatches as _};
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::mutex::lock;
 use crate::provider::catalog::LiveMarker;
 use crate::provider::{ProviderOptions, activity};
 
@@ -133,7 +132,7 @@ impl Scene {
         }
 
         let kind = |body: Value| body["kind"].as_str().unwrap().to_owned();
-        lock(&self.received).drain(..).map(kind).collect()
+        self.received.lock().drain(..).map(kind).collect()
     }
 
     async fn phone_status(&self) -> Value {
@@ -146,7 +145,7 @@ impl Scene {
 /// Starts a server that records each request. Its responses name itself as the target of a redirect.
 async fn start_server(received: Arc<Mutex<Vec<Value>>>, status: Arc<AtomicU16>) -> SocketAddr {
     let respond = async move |Json(body): Json<Value>| {
-        lock(&received).push(body);
+        received.lock().push(body);
         let status = StatusCode::from_u16(status.load(Ordering::Relaxed)).unwrap();
         (status, [(header::LOCATION, "/")])
     };

@@ -7,17 +7,16 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use hearsay_home_core::model::DAY;
 use hearsay_home_core::model::point::Value;
 use hearsay_home_core::model::summary::{HOUR, Sample, covering_ranges};
+use parking_lot::Mutex;
 
 use super::keeper::{HistoryKeeper, POINTS_PER_COMMIT_MAX, SummaryUpdate};
 use super::reader::{ALL_DAYS, SeriesReader};
 use super::{CACHED_HOMES_MAX, CACHED_SERIES_MAX, HistoryStore, JournalCursor, SeriesName};
-use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::provider::database::Home;
 use crate::provider::database::notes::Resync;
@@ -56,7 +55,7 @@ impl LateDetector {
             let follows = *last == batch.after || (*last < batch.after && loaded_at.elapsed() < SHARED_ENDS_LIFETIME);
             *journal == batch.journal && follows
         };
-        let cached = lock(&self.homes).remove(home).filter(is_usable);
+        let cached = self.homes.lock().remove(home).filter(is_usable);
         let (mut times, loaded_at) = match cached {
             Some(ends) => (ends.times, ends.loaded_at),
             None => {
@@ -75,7 +74,7 @@ impl LateDetector {
             *end = (at + 1).max(*end);
         }
 
-        let mut homes = lock(&self.homes);
+        let mut homes = self.homes.lock();
         if homes.len() > CACHED_HOMES_MAX {
             homes.clear();
         }

@@ -2,9 +2,9 @@
 //! one process from changing a home's history at the same time.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
-use crate::mutex::lock;
+use parking_lot::Mutex;
 
 pub(super) type NamedLockGuard = tokio::sync::OwnedMutexGuard<()>;
 
@@ -19,7 +19,7 @@ impl NamedLocks {
 
     /// Returns the mutex for a name, and creates it if needed.
     fn get_or_create(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut mutexes = lock(&self.0);
+        let mut mutexes = self.0.lock();
         // Unused entries are removed only when the map would otherwise have to grow.
         if mutexes.len() == mutexes.capacity() {
             mutexes.retain(|_, mutex| mutex.strong_count() > 0);

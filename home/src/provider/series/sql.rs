@@ -17,7 +17,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -25,13 +24,13 @@ use async_trait::async_trait;
 use hearsay_home_core::model::DAY;
 use hearsay_home_core::model::point::Value;
 use hearsay_home_core::model::summary::{BATCH_DAYS_MAX, SummaryProgress};
+use parking_lot::Mutex;
 use tracing::info;
 
 use super::{
     CACHED_HOMES_MAX, CACHED_SERIES_MAX, HistoryCount, HistoryStore, JournalCursor, SeriesName, SummaryUpdate,
     TimedRows,
 };
-use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::provider::sql::{Sql, SqlCell, SqlError, SqlRow, Statement, VacuumPolicy, cells};
 use crate::uplink::ReadingsBatch;
@@ -193,7 +192,9 @@ impl SqlStore {
         let mut ids_by_batch = Vec::new();
         let mut missing = Vec::new();
         for (home, cursor, batch) in batches {
-            let cached = lock(&self.cached_ids)
+            let cached = self
+                .cached_ids
+                .lock()
                 .remove(*home)
                 .filter(|(saved, _)| Some(saved) == cursor.as_ref());
             let ids = cached.map_or_default(|(_, ids)| ids);
@@ -282,7 +283,7 @@ impl HistoryStore for SqlStore {
             .map(|row| (row.text(0), (row.text(1), row.int(2))))
             .collect();
 
-        let mut first_series_ids = lock(&self.first_series_ids);
+        let mut first_series_ids = self.first_series_ids.lock();
         if first_series_ids.len() > CACHED_HOMES_MAX {
             first_series_ids.clear();
         }
@@ -292,7 +293,7 @@ impl HistoryStore for SqlStore {
                 .maybe_int(3)
                 .is_none_or(|first| first_series_ids.insert(row.text(0), first) != Some(first))
             {
-                lock(&self.cached_ids).remove(&row.text(0));
+                self.cached_ids.lock().remove(&row.text(0));
             }
         }
 
@@ -339,7 +340,7 @@ impl HistoryStore for SqlStore {
         }
         result.map_err(|failure| self.sql.report_failure(failure))?;
 
-        let mut cached_ids = lock(&self.cached_ids);
+        let mut cached_ids = self.cached_ids.lock();
         if cached_ids.len() > CACHED_HOMES_MAX {
             cached_ids.clear();
         }
@@ -570,7 +571,7 @@ impl HistoryStore for SqlStore {
         let sql = self.sql.with_timeout(LONG_TIMEOUT);
         let select = "SELECT id FROM home_series WHERE home = ?1";
         let mut series = self.read(&self.sql, select, cells![home]).await?;
-        lock(&self.cached_ids).remove(home);
+        self.cached_ids.lock().remove(home);
 
         loop {
             sql.write(vec![Statement::One(

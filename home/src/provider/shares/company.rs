@@ -1,10 +1,9 @@
 //! Tracks which homes have recently sent requests to this process of the provider. A home's heavy work, such as a slow
 //! query or the saving of a backlog, is paused only while another home is using the process.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::mutex::lock;
+use parking_lot::Mutex;
 
 /// The milliseconds after a request for which its home counts as active, because further requests are likely.
 const ACTIVE_MILLIS: i64 = 10_000;
@@ -21,7 +20,7 @@ pub(in crate::provider) struct ActiveHomes(Mutex<[(String, i64); 2]>);
 impl ActiveHomes {
     /// Records a request of a home.
     pub(in crate::provider) fn record_request(&self, home: &str, now: i64) {
-        let mut latest = lock(&self.0);
+        let mut latest = self.0.lock();
         if latest[0].0 != home {
             latest.swap(0, 1);
             home.clone_into(&mut latest[0].0);
@@ -31,7 +30,7 @@ impl ActiveHomes {
 
     /// Returns whether any home other than `home` is active.
     pub(in crate::provider) fn has_others(&self, home: &str, now: i64) -> bool {
-        lock(&self.0).iter().any(|(name, end)| name != home && now < *end)
+        self.0.lock().iter().any(|(name, end)| name != home && now < *end)
     }
 }
 

@@ -4,14 +4,14 @@
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::Mutex;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::pace::RateLimiter;
 use super::{FairShareOptions, hold_back_readings};
 use crate::clock;
 use crate::limits::LimitCounters;
-use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::provider::database::Home;
 use crate::provider::series::HistoryStore;
@@ -52,7 +52,7 @@ impl Quotas {
             return Ok(None);
         };
 
-        let mut limiters = lock(&self.limiters);
+        let mut limiters = self.limiters.lock();
         // `ticks` is the monotonic clock, in milliseconds.
         let now_micros = clock::now().ticks * 1000;
         if limiters.len() > HOMES_MAX {
@@ -91,7 +91,9 @@ impl Quotas {
                 .iter()
                 .map(|(device, point, ..)| self.hasher.hash_one((device, point)))
         };
-        let are_all_known = lock(&self.known_points)
+        let are_all_known = self
+            .known_points
+            .lock()
             .get(&home.id)
             .is_some_and(|known| batch_points().all(|hash| known.contains(&hash)));
         if are_all_known {
@@ -113,7 +115,7 @@ impl Quotas {
             return Err(self.hold_back(home, "quota_points", &reason));
         }
 
-        let mut homes = lock(&self.known_points);
+        let mut homes = self.known_points.lock();
         if homes.len() > HOMES_MAX {
             homes.clear();
         }

@@ -2,15 +2,15 @@
 //! queries from one home does not delay the others.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tokio::time::{Instant, sleep};
 
 use super::company::{ActiveHomes, pause_after};
 use crate::clock;
-use crate::mutex::lock;
 use crate::problem::Problem;
 
 /// The maximum number of queries that run at a time. The other database connections stay free for readings and keys.
@@ -83,7 +83,7 @@ impl QueryScheduler {
 
     /// Returns the mutex of a home, and creates it if needed.
     fn home_queue(&self, home: &str) -> Arc<AsyncMutex<()>> {
-        let mut queues = lock(&self.home_queues);
+        let mut queues = self.home_queues.lock();
         queues.get(home).and_then(Weak::upgrade).unwrap_or_else(|| {
             let queue = Arc::default();
             queues.retain(|_, queue| queue.strong_count() > 0);

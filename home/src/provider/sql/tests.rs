@@ -4,18 +4,17 @@
 //! The tests use SQLite and a fake PostgreSQL server. The status 503 means that a write has failed, and 502 that its
 //! outcome is unknown.
 
-use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use super::*;
-use crate::mutex::lock;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -175,10 +174,10 @@ impl FakePostgres {
             let query = String::from_utf8(Self::read_message(&mut socket).await?).unwrap();
             self.log.send_modify(|log| log.push(query.clone()));
 
-            if lock(&self.closes_at).take_if(|text| query.contains(*text)).is_some() {
+            if self.closes_at.lock().take_if(|text| query.contains(*text)).is_some() {
                 return Ok(());
             }
-            if lock(&self.hangs_at).is_some_and(|text| query.contains(text)) {
+            if self.hangs_at.lock().is_some_and(|text| query.contains(text)) {
                 std::future::pending::<()>().await;
             }
         }
@@ -217,13 +216,13 @@ async fn write_status(sql: Sql, text: &'static str) -> u16 {
 async fn only_a_write_that_was_not_committed_is_repeated() {
     let ([server], sql) = FakePostgres::start().await;
 
-    *lock(&server.closes_at) = Some("first");
+    *server.closes_at.lock() = Some("first");
     assert_eq!(
         (write_status(sql.clone(), "first").await, server.count_queries("first")),
         (200, 2)
     );
 
-    *lock(&server.closes_at) = Some("COMMIT");
+    *server.closes_at.lock() = Some("COMMIT");
     assert_eq!(
         (
             write_status(sql.clone(), "second").await,
@@ -232,7 +231,7 @@ async fn only_a_write_that_was_not_committed_is_repeated() {
         (502, 1)
     );
 
-    *lock(&server.hangs_at) = Some("third");
+    *server.hangs_at.lock() = Some("third");
     assert_eq!(
         (
             write_status(sql.with_timeout(Duration::from_millis(50)), "third").await,
@@ -245,7 +244,7 @@ async fn only_a_write_that_was_not_committed_is_repeated() {
 #[tokio::test]
 async fn abandoned_statements_are_cancelled_and_count_until_they_end() {
     let ([server], sql) = FakePostgres::start().await;
-    *lock(&server.hangs_at) = Some("locked");
+    *server.hangs_at.lock() = Some("locked");
 
     // Short work on history has two connections, and these statements take both.
     let tasks = [(); 2].map(|()| tokio::spawn(write_status(sql.for_history(), "locked")));
@@ -269,11 +268,11 @@ async fn all_connections_to_a_silent_server_are_left_at_once() {
     let ([first, second], sql) = FakePostgres::start().await;
 
     // The second server is silent at first, so that the client settles on the first. Then they swap.
-    *lock(&second.hangs_at) = Some("");
+    *second.hangs_at.lock() = Some("");
     assert_eq!(write_status(sql.clone(), "before").await, 200);
 
-    *lock(&first.hangs_at) = Some("");
-    *lock(&second.hangs_at) = None;
+    *first.hangs_at.lock() = Some("");
+    *second.hangs_at.lock() = None;
     assert_eq!(
         join_all((0..12).map(|_| write_status(sql.with_timeout(10 * STATEMENT_TIMEOUT), "after"))).await,
         [200; 12]
