@@ -7,10 +7,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, Response, Uri, header};
+use bytes::Bytes;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::http::{HttpClient, HttpFailure};
+use crate::http::HttpClient;
 use crate::trust::TrustStore;
 
 /// The timeout for a response. It is longer than the provider's gateway waits for the process that handles a request.
@@ -35,7 +36,7 @@ impl RestClient {
         };
         Ok(Self {
             origin: url.to_string().trim_end_matches('/').to_owned(),
-            http: HttpClient::new(connector),
+            http: HttpClient::new(connector)?,
         })
     }
 
@@ -45,7 +46,7 @@ impl RestClient {
         // A key that comes from a file may begin with a byte order mark.
         let authorization = format!("Bearer {}", hearsay_base::text::strip_bom(key).trim());
         let body = if body.is_null() {
-            Body::empty()
+            Bytes::new()
         } else {
             body.to_string().into()
         };
@@ -56,19 +57,15 @@ impl RestClient {
             .body(body)
             .context("invalid --key")?;
 
-        let response =
-            self.http
-                .send(request, RESPONSE_TIMEOUT)
-                .await
-                .map_err(|HttpFailure { was_sent, reason }| {
-                    let may_have_acted = was_sent && !method.is_safe();
-                    let remedy = if may_have_acted {
-                        "The request may have been carried out"
-                    } else {
-                        "Check the URL and --trust"
-                    };
-                    anyhow!("no response from {}: {reason}. {remedy}", self.origin)
-                })?;
+        let response = self.http.send(request, RESPONSE_TIMEOUT).await.map_err(|failure| {
+            let may_have_acted = failure.was_sent && !method.is_safe();
+            let remedy = if may_have_acted {
+                "The request may have been carried out"
+            } else {
+                "Check the URL and --trust"
+            };
+            anyhow!("no response from {}: {failure}. {remedy}", self.origin)
+        })?;
 
         let status = response.status();
         if status.is_success() {

@@ -5,7 +5,7 @@
 //! could give another answer.
 
 use std::fmt::{self, Display, Formatter};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
+use url::Url;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -69,15 +70,17 @@ pub(crate) enum AllowedRange {
 ///
 /// A name that does not resolve gives no addresses either. A household thus cannot tell which internal names exist.
 pub(crate) async fn resolve_permitted(url: &Uri, allowed: &[AllowedRange]) -> Vec<SocketAddr> {
-    let host = url.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-    let default_port = if url.scheme_str() == Some("https") { 443 } else { 80 };
-    let port = url.port_u16().unwrap_or(default_port);
+    // The client asks no resolver for a host that it reads as an IP address, such as `0x7f.1`. So the check must read
+    // the URL with the same parser.
+    let Ok(url) = Url::parse(&url.to_string()) else {
+        return Vec::new();
+    };
 
     let lookup = async {
         let permit = LOOKUP_PERMITS.acquire().await;
         let found = spawn_blocking(move || {
             let _permit = permit;
-            (host, port).to_socket_addrs()
+            url.socket_addrs(|| None)
         });
         found.await.ok()?.ok()
     };
@@ -184,6 +187,20 @@ mod tests {
             64:ff9b::11.0.0.1 2001:200::1 2003::1 2a00::1";
         for address in public.split_whitespace() {
             assert!(is_public(address.parse().unwrap()), "{address}");
+        }
+    }
+
+    #[tokio::test]
+    async fn an_address_is_judged_in_each_of_its_spellings() {
+        let socket = SocketAddr::from((Ipv4Addr::LOCALHOST, 80));
+        for host in ["127.0.0.1", "127.0.0.1.", "0x7f.1", "0177.0.0.1", "2130706433"] {
+            let url = format!("http://{host}/").parse().unwrap();
+            assert_eq!(resolve_permitted(&url, &[]).await, [], "{host}");
+            assert_eq!(
+                resolve_permitted(&url, &[AllowedRange::Socket(socket)]).await,
+                [socket],
+                "{host}"
+            );
         }
     }
 

@@ -6,11 +6,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use axum::body::Body;
 use axum::http::request::Builder;
 use axum::http::{Method, Request, Uri, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use hearsay_home_core::house::DeliveryError;
 use hearsay_home_core::model::channel::{Alert, Channel, Notification, NotificationCause};
 use hearsay_home_core::model::heartbeat::Heartbeat;
@@ -18,7 +18,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 use super::address::{AllowedRange, resolve_permitted};
-use super::{Dialer, HttpClient};
+use super::{FixedAddresses, HttpClient, client_builder};
 use crate::trust::TrustStore;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(12);
@@ -52,27 +52,28 @@ pub(crate) async fn deliver_in_public(
 
 /// Calls the URL of a heartbeat once.
 pub(crate) async fn call_heartbeat(heartbeat: &Heartbeat) -> Result<(), DeliveryError> {
-    let url = heartbeat.url().map_err(not_sent)?;
+    let url = heartbeat.url().map_err(no_response)?;
     let token = None;
-    let request = start_request(Method::GET, &url, url.path(), token).body(Body::empty());
+    let request = start_request(Method::GET, &url, url.path(), token).body(Bytes::new());
 
     let any_address = None;
-    send(request.map_err(not_sent)?, any_address).await
+    send(request.map_err(no_response)?, any_address).await
 }
 
 /// Sends a request, to one of `addresses` if they are given. Only a status of 2xx is a success.
-async fn send(request: Request<Body>, addresses: Option<Vec<SocketAddr>>) -> Result<(), DeliveryError> {
+async fn send(request: Request<Bytes>, addresses: Option<Vec<SocketAddr>>) -> Result<(), DeliveryError> {
     let is_https = request.uri().scheme_str() == Some("https");
     let tls = is_https
         .then(|| TrustStore::new(Vec::new()).into_connector())
         .transpose()
-        .map_err(not_sent)?;
-    let http = HttpClient::with_dialer(Dialer { tls, limit: CONNECT_TIMEOUT, addresses });
+        .map_err(no_response)?;
+    let mut builder = client_builder(tls, CONNECT_TIMEOUT).map_err(no_response)?;
+    if let Some(addresses) = addresses {
+        builder = builder.dns_resolver(FixedAddresses(addresses));
+    }
+    let http = HttpClient(builder.build().map_err(no_response)?);
 
-    let response = http
-        .send(request, RESPONSE_TIMEOUT)
-        .await
-        .map_err(|failure| DeliveryError::NoResponse(failure.reason))?;
+    let response = http.send(request, RESPONSE_TIMEOUT).await.map_err(no_response)?;
     if response.status().is_success() {
         return Ok(());
     }
@@ -85,16 +86,16 @@ async fn send(request: Request<Body>, addresses: Option<Vec<SocketAddr>>) -> Res
     Err(DeliveryError::Status(response.status().as_u16(), retry_after_ms))
 }
 
-fn not_sent(error: impl std::fmt::Display) -> DeliveryError {
-    DeliveryError::NoResponse(error.to_string())
+fn no_response(error: impl std::fmt::Display) -> DeliveryError {
+    DeliveryError::NoResponse(format!("{error:#}"))
 }
 
 fn notification_request(
     channel: &Channel,
     notification: &Notification,
     time: Option<String>,
-) -> Result<Request<Body>, DeliveryError> {
-    let url = channel.url().map_err(not_sent)?;
+) -> Result<Request<Bytes>, DeliveryError> {
+    let url = channel.url().map_err(no_response)?;
 
     // ntfy accepts JSON only at its root path, so the topic moves into the body. Posting to the topic's own path would
     // need the title in a header.
@@ -106,8 +107,8 @@ fn notification_request(
 
     start_request(Method::POST, &url, &path, channel.token.as_deref())
         .header(header::CONTENT_TYPE, "application/json")
-        .body(Body::from(body.to_string()))
-        .map_err(not_sent)
+        .body(Bytes::from(body.to_string()))
+        .map_err(no_response)
 }
 
 /// Begins a request for `url`, with `path` in place of the URL's own. It is authorised by the bearer token `token`, or

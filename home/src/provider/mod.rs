@@ -276,7 +276,7 @@ impl ProviderProcess {
             roles: self.roles.as_slice().into(),
             local_routes: local,
             peers: known_peers,
-            http: HttpClient::new(Some(tls)),
+            http: HttpClient::new(Some(tls))?,
             round_robin: Arc::default(),
         };
 

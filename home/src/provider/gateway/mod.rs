@@ -23,6 +23,7 @@ use axum::response::Response;
 use axum::routing::any;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use percent_encoding::percent_decode_str;
 use tokio::sync::watch;
 use tonic::codegen::Service as _;
 
@@ -31,6 +32,7 @@ use super::cluster::Peer;
 use super::context::ProviderContext;
 use super::drain::DrainPhase;
 use crate::api::access::ApiProtocol;
+use crate::api::web::no_route;
 use crate::http::{HttpClient, HttpFailure};
 use crate::problem::Problem;
 
@@ -66,13 +68,26 @@ impl RoleCall {
         self.path.starts_with("/api/stream")
     }
 
-    /// Builds the HTTP request. `origin` is the scheme and address of a replica, or empty for this process.
-    fn to_request(&self, origin: &str) -> Result<Request, Problem> {
-        let request = Request::builder()
-            .method(&self.method)
-            .uri(format!("{origin}{}", self.path));
+    /// Builds the request for a replica.
+    fn to_replica_request(&self, replica: &Peer) -> Result<Request<Bytes>, Problem> {
+        // The client resolves `..` and reads a backslash as a slash, which could lead to the replica's internal routes.
+        let path = self.path.split('?').next().unwrap_or_default();
+        let is_relative = |segment| matches!(&*percent_decode_str(segment).decode_utf8_lossy(), "." | "..");
+        if path.split('/').any(is_relative) {
+            return Err(no_route());
+        }
+
+        self.to_request(&format!(
+            "https://{}{}",
+            replica.address,
+            self.path.replace('\\', "%5C")
+        ))
+    }
+
+    fn to_request(&self, uri: &str) -> Result<Request<Bytes>, Problem> {
+        let request = Request::builder().method(&self.method).uri(uri);
         let mut request = request
-            .body(Body::from(self.body.clone()))
+            .body(self.body.clone())
             .map_err(|error| Problem::new(400, "not valid", error))?;
         *request.headers_mut() = self.headers.clone();
         Ok(request)
@@ -87,7 +102,7 @@ impl Gateway {
     /// Passes a call to its role, in this process or at a replica.
     async fn send(&self, call: &RoleCall) -> Result<Response, Problem> {
         if self.roles.contains(&call.role) {
-            let request = call.to_request("")?;
+            let request = call.to_request(&call.path)?.map(Body::from);
             let Ok(response) = self.local_routes.clone().call(request).await;
             return Ok(response);
         }
@@ -133,13 +148,13 @@ impl Gateway {
             {
                 continue;
             }
-            let request = call.to_request(&format!("https://{}", peer.address))?;
+            let request = call.to_replica_request(peer)?;
             match self.try_replica(call, request).await {
                 Ok(response) if response.status() != StatusCode::SERVICE_UNAVAILABLE => return Ok(response),
                 Ok(response) => refusal = Some((&peer.site, response)),
                 Err(failure) => {
                     may_have_acted |= failure.was_sent && !call.method.is_safe();
-                    reason = failure.reason;
+                    reason = failure.to_string();
                     if may_have_acted && !is_repeatable {
                         break;
                     }
@@ -163,7 +178,7 @@ impl Gateway {
 
     /// Sends a request to one replica. The bodies of event streams and of the operator's GET requests about a home are
     /// streamed, and all others are read in full.
-    async fn try_replica(&self, call: &RoleCall, request: Request) -> Result<Response, HttpFailure> {
+    async fn try_replica(&self, call: &RoleCall, request: Request<Bytes>) -> Result<Response, HttpFailure> {
         let is_operator_call = call.path.starts_with("/api/homes/");
         let is_long = is_operator_call || call.role == Role::Telemetry || call.method == Method::DELETE;
         let timeout = Duration::from_secs(if is_long { 60 } else { 12 });
@@ -194,7 +209,7 @@ async fn forward(State(gateway): State<Gateway>, request: Request) -> Result<Res
         "virtual" | "guards" | "heartbeat" => Role::Registry,
         "energy" if parts.uri.path() == "/api/energy/setup" => Role::Registry,
         "history" | "consumption" | "energy" => Role::Telemetry,
-        _ => return Err(crate::api::web::no_route()),
+        _ => return Err(no_route()),
     };
 
     let forwarded_headers = parts

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::to_bytes;
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use clap::{Args as _, FromArgMatches as _};
 use gossip_node::Agent;
 use hearsay_service::certificate::Certificate;
@@ -58,7 +58,7 @@ impl Cluster {
         let flags = ProviderOptions::augment_args(clap::Command::new("provider")).get_matches_from(["provider"]);
         let context = Arc::new(ProviderOptions::from_arg_matches(&flags).unwrap().build_context().await);
         let certificate = Identity::generate(Some("localhost")).unwrap().certificate;
-        let http = HttpClient::new(Some(TrustStore::pinned(&certificate.der).into_connector().unwrap()));
+        let http = HttpClient::new(Some(TrustStore::pinned(&certificate.der).into_connector().unwrap())).unwrap();
         let gateway = Gateway {
             context,
             roles: [Role::Gateway].into(),
@@ -108,11 +108,15 @@ impl Cluster {
 
     /// Sends a request through the gateway. Returns the status, and the body or the gateway's own error.
     async fn call(&self, role: Role, method: Method) -> (u16, String) {
+        self.call_path(role, method, "/api/x").await
+    }
+
+    async fn call_path(&self, role: Role, method: Method, path: &str) -> (u16, String) {
         let call = RoleCall {
             role,
             protocol: super::ApiProtocol::Http,
             method,
-            path: "/api/x".to_owned(),
+            path: path.to_owned(),
             headers: HeaderMap::new(),
             body: "".into(),
         };
@@ -190,5 +194,23 @@ async fn a_request_without_a_response_is_repeated_only_if_that_is_harmless() {
     assert!(
         status == 502 && detail.contains("may have been carried out"),
         "{status}: {detail}"
+    );
+}
+
+#[tokio::test]
+async fn a_path_cannot_lead_to_the_internal_routes_of_a_replica() {
+    let mut cluster = Cluster::start().await;
+    let socket = cluster.announce("default", Role::Commander).await;
+    let echo = Router::new().fallback(async |uri: Uri| uri.to_string());
+    let tls = watch::channel(cluster.certificate.clone()).1;
+    tokio::spawn(listener::serve(socket, Some(tls), echo));
+
+    let get = async |path| cluster.call_path(Role::Commander, Method::GET, path).await;
+    for path in ["/api/log/../../internal/health", "/api/log/%2e%2E/.%2e/internal/health"] {
+        assert_eq!(get(path).await.0, 404, "{path}");
+    }
+    assert_eq!(
+        get(r"/api/log/..\..\internal?a=/../").await,
+        (200, "/api/log/..%5C..%5Cinternal?a=/../".to_owned())
     );
 }

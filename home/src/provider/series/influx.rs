@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use async_trait::async_trait;
-use axum::body::Body;
 use axum::http::{Request, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -94,7 +93,7 @@ impl InfluxStore {
             bail!("use http://HOST:PORT/DATABASE, with a name of letters, digits, _ and -");
         };
 
-        let http = HttpClient::new(tls::client_config(&address)?.map(Connector));
+        let http = HttpClient::new(tls::client_config(&address)?.map(Connector))?;
         let origin = format!("{}://{server}", if address.is_tls { "https" } else { "http" });
         let login = address
             .login
@@ -126,13 +125,9 @@ impl InfluxStore {
         if let Some(authorization) = &self.authorization {
             request = request.header(header::AUTHORIZATION, authorization);
         }
-        let request = request.body(Body::from(body))?;
+        let request = request.body(body.into())?;
 
-        let response = self
-            .http
-            .fetch(request, REQUEST_TIMEOUT)
-            .await
-            .map_err(|failure| anyhow!(failure.reason))?;
+        let response = self.http.fetch(request, REQUEST_TIMEOUT).await?;
         if response.status().is_success() {
             return Ok(response.into_body());
         }
