@@ -4,6 +4,7 @@ use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
 use percent_encoding::percent_decode_str;
+use url::{ParseError, Position, Url};
 
 /// A URL of the form `mqtt://USER:PASSWORD@HOST:PORT`, or with `mqtts` for TLS. It is displayed without user and
 /// password.
@@ -26,20 +27,12 @@ impl FromStr for BrokerUrl {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("mqtts") => (true, rest),
             _ => return Err("it must start with mqtt:// or mqtts://"),
         };
+
+        // A password may have a `/` or `#` that is not percent-encoded, at which the parser would end the host.
         let (login, address) = rest
             .rsplit_once('@')
             .map_or((None, rest), |(login, rest)| (Some(login), rest));
-
-        let address = address.trim_end_matches('/');
-        // A colon within the brackets of an IPv6 address does not start a port.
-        let (host, port) = match address.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')) {
-            Some((host, port)) => (host, port.parse().map_err(|_| "its port must be a number up to 65535")?),
-            None => (address, if tls { 8883 } else { 1883 }),
-        };
-        let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-        if host.is_empty() || (bracketed.is_none() && host.contains([':', '/', '?', '#', ' '])) {
-            return Err("its host must be a name, an IPv4 address, or an IPv6 address in brackets");
-        }
+        let (host, port) = parse_address(address)?;
 
         let mut login_parts = login
             .into_iter()
@@ -50,12 +43,24 @@ impl FromStr for BrokerUrl {
 
         Ok(Self {
             tls,
-            host: bracketed.unwrap_or(host).to_owned(),
-            port,
+            host,
+            port: port.unwrap_or(if tls { 8883 } else { 1883 }),
             user,
             password,
         })
     }
+}
+
+/// Parses `HOST` or `HOST:PORT`.
+fn parse_address(address: &str) -> Result<(String, Option<u16>), &'static str> {
+    let wrong_host = "its host must be a name, an IPv4 address, or an IPv6 address in brackets";
+    let url = Url::parse(&format!("mqtt://{}", address.trim_end_matches('/'))).map_err(|error| match error {
+        ParseError::InvalidPort => "its port must be a number up to 65535",
+        _ => wrong_host,
+    })?;
+
+    let host = url.host_str().filter(|_| url[Position::AfterPort..].is_empty());
+    Ok((host.ok_or(wrong_host)?.trim_matches(['[', ']']).to_owned(), url.port()))
 }
 
 impl Display for BrokerUrl {
