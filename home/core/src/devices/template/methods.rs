@@ -1,10 +1,10 @@
-//! Provides device templates with the methods of Python's strings, dictionaries and lists.
-//!
-//! Methods that can be slow consume fuel, which is the budget of work for one run of a template.
+//! Python's methods for templates. `minijinja-contrib` has most of them, but charges no fuel for reading a text, so each
+//! slow method is charged here first.
 
 use minijinja::formatting::{self, FormatStyle};
 use minijinja::value::{ValueKind, from_args};
 use minijinja::{Error, ErrorKind, State, Value};
+use minijinja_contrib::pycompat;
 
 use super::filters::{PLACEHOLDER_FUEL, invalid_operation};
 
@@ -24,11 +24,7 @@ pub(super) fn call_method(
 ) -> Result<Value, Error> {
     match (value.kind(), name) {
         (ValueKind::String, _) => call_string_method(state, value, name, arguments),
-        (ValueKind::Map, "get") => {
-            let (key, default): (&Value, Option<&Value>) = from_args(arguments)?;
-            let found = Some(value.get_item(key)?).filter(|found| !found.is_undefined());
-            Ok(found.or_else(|| default.cloned()).unwrap_or(Value::from(())))
-        }
+        (ValueKind::Map, "get") => pycompat::unknown_method_callback(state, value, name, arguments),
         (ValueKind::Map, "items") => state.apply_filter("items", std::slice::from_ref(value)),
         (ValueKind::Map, "keys") => state.apply_filter("list", std::slice::from_ref(value)),
         (ValueKind::Map, "values") => {
@@ -63,7 +59,6 @@ fn call_string_method(
     let text = value.as_str().unwrap_or_default();
     state.consume_fuel(text.len() as u64 / 64)?;
 
-    let all_chars = |test: fn(char) -> bool| Ok(Value::from(!text.is_empty() && text.chars().all(test)));
     match name {
         "lower" | "upper" | "title" | "capitalize" | "replace" | "split" => {
             state.apply_filter(name, &[std::slice::from_ref(value), arguments].concat())
@@ -71,47 +66,18 @@ fn call_string_method(
         "strip" | "lstrip" | "rstrip" => {
             let (set,): (Option<&str>,) = from_args(arguments)?;
             state.consume_fuel((text.len() as u64).saturating_mul(set.map_or(0, str::len) as u64) / 64)?;
-            let is_stripped = |c: char| set.map_or(c.is_whitespace(), |set| set.contains(c));
-            let text = if name == "rstrip" {
-                text
-            } else {
-                text.trim_start_matches(is_stripped)
-            };
-            Ok(Value::from(if name == "lstrip" {
-                text
-            } else {
-                text.trim_end_matches(is_stripped)
-            }))
-        }
-        "startswith" | "endswith" => {
-            let (wanted,): (&Value,) = from_args(arguments)?;
-            let has_affix = |part: &str| {
-                if name == "startswith" {
-                    text.starts_with(part)
-                } else {
-                    text.ends_with(part)
-                }
-            };
-            match wanted.as_str() {
-                Some(part) => Ok(Value::from(has_affix(part))),
-                None => Ok(Value::from(
-                    wanted.try_iter()?.any(|part| part.as_str().is_some_and(has_affix)),
-                )),
-            }
-        }
-        "find" => {
-            let (part,): (&str,) = from_args(arguments)?;
-            Ok(Value::from(
-                text.find(part)
-                    .map_or(-1, |offset| text[..offset].chars().count() as i64),
-            ))
+            pycompat::unknown_method_callback(state, value, name, arguments)
         }
         "join" => {
             let (items,): (&Value,) = from_args(arguments)?;
             state.apply_filter("join", &[items.clone(), value.clone()])
         }
-        "isdigit" | "isnumeric" | "isdecimal" => all_chars(|c| c.is_ascii_digit()),
-        "isalpha" => all_chars(char::is_alphabetic),
+        "isdigit" | "isnumeric" | "isdecimal" => Ok(Value::from(
+            !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()),
+        )),
+        "startswith" | "endswith" | "find" | "isalpha" => {
+            pycompat::unknown_method_callback(state, value, name, arguments)
+        }
         "format" => format_string(state, text, arguments),
         _ => Err(ErrorKind::UnknownMethod.into()),
     }
