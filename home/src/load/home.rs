@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hearsay_home_core::model::command::{Command, CommandState, Order, RemoteCommand};
-use hearsay_home_core::model::point::{Description, PointKind, Value};
+use hearsay_home_core::model::point::{Description, PointKind, PointSample, Value};
 use hearsay_home_core::model::settings::Settings;
 use hearsay_service::secret;
 use parking_lot::Mutex;
@@ -155,10 +155,13 @@ impl UplinkSource for SimulatedHome {
         self.last_shown = self.produced;
         items.extend((first..=self.produced).map(|n| {
             let (device, point) = sensor_ids(n % self.sensors);
-            let value = Value::Number(n as f64);
-            let reported_at = self.epoch + n;
-            let is_available = true;
-            LiveItem::Value((device, point, Some(value), Some(reported_at), is_available))
+            LiveItem::Value(PointSample {
+                device,
+                point,
+                value: Some(Value::Number(n as f64)),
+                at: Some(self.epoch + n),
+                is_available: true,
+            })
         }));
 
         items.extend(

@@ -84,10 +84,7 @@ impl Catalog {
     pub(super) fn devices(&self, samples: &[PointSample], settings: &Settings, key: &Key, now: i64) -> Vec<DeviceView> {
         let samples: HashMap<_, _> = samples
             .iter()
-            .map(|sample| {
-                let (device, point, ..) = sample;
-                ((device, point), sample)
-            })
+            .map(|sample| ((&sample.device, &sample.point), sample))
             .collect();
 
         let suggested_rooms = self
@@ -96,10 +93,9 @@ impl Catalog {
             .filter_map(|(id, points)| Some((id, points.values().find_map(|it| it.device_room.as_ref())?)));
         let suggested_rooms = BTreeMap::from_iter(suggested_rooms);
 
-        // In a sample, `at` is the time of the point's last fresh report.
         let device = |(id, points): (&String, &BTreeMap<String, Description>)| {
             let states = points.values().map(|it| match samples.get(&(&it.device, &it.point)) {
-                Some((.., value, at, available)) => (it, value.as_ref(), *at, *available),
+                Some(sample) => (it, sample.value.as_ref(), sample.at, sample.is_available),
                 None => (it, None, None, false),
             });
             let device = DeviceView::new(id, points.values().find_map(|it| it.device_name.as_ref()), settings);

@@ -270,7 +270,7 @@ impl LiveMessage {
             are_valid_ids(&[&description.device, &description.point])
                 && numbers.iter().flatten().all(|number| number.is_finite())
         };
-        let is_valid_sample = |(device, point, value, ..): &PointSample| {
+        let is_valid_sample = |PointSample { device, point, value, .. }: &PointSample| {
             are_valid_ids(&[device, point]) && value.iter().all(is_valid_value)
         };
         let is_valid_command = |command: &Command| {

@@ -152,7 +152,7 @@ fn damaged_and_deep_messages_are_errors() {
     // A value is given as its device, its point, the value itself, the time of its report, and its availability.
     let live = LiveMessage {
         boot: "b".into(),
-        values: vec![("d".into(), "p".into(), None, None, true)],
+        values: vec![("d".into(), "p".into(), None, None, true).into()],
         ..LiveMessage::default()
     };
     let bytes = encode(&live);

@@ -21,7 +21,6 @@ pub enum PointDifference {
     /// The device and the id of a point that was removed.
     Removed(String, String),
     Described(Box<Description>),
-    /// The device, the point, its value, the time of its last fresh report, and whether it is available.
     Value(PointSample),
 }
 
@@ -69,15 +68,13 @@ impl House {
                     differences.push(PointDifference::Described(Box::new(description)));
                 }
                 if point.changed_revision > reported_revision {
-                    let value = point.series.value.clone();
-                    let at = point.series.at;
-                    differences.push(PointDifference::Value((
-                        id.clone(),
-                        point_id,
-                        value,
-                        at,
-                        point.is_available(now),
-                    )));
+                    differences.push(PointDifference::Value(PointSample {
+                        device: id.clone(),
+                        point: point_id,
+                        value: point.series.value.clone(),
+                        at: point.series.at,
+                        is_available: point.is_available(now),
+                    }));
                 }
             }
         }

@@ -6,9 +6,38 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::{Error, invalid};
 
-/// The current state of a point: its device, the point, its value, the time of the last fresh report, and whether the
-/// point is available.
-pub type PointSample = (String, String, Option<Value>, Option<i64>, bool);
+/// The current state of a point, as a module reports it to its provider.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(from = "SampleArray", into = "SampleArray")]
+pub struct PointSample {
+    pub device: String,
+    pub point: String,
+    pub value: Option<Value>,
+    /// The time of the last fresh report.
+    pub at: Option<i64>,
+    pub is_available: bool,
+}
+
+/// The form in which a sample is sent and cached.
+type SampleArray = (String, String, Option<Value>, Option<i64>, bool);
+
+impl From<SampleArray> for PointSample {
+    fn from((device, point, value, at, is_available): SampleArray) -> Self {
+        Self { device, point, value, at, is_available }
+    }
+}
+
+impl From<PointSample> for SampleArray {
+    fn from(sample: PointSample) -> Self {
+        (
+            sample.device,
+            sample.point,
+            sample.value,
+            sample.at,
+            sample.is_available,
+        )
+    }
+}
 
 /// The maximum length of a name, room, unit, option or text value, in bytes.
 pub const TEXT_BYTES_MAX: usize = 255;

@@ -64,8 +64,7 @@ pub(super) struct CachedHome {
     presence: ModulePresence,
     /// The time at which the last live message arrived, on this process's monotonic clock.
     arrival: i64,
-    /// The latest values, by device and point (one value of a device). These two are also the first two fields of a
-    /// `PointSample`.
+    /// The latest values, by device and point.
     values: HashMap<(String, String), PointSample>,
 }
 
@@ -159,7 +158,7 @@ fn apply_in_memory(homes: &mut HashMap<String, CachedHome>, home: &str, live: &L
     values.extend(
         live.values
             .iter()
-            .map(|sample| ((sample.0.clone(), sample.1.clone()), sample.clone())),
+            .map(|sample| ((sample.device.clone(), sample.point.clone()), sample.clone())),
     );
     if values.len() > VALUES_MAX {
         return false;

@@ -83,7 +83,7 @@ impl Valkey {
             script.arg(&encode(point)[..]);
         }
         for sample in &live.values {
-            let (device, point, ..) = sample;
+            let PointSample { device, point, .. } = sample;
             script.arg(&encode(&(device, point))[..]).arg(&encode(sample)[..]);
         }
 

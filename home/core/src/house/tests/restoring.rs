@@ -79,8 +79,8 @@ fn a_heater_that_was_off_stays_off() {
 
 #[test]
 fn nothing_is_restored_against_a_later_change() {
-    type Change = fn(&mut Household);
-    let changes: [(&str, Change); 5] = [
+    type Interference = fn(&mut Household);
+    let changes: [(&str, Interference); 5] = [
         ("at the dial", |home| home.turn_dial("19")),
         ("at the dial, and back", |home| {
             ["19", "5"].into_iter().for_each(|it| home.turn_dial(it));
