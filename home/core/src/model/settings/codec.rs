@@ -365,7 +365,7 @@ impl Settings {
     }
 
     /// Returns whether the settings look unedited to every release.
-    pub fn is_blank(&self) -> bool {
+    pub(crate) fn is_blank(&self) -> bool {
         self.stored().is_blank()
     }
 

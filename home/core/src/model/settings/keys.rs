@@ -213,7 +213,7 @@ impl Settings {
         Ok(())
     }
 
-    pub fn key_named(&self, name: &str) -> Option<&Key> {
+    pub(crate) fn key_named(&self, name: &str) -> Option<&Key> {
         self.keys.values().find(|key| key.name == name)
     }
 

@@ -26,12 +26,12 @@ const COMPARED_LEVELS: usize = 3;
 
 /// Returns the number by which an amount in the unit `from` is multiplied to give it in `to`, or `None` if the two are
 /// not known units of one quantity.
-pub fn conversion_factor(from: &str, to: &str) -> Option<f64> {
+pub(crate) fn conversion_factor(from: &str, to: &str) -> Option<f64> {
     factor_within(&[ENERGY_UNITS, VOLUME_UNITS], from, to)
 }
 
 /// Returns the mark for a change of unit, or `None` if there is nothing to convert.
-pub fn unit_mark(from: &str, to: &str) -> Option<Value> {
+pub(crate) fn unit_mark(from: &str, to: &str) -> Option<Value> {
     conversion_factor(from, to)
         .filter(|&factor| factor != 1.0)
         .map(|_| Value::Text(format!("{MARK_PREFIX}{from} {to}")))
