@@ -2,11 +2,13 @@
 //! minute.
 
 use std::collections::BTreeMap;
-use std::fmt::{Display, Write as _};
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
 use tracing::warn;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -53,22 +55,12 @@ impl LimitCounters {
         }
     }
 
-    /// Appends `totals` and the counters to `text`, in the text format of Prometheus. Each total is a name, a help text
-    /// and a count.
-    pub(crate) fn write_metrics(&self, text: &mut String, totals: &[(&str, &str, u64)]) {
-        let counters = self.0.lock();
-        let limits = counters
-            .iter()
-            .map(|(limit, counter)| (format!("{{limit=\"{limit}\"}}"), counter.count));
-        let limits = ("limit_exceeded", "Times that a limit was exceeded.", limits.collect());
-        let totals = totals
-            .iter()
-            .map(|&(name, help, count)| (name, help, vec![(String::new(), count)]));
-
-        for (name, help, values) in totals.chain([limits]) {
-            let name = format!("hearsay_home_{name}_total");
-            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} counter");
-            text.extend(values.iter().map(|(labels, count)| format!("{name}{labels} {count}\n")));
+    /// Returns the counters as a metric with the label `limit`.
+    pub(crate) fn to_metric(&self) -> Family<[(&'static str, &'static str); 1], Counter> {
+        let family = Family::<_, Counter>::default();
+        for (&limit, counter) in self.0.lock().iter() {
+            family.get_or_create(&[("limit", limit)]).inc_by(counter.count);
         }
+        family
     }
 }

@@ -7,6 +7,7 @@ mod energy;
 pub(crate) mod grpc;
 mod guards;
 mod logbook;
+pub(crate) mod metrics;
 pub(crate) mod routes;
 mod safety;
 mod virtual_points;

@@ -112,11 +112,6 @@ pub(crate) fn no_content_response((): ()) -> Response {
     StatusCode::NO_CONTENT.into_response()
 }
 
-/// Responds with metrics in the text format of Prometheus.
-pub(crate) fn metrics_response(text: String) -> Response {
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
-}
-
 /// Responds with a stream of updates as server-sent events.
 pub(crate) fn event_stream_response(
     updates: impl Stream<Item = Result<StreamUpdate, Problem>> + Send + 'static,

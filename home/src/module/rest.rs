@@ -9,6 +9,7 @@ use hearsay_web::{Body, Segment};
 
 use super::service::{Caller, HomeHandle};
 use crate::api::access::{Authenticator as _, HomeAccess as _};
+use crate::api::metrics::Metrics;
 use crate::api::routes;
 use crate::api::web::{self, DeferredExtraction, RestResult, json_response, no_content_response, put_response};
 use crate::problem::Problem;
@@ -77,6 +78,6 @@ async fn health(State(home): State<HomeHandle>) -> RestResult {
     json_response(health.map(|connected| serde_json::json!({ "connected": connected })))
 }
 
-async fn metrics(State(home): State<HomeHandle>) -> RestResult {
-    home.metrics().await.map(web::metrics_response)
+async fn metrics(State(home): State<HomeHandle>) -> Result<Metrics, Problem> {
+    home.metrics().await
 }

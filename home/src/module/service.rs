@@ -18,7 +18,6 @@ use hearsay_home_core::model::summary::Sample;
 use hearsay_home_core::model::summary::consumption::{self, Consumption};
 use hearsay_home_core::model::view::{DeviceList, DeviceView, STREAMS_MAX, Session, StreamUpdate};
 use hearsay_service::secret;
-use hearsay_web::gauge;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 
@@ -27,6 +26,7 @@ use super::joined::ProviderSession;
 use super::streams;
 use crate::api::access::{ApiProtocol, Authenticator, ChangeStream, HistoryAccess, HomeAccess, LiveAccess};
 use crate::api::key_hash;
+use crate::api::metrics::Metrics;
 use crate::clock;
 use crate::folder;
 use crate::limits::LimitCounters;
@@ -91,52 +91,29 @@ impl HomeHandle {
             .await
     }
 
-    /// Returns totals in the text format of Prometheus. Each gauge has a single value, whose labels are empty.
-    pub(crate) async fn metrics(&self) -> Result<String, Problem> {
+    pub(crate) async fn metrics(&self) -> Result<Metrics, Problem> {
         let streams = STREAMS_MAX - self.stream_permits.available_permits();
         self.run_on_driver(move |driver| {
-            let mut text = String::new();
+            let mut metrics = Metrics::new(&driver.limits);
             let connected = driver.house.is_connected();
-            gauge(
-                &mut text,
-                "home_points",
-                "Described points.",
-                [("", driver.house.point_count())],
-            );
-            gauge(
-                &mut text,
-                "home_connected",
-                "Whether the broker is connected.",
-                [("", connected.into())],
-            );
-            gauge(&mut text, "home_streams", "Open streams.", [("", streams)]);
+            metrics.add_gauge("points", "Described points", driver.house.point_count());
+            metrics.add_gauge("connected", "Whether the broker is connected", connected.into());
+            metrics.add_gauge("streams", "Open streams", streams);
+            metrics.add_counter("messages", "MQTT messages received", driver.messages_received);
+            metrics.add_counter("readings", "Readings committed", driver.readings_committed);
 
             if let Some(session) = &driver.provider_session {
                 // The session's position is the number of the last reading that the provider has stored.
-                let backlog = driver
-                    .store
-                    .count_readings_after(session.position())
-                    .map_err(read_failure)? as usize;
-                gauge(
-                    &mut text,
-                    "home_uplink",
-                    "Whether the provider responds.",
-                    [("", session.has_responded().into())],
+                let backlog = driver.store.count_readings_after(session.position());
+                let backlog = backlog.map_err(read_failure)? as usize;
+                metrics.add_gauge(
+                    "uplink",
+                    "Whether the provider responds",
+                    session.has_responded().into(),
                 );
-                gauge(
-                    &mut text,
-                    "home_uplink_backlog",
-                    "Readings that the provider lacks.",
-                    [("", backlog)],
-                );
+                metrics.add_gauge("uplink_backlog", "Readings that the provider lacks", backlog);
             }
-
-            let counters = [
-                ("messages", "MQTT messages received.", driver.messages_received),
-                ("readings", "Readings committed.", driver.readings_committed),
-            ];
-            driver.limits.write_metrics(&mut text, &counters);
-            Ok(text)
+            Ok(metrics)
         })
         .await
     }

@@ -1,51 +1,44 @@
-//! Serves `/metrics` for one process of the smart home's provider, in the text format of Prometheus. The metrics are
-//! totals, and never name a home.
+//! Serves `/metrics` for one process of a provider. The metrics are totals, and never name a home.
 
 use std::sync::atomic::Ordering;
 
 use axum::Router;
 use axum::extract::State;
-use axum::response::Response;
 use axum::routing::get;
-use hearsay_web::gauge;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
 
 use super::Role;
 use super::gateway::Gateway;
-use crate::api::web;
+use crate::api::metrics::Metrics;
 
 pub(super) fn router(gateway: Gateway) -> Router {
     Router::new().route("/metrics", get(metrics)).with_state(gateway)
 }
 
-async fn metrics(State(Gateway { context, roles, peers, .. }): State<Gateway>) -> Response {
+async fn metrics(State(Gateway { context, roles, peers, .. }): State<Gateway>) -> Metrics {
     let totals = &context.totals;
-    let mut text = String::new();
-    // `gauge` takes pairs of labels and a value. This gauge has one value without labels.
-    gauge(
-        &mut text,
-        "home_modules",
-        "Modules that are connected here.",
-        [("", totals.modules.load(Ordering::Relaxed))],
+    let mut metrics = Metrics::new(&context.limits);
+    metrics.add_gauge(
+        "modules",
+        "Modules that are connected here",
+        totals.modules.load(Ordering::Relaxed),
     );
 
-    let count =
-        |role| usize::from(roles.contains(&role)) + peers.borrow().iter().filter(|peer| peer.has_role(role)).count();
-    let replicas = Role::ALL.map(|role| (format!("role=\"{}\"", role.name()), count(role)));
-    gauge(
-        &mut text,
-        "home_replicas",
-        "Live processes that this one knows, with itself.",
-        replicas,
-    );
+    let replicas = Family::<_, Gauge>::default();
+    for role in Role::ALL {
+        let others = peers.borrow().iter().filter(|peer| peer.has_role(role)).count();
+        let count = others as i64 + i64::from(roles.contains(&role));
+        replicas.get_or_create(&[("role", role.name())]).set(count);
+    }
+    metrics.add("replicas", "Live processes that this one knows, with itself", replicas);
 
-    let counters = [
-        ("messages", "Messages from modules.", &totals.messages),
-        ("readings", "Readings committed, with repeats.", &totals.readings),
-        ("commands", "Commands forwarded to modules.", &totals.commands),
-    ];
-    let values = counters.map(|(name, help, counter)| (name, help, counter.load(Ordering::Relaxed)));
-    // The totals are written together with the counters of exceeded limits.
-    context.limits.write_metrics(&mut text, &values);
-
-    web::metrics_response(text)
+    for (name, help, counter) in [
+        ("messages", "Messages from modules", &totals.messages),
+        ("readings", "Readings committed, with repeats", &totals.readings),
+        ("commands", "Commands forwarded to modules", &totals.commands),
+    ] {
+        metrics.add_counter(name, help, counter.load(Ordering::Relaxed));
+    }
+    metrics
 }
