@@ -8,8 +8,8 @@ use serde::Serialize;
 
 /// An error of the API: `application/problem+json` (RFC 9457).
 ///
-/// It has the form of the agent's [`hearsay_web::Problem`]. Only a type of this crate can be made from the home's [`Error`]
-/// with `?`.
+/// It has the form of the agent's [`hearsay_web::Problem`]. Only a type of this crate can be made from the home's
+/// [`Error`] with `?`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, thiserror::Error)]
 #[error("{detail}")]
 pub(crate) struct Problem {

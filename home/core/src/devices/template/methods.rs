@@ -1,5 +1,5 @@
-//! Python's methods for templates. `minijinja-contrib` has most of them, but charges no fuel for reading a text, so each
-//! slow method is charged here first.
+//! Python's methods for templates. `minijinja-contrib` has many of them, but charges no fuel for reading a text, so
+//! each slow method is charged here first.
 
 use minijinja::formatting::{self, FormatStyle};
 use minijinja::value::{ValueKind, from_args};

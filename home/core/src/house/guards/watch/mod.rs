@@ -250,7 +250,7 @@ impl Watch {
         house.set_veto(index, veto);
     }
 
-    /// Notes how long the lift and the longest time have run, so that a restart does not depend on the wall clock alone.
+    /// Notes how long the lift and the longest time have run, so that a restart need not trust the wall clock.
     fn record_progress(&mut self, now: Now) {
         let longest = self.state.unsafe_since.zip(self.plan.longest);
         self.state.unsafe_minutes = self.count_minutes(longest, now);
