@@ -2,10 +2,13 @@
 //! minute.
 
 use std::collections::BTreeMap;
-use std::fmt::{Display, Write as _};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::fmt::Display;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
 use tracing::warn;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -39,7 +42,7 @@ impl LimitCounters {
     }
 
     fn update(&self, limit: &'static str, next_count: impl FnOnce(u64) -> u64, detail: impl Display) {
-        let mut counters = self.lock();
+        let mut counters = self.0.lock();
         let counter = counters.entry(limit).or_default();
         let old_count = counter.count;
         let count = next_count(old_count);
@@ -52,26 +55,12 @@ impl LimitCounters {
         }
     }
 
-    /// Appends `totals` and the counters to `text`, in the text format of Prometheus. Each total is a name, a help text
-    /// and a count.
-    pub(crate) fn write_metrics(&self, text: &mut String, totals: &[(&str, &str, u64)]) {
-        let counters = self.lock();
-        let limits = counters
-            .iter()
-            .map(|(limit, counter)| (format!("{{limit=\"{limit}\"}}"), counter.count));
-        let limits = ("limit_exceeded", "Times that a limit was exceeded.", limits.collect());
-        let totals = totals
-            .iter()
-            .map(|&(name, help, count)| (name, help, vec![(String::new(), count)]));
-
-        for (name, help, values) in totals.chain([limits]) {
-            let name = format!("hearsay_home_{name}_total");
-            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} counter");
-            text.extend(values.iter().map(|(labels, count)| format!("{name}{labels} {count}\n")));
+    /// Returns the counters as a metric with the label `limit`.
+    pub(crate) fn to_metric(&self) -> Family<[(&'static str, &'static str); 1], Counter> {
+        let family = Family::<_, Counter>::default();
+        for (&limit, counter) in self.0.lock().iter() {
+            family.get_or_create(&[("limit", limit)]).inc_by(counter.count);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, LimitCounter>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        family
     }
 }

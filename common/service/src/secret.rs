@@ -1,8 +1,7 @@
 //! Generates random secrets such as tokens, and hashes them for storage. The control server and the smart home both use
 //! this module.
 
-use std::fmt::Write as _;
-
+use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rand::TryRng as _;
@@ -16,7 +15,7 @@ pub fn generate() -> Result<[u8; 16], Error> {
     let mut bytes = [0; 16];
     SysRng
         .try_fill_bytes(&mut bytes)
-        .map_err(|error| Error(format!("the system gives no random numbers: {error}")))?;
+        .context("the system gives no random numbers")?;
     Ok(bytes)
 }
 
@@ -27,8 +26,5 @@ pub fn encode(secret: &[u8]) -> String {
 
 /// Returns the SHA-256 of a text, in hexadecimal. Random secrets need no salt, because nobody can guess them.
 pub fn hash(text: &str) -> String {
-    Sha256::digest(text).iter().fold(String::new(), |mut hex, byte| {
-        let _ = write!(hex, "{byte:02x}");
-        hex
-    })
+    hex::encode(Sha256::digest(text))
 }

@@ -9,11 +9,13 @@ mod report;
 
 use std::collections::HashSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use axum::http::{Method, Uri};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -21,9 +23,7 @@ use tracing::info;
 
 use crate::client;
 use crate::client::rest::RestClient;
-use crate::error::Error;
 use crate::folder::random_hex;
-use crate::mutex::lock;
 use crate::server;
 use home::{SWITCH_IDS, SimulatedHome, sensor_ids};
 use report::LoadReport;
@@ -84,7 +84,7 @@ struct LoadTest {
 type SharedHomes = [Arc<Mutex<SimulatedHome>>];
 
 /// Runs a test, and deletes its homes even after a failure or a signal.
-pub(crate) async fn run(options: LoadOptions) -> Result<(), Error> {
+pub(crate) async fn run(options: LoadOptions) -> Result<()> {
     // This installs the signal handlers. The future completes at SIGTERM or SIGINT.
     let signalled = server::prepare_process()?;
     let rest = RestClient::new(&options.url, &options.trust)?;
@@ -94,25 +94,25 @@ pub(crate) async fn run(options: LoadOptions) -> Result<(), Error> {
         prefix: format!("load-{:.8}-", random_hex()?),
     };
 
-    let list_error = |error| Error(format!("cannot list the homes with this URL and --key: {error}"));
     test.call_as_operator(Method::GET, "/api/homes", &Value::Null)
         .await
-        .map_err(list_error)?;
+        .context("cannot list the homes with this URL and --key")?;
 
     let result = tokio::select! {
         report = test.measure() => report.and_then(|report| report.print(test.options.json)),
-        () = signalled => Err(Error("interrupted".to_owned())),
+        () = signalled => Err(anyhow!("interrupted")),
     };
 
     info!("deleting the homes");
-    let delete_error = |error| Error(format!("cannot delete the homes {}*: {error}", test.prefix));
-    test.delete_homes().await.map_err(delete_error).and(result)
+    let deleted = test.delete_homes().await;
+    deleted.with_context(|| format!("cannot delete the homes {}*", test.prefix))?;
+    result
 }
 
 /// Waits until `is_done` holds for all homes. Returns false after a timeout.
 async fn wait_for_all(homes: &SharedHomes, is_done: impl Fn(&SimulatedHome) -> bool) -> bool {
     let end = Instant::now() + SETTLE_TIMEOUT;
-    while !homes.iter().all(|home| is_done(&lock(home))) {
+    while !homes.iter().all(|home| is_done(&home.lock())) {
         if Instant::now() >= end {
             return false;
         }
@@ -123,12 +123,12 @@ async fn wait_for_all(homes: &SharedHomes, is_done: impl Fn(&SimulatedHome) -> b
 
 impl LoadTest {
     /// Sends a request with the operator's key.
-    async fn call_as_operator(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
+    async fn call_as_operator(&self, method: Method, path: &str, body: &Value) -> Result<Value> {
         self.rest.call(&self.options.key, method, path, body).await
     }
 
     /// Creates the homes, runs the test, and returns its results.
-    async fn measure(&self) -> Result<LoadReport, Error> {
+    async fn measure(&self) -> Result<LoadReport> {
         let LoadOptions {
             homes: count, points, rate, seconds, ref region, ..
         } = self.options;
@@ -140,7 +140,7 @@ impl LoadTest {
                 .as_str()
                 .unwrap_or_default()
                 .parse()
-                .map_err(|error: &str| Error(error.to_owned()))
+                .map_err(anyhow::Error::msg)
         };
         let tokens: Vec<_> = stream::iter(0..count)
             .map(create)
@@ -163,18 +163,16 @@ impl LoadTest {
         if !wait_for_all(&homes, |home| home.is_joined).await {
             let reason = homes
                 .iter()
-                .find_map(|home| lock(home).errors.pop())
+                .find_map(|home| home.lock().errors.pop())
                 .unwrap_or_default();
-            return Err(Error(format!(
-                "the homes cannot join: {reason}. Check the provider's --uplink"
-            )));
+            bail!("the homes cannot join: {reason}. Check the provider's --uplink");
         }
 
         info!("{count} homes have joined: running for {seconds} s");
         let start = Instant::now();
         let rate = (rate > 0).then(|| f64::from(rate) / f64::from(count));
         // Setting `running` makes a home produce readings. Without a rate, it fills every batch completely.
-        homes.iter().for_each(|home| lock(home).running = Some((start, rate)));
+        homes.iter().for_each(|home| home.lock().running = Some((start, rate)));
         let mut report = LoadReport {
             homes: homes.len(),
             points,
@@ -187,7 +185,7 @@ impl LoadTest {
 
         info!("waiting for the last readings");
         wait_for_all(&homes, |home| home.stored == home.produced).await;
-        for mut home in homes.iter().map(|home| lock(home)) {
+        for mut home in homes.iter().map(|home| home.lock()) {
             report.readings += home.produced;
             report.unstored += home.produced - home.stored;
             home.errors.drain(..).for_each(|error| report.count_error(error));
@@ -210,7 +208,7 @@ impl LoadTest {
         let send = async |(index, (time, home)): (usize, (Instant, &Arc<Mutex<SimulatedHome>>))| {
             sleep_until(time).await;
             let id = format!("c{index}");
-            let key = lock(home).key.clone();
+            let key = home.lock().key.clone();
             self.rest
                 .call(&key, Method::PUT, &format!("/api/commands/{id}"), &command)
                 .await
@@ -227,11 +225,11 @@ impl LoadTest {
             let (id, time, home) = match result {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    report.count_error(error.0);
+                    report.count_error(format!("{error:#}"));
                     continue;
                 }
             };
-            let arrival = || lock(&home).arrivals.get(&id).copied();
+            let arrival = || home.lock().arrivals.get(&id).copied();
             while arrival().is_none() && time.elapsed() < Duration::from_secs(10) {
                 sleep(POLL_INTERVAL).await;
             }
@@ -242,14 +240,14 @@ impl LoadTest {
     }
 
     /// Compares the history of some sensors with their acknowledged readings.
-    async fn verify_history(&self, homes: &SharedHomes, report: &mut LoadReport) -> Result<(), Error> {
+    async fn verify_history(&self, homes: &SharedHomes, report: &mut LoadReport) -> Result<()> {
         let sensors = self.options.points - 1;
         // Each round takes one sensor from every home.
         let all_sensors =
             (0..sensors).flat_map(|round| homes.iter().zip(round..).map(move |(home, n)| (home, n % sensors)));
         for (home, index) in all_sensors.take(self.options.verify) {
-            let key = lock(home).key.clone();
-            let stored = lock(home).stored;
+            let key = home.lock().key.clone();
+            let stored = home.lock().stored;
 
             let (device, point) = sensor_ids(index);
             let mut from = json!(0);
@@ -277,7 +275,7 @@ impl LoadTest {
     }
 
     /// Deletes the homes of this run.
-    async fn delete_homes(&self) -> Result<(), Error> {
+    async fn delete_homes(&self) -> Result<()> {
         let homes = self.call_as_operator(Method::GET, "/api/homes", &Value::Null).await?;
         let names = homes
             .as_array()
@@ -302,7 +300,7 @@ async fn stop_at(homes: &SharedHomes, end: Instant) -> i64 {
     sleep_until(end).await;
 
     let stop = |home: &Arc<Mutex<SimulatedHome>>| {
-        let mut home = lock(home);
+        let mut home = home.lock();
         home.update_produced();
         home.running = None;
         home.stored

@@ -152,11 +152,11 @@ fn damaged_and_deep_messages_are_errors() {
     // A value is given as its device, its point, the value itself, the time of its report, and its availability.
     let live = LiveMessage {
         boot: "b".into(),
-        values: vec![("d".into(), "p".into(), None, None, true)],
+        values: vec![("d".into(), "p".into(), None, None, true).into()],
         ..LiveMessage::default()
     };
     let bytes = encode(&live);
-    assert_eq!(decode(&bytes), Ok(live));
+    assert_eq!(decode(&bytes).ok(), Some(live));
 
     assert!((0..bytes.len()).all(|length| decode::<LiveMessage>(&bytes[..length]).is_err()));
     // In MessagePack, this is a map whose field `x` holds 100,000 nested arrays.

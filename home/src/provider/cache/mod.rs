@@ -14,13 +14,12 @@ mod sentinel;
 mod valkey;
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 
 use hearsay_home_core::model::point::PointSample;
+use parking_lot::Mutex;
 
 use super::catalog::{LiveMarker, MessagePosition};
 use crate::clock;
-use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::uplink::LiveMessage;
 pub(super) use valkey::Valkey;
@@ -65,8 +64,7 @@ pub(super) struct CachedHome {
     presence: ModulePresence,
     /// The time at which the last live message arrived, on this process's monotonic clock.
     arrival: i64,
-    /// The latest values, by device and point (one value of a device). These two are also the first two fields of a
-    /// `PointSample`.
+    /// The latest values, by device and point.
     values: HashMap<(String, String), PointSample>,
 }
 
@@ -96,7 +94,7 @@ impl Cache {
     /// missing or the home has too many values.
     pub(super) async fn apply(&self, home: &str, live: &LiveMessage) -> Result<bool, Problem> {
         match self {
-            Self::Memory(homes) => Ok(apply_in_memory(&mut lock(homes), home, live)),
+            Self::Memory(homes) => Ok(apply_in_memory(&mut homes.lock(), home, live)),
             Self::Valkey(valkey) => valkey.apply(home, live).await,
         }
     }
@@ -104,7 +102,8 @@ impl Cache {
     pub(super) async fn presence(&self, home: &str) -> Result<Option<ModulePresence>, Problem> {
         match self {
             Self::Memory(homes) => {
-                Ok(lock(homes)
+                Ok(homes
+                    .lock()
                     .get(home)
                     .map(|CachedHome { presence, arrival, .. }| ModulePresence {
                         silence_ms: clock::now().ticks - arrival,
@@ -117,7 +116,8 @@ impl Cache {
 
     pub(super) async fn values(&self, home: &str) -> Result<Vec<PointSample>, Problem> {
         match self {
-            Self::Memory(homes) => Ok(lock(homes)
+            Self::Memory(homes) => Ok(homes
+                .lock()
                 .get(home)
                 .iter()
                 .flat_map(|entry| entry.values.values().cloned())
@@ -129,7 +129,7 @@ impl Cache {
     pub(super) async fn erase(&self, home: &str) -> Result<(), Problem> {
         match self {
             Self::Memory(homes) => {
-                lock(homes).remove(home);
+                homes.lock().remove(home);
                 Ok(())
             }
             Self::Valkey(valkey) => valkey.erase(home).await,
@@ -158,7 +158,7 @@ fn apply_in_memory(homes: &mut HashMap<String, CachedHome>, home: &str, live: &L
     values.extend(
         live.values
             .iter()
-            .map(|sample| ((sample.0.clone(), sample.1.clone()), sample.clone())),
+            .map(|sample| ((sample.device.clone(), sample.point.clone()), sample.clone())),
     );
     if values.len() > VALUES_MAX {
         return false;

@@ -15,12 +15,14 @@ mod suspension;
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::fmt::Display;
 use std::mem;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use hearsay_home_core::model::settings::SETTINGS_LEVEL;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -31,7 +33,6 @@ use super::context::ProviderContext;
 use super::database::Home;
 use super::shares::{self, FairShareOptions, Quotas};
 use crate::clock;
-use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::uplink::{
     DownMessage, LiveAck, LiveMessage, READING_TIME_MAX, ReadingsBatch, UplinkTopic, check_level, decode, encode,
@@ -75,7 +76,7 @@ impl Collector {
     /// Starts handling a message, or makes it wait if the home has one in progress on the same topic.
     fn receive(self: &Arc<Self>, home: &str, topic: UplinkTopic, message: ModuleMessage) {
         self.context.totals.messages.fetch_add(1, Ordering::Relaxed);
-        match lock(&self.in_progress).entry((home.to_owned(), topic)) {
+        match self.in_progress.lock().entry((home.to_owned(), topic)) {
             Entry::Occupied(mut waiting) => drop(waiting.insert(Some(message))),
             Entry::Vacant(free) => {
                 tokio::spawn(Arc::clone(self).process_messages(free.key().clone(), message));
@@ -100,7 +101,7 @@ impl Collector {
             // If the response is lost, the module repeats its message.
             let _ = message.outbox.try_send(action);
 
-            let mut in_progress = lock(&self.in_progress);
+            let mut in_progress = self.in_progress.lock();
             let Some(next) = in_progress.get_mut(&key).and_then(Option::take) else {
                 in_progress.remove(&key);
                 return;
@@ -150,8 +151,8 @@ impl Collector {
     }
 
     /// Counts and logs a message that is not valid, and returns the error for the module.
-    fn report_malformed(&self, home: &Home, reason: &str) -> Problem {
-        let reason = reason.escape_debug();
+    fn report_malformed(&self, home: &Home, reason: impl Display) -> Problem {
+        let reason = format!("{reason:#}").escape_debug().to_string();
         self.context.limits.count_exceeded_limit(
             "malformed",
             format_args!("dropped a message of the home {}: {reason}", home.name),
@@ -167,7 +168,7 @@ impl Collector {
         // The permits limit the bytes of the batches that are in progress for this store.
         let mut _permit = shard.byte_permits.acquire_many(size).await;
 
-        let decode_batch = || decode::<ReadingsBatch>(payload).map_err(|reason| self.report_malformed(home, &reason));
+        let decode_batch = || decode::<ReadingsBatch>(payload).map_err(|reason| self.report_malformed(home, reason));
         let mut batch = decode_batch()?;
         batch.validate().map_err(|reason| self.report_malformed(home, reason))?;
 
@@ -224,7 +225,7 @@ impl Collector {
     async fn on_live(&self, mut home: Home, payload: &[u8]) -> Result<DownMessage, Problem> {
         let ProviderContext { bus, database, .. } = &*self.context;
         let mut down = DownMessage::default();
-        let mut live: LiveMessage = decode(payload).map_err(|reason| self.report_malformed(&home, &reason))?;
+        let mut live: LiveMessage = decode(payload).map_err(|reason| self.report_malformed(&home, reason))?;
         live.validate().map_err(|reason| self.report_malformed(&home, reason))?;
 
         self.context.activity.record_message(&home, |tally| {

@@ -13,6 +13,7 @@ mod virtuals;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use anyhow::{Result, bail};
 use serde_json::{Value as Json, json};
 
 use self::outline::RpcAnswer;
@@ -60,8 +61,10 @@ pub(super) enum ShellyEvent<'a> {
     Answer(RpcAnswer<'a>),
     /// A notification concerns the dynamic component with this key.
     ComponentMentioned(&'a str),
-    /// A command has been carried out.
-    CommandDone,
+    /// The command with the id `call` has been carried out.
+    CommandDone {
+        call: u32,
+    },
     /// The device has answered with an error. `call` is the id of the command, or `None` for the request for the
     /// status.
     Error {
@@ -99,14 +102,13 @@ pub(super) fn parse_notice<'a>(
 /// Interprets a device's answer to a request.
 fn parse_answer(json: &Json) -> Option<ShellyEvent<'_>> {
     let Some(error) = json.get("error") else {
-        let is_call = json["id"]
-            .as_u64()
-            .is_some_and(|id| (u64::from(FIRST_COMMAND_ID)..u64::from(CONFIG_REQUEST_ID)).contains(&id));
+        let id = json["id"].as_u64().and_then(|id| u32::try_from(id).ok());
+        let call = id.filter(|id| (FIRST_COMMAND_ID..CONFIG_REQUEST_ID).contains(id));
         // The answer to a lookup lists only one component, so it must not be taken for the whole list.
         let answer = RpcAnswer::parse(&json["result"], json).filter(|_| json["id"] != LOOKUP_ID);
         return answer
             .map(ShellyEvent::Answer)
-            .or(is_call.then_some(ShellyEvent::CommandDone));
+            .or(call.map(|call| ShellyEvent::CommandDone { call }));
     };
 
     // Errors for the other fixed requests are ignored. Older firmware has no dynamic components, and so no method that
@@ -166,14 +168,14 @@ pub(super) fn online_topic(source: &str) -> Option<String> {
 }
 
 /// Returns the points of an outline. `topic` is the topic on which the device answers.
-pub(super) fn parse_outline(topic: &str, root: &JsonObject) -> Result<ParsedDescription, String> {
+pub(super) fn parse_outline(topic: &str, root: &JsonObject) -> Result<ParsedDescription> {
     let (Some(prefix), Some(Json::String(id)), Some(Json::Object(status))) =
         (prefix_of(topic), root.get("src"), root.get("result"))
     else {
-        return Err("The status lacks src or result.".to_owned());
+        bail!("The status lacks src or result.");
     };
     if id.len() > TEXT_BYTES_MAX {
-        return Err("The id of the device is longer than 255 bytes.".to_owned());
+        bail!("The id of the device is longer than 255 bytes.");
     }
 
     // Beside the status, an outline has the owner's `names` by component, and the list of `dynamic` components. The

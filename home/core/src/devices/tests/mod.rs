@@ -121,7 +121,7 @@ impl TestHome {
                 DeviceChange::Available(handle, available) => {
                     self.points.get_mut(&handle).unwrap().available = available;
                 }
-                DeviceChange::Refused { .. } | DeviceChange::LastReset(..) => {}
+                DeviceChange::Accepted { .. } | DeviceChange::Refused { .. } | DeviceChange::LastReset(..) => {}
                 DeviceChange::RequestState(request) => self.state_requests.push(request),
                 DeviceChange::Save { topic, payload } => match self.saved.iter().position(|(saved, _)| *saved == topic)
                 {
@@ -241,6 +241,7 @@ impl TestHome {
     fn encode(&self, point: &str, value: impl Into<Json>) -> Result<EncodedCommand, String> {
         self.devices
             .encode(self.handle(point), &serde_json::from_value(value.into()).unwrap())
+            .map_err(|error| format!("{error:#}"))
     }
 
     /// Calls a method of `DeviceTranslator`, and applies the changes that it produces.

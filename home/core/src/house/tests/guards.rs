@@ -101,6 +101,34 @@ fn a_lift_outlasts_a_restart_and_then_ends() {
 }
 
 #[test]
+fn a_lift_ends_at_a_restart_with_a_clock_that_was_set_back() {
+    for set_back in [30 * MINUTE, DAY] {
+        let mut home = home_with_leak_guard();
+        home.lift_guard("dry", HOUR);
+        home.run_for(50 * MINUTE);
+
+        home.now.wall -= set_back;
+        home.restart(0);
+        assert_eq!(home.guard_state("dry"), "holding");
+    }
+}
+
+#[test]
+fn a_clock_that_is_set_back_does_not_prolong_a_longest_time() {
+    let mut home = Household::new();
+    home.step_max = DAY;
+    home.put_guard("iron", keeps_off("kettle", json!({"longest": HOUR})));
+    home.press("kettle", true);
+    home.run_for(20 * MINUTE);
+
+    home.now.wall -= DAY;
+    home.run_for(30 * MINUTE);
+    home.restart(0);
+    home.run_for(11 * MINUTE);
+    assert_eq!(home.take_commands(), ["3600 kettle OFF"]);
+}
+
+#[test]
 fn a_guard_acts_although_the_disk_is_full() {
     let mut home = home_with_leak_guard();
     let is_fresh = true;
@@ -239,6 +267,85 @@ fn a_door_that_reverses_is_not_closed_again_and_can_always_be_stopped() {
     assert_eq!(home.take_commands(), ["0 garage CLOSE"]);
     assert!(home.refused_order(action("open")).is_some());
     assert_eq!(home.refused_order(action("stop")), None);
+}
+
+#[test]
+fn the_text_stop_passes_a_guard_only_at_a_cover_or_a_valve() {
+    let mut home = Household::new();
+    let options = json!({"cmd_t": "heating/set", "options": ["off", "stop", "heat"]});
+    home.add_device("heating", "select", options);
+    home.add_device("mains", "valve", json!({"cmd_t": "mains/set", "payload_stop": "STOP"}));
+    home.put_guard(
+        "dry",
+        json!({"device": "heating", "point": "select.p", "safe": "off", "while": [{"alarm": "moisture"}]}),
+    );
+    home.report("moisture", "ON");
+
+    for (device, point, is_movement) in [("heating", "select.p", false), ("mains", "valve.p.stop", true)] {
+        let stop = json!({"device": device, "point": point, "value": "stop"});
+        let target = serde_json::from_value(stop.clone()).unwrap();
+        assert_eq!(home.refused_order(stop).is_none(), is_movement, "{device}");
+        assert_eq!(home.house.is_on_value(&target), !is_movement, "{device}");
+    }
+}
+
+/// Returns the seconds and the payloads of the messages since the last call that contain `text`.
+fn take_messages_with(home: &mut Household, text: &str) -> Vec<(i64, String)> {
+    let messages = home.published.drain(..);
+    messages
+        .filter(|(_, topic, payload)| topic.contains(text) || payload.contains(text))
+        .map(|(now, _, payload)| (now.ticks / 1000, payload))
+        .collect()
+}
+
+#[test]
+fn the_timer_of_a_shelly_is_sent_until_it_answers() {
+    let mut home = Household::new();
+    home.step_max = DAY;
+    let answer = |home: &mut Household, id: &Json, result: Json| {
+        let answer = json!({"id": id, "src": "shelly", "result": result});
+        home.report("hearsay/shelly/iron/rpc", &answer.to_string());
+    };
+    home.report("iron/online", "true");
+    answer(&mut home, &json!(1), json!({"switch:0": {"id": 0, "output": false}}));
+    home.put_guard(
+        "iron",
+        json!({"device": "shelly", "point": "switch.0", "safe": false, "longest": HOUR}),
+    );
+
+    home.report("iron/status/switch:0", r#"{"id": 0, "output": true}"#);
+    home.run_for(20_000);
+    let sent = take_messages_with(&mut home, "toggle_after");
+    let calls = Vec::from_iter(sent.iter().map(|(_, call)| call.parse::<Json>().unwrap()));
+    let seconds = Vec::from_iter(calls.iter().map(|call| &call["params"]["toggle_after"]));
+    assert_eq!(seconds, [3600, 3590]);
+
+    answer(&mut home, &calls[1]["id"], json!({"was_on": true}));
+    home.run_for(30 * MINUTE);
+    assert_eq!(take_messages_with(&mut home, "toggle_after"), []);
+}
+
+#[test]
+fn the_timer_of_tasmota_is_repeated_and_so_is_its_end() {
+    let mut home = Household::new();
+    home.step_max = DAY;
+    let config = json!({"dn": "Iron", "t": "iron", "ft": "%prefix%/%topic%/", "rl": [1]});
+    home.report("tasmota/discovery/02AA00000001/config", &config.to_string());
+    home.report("tele/iron/LWT", "Online");
+    home.report("stat/iron/POWER", "OFF");
+
+    home.put_guard(
+        "iron",
+        json!({"device": "02AA00000001", "point": "switch.1", "safe": false, "longest": HOUR}),
+    );
+    home.run_for(HOUR);
+    let expected = [0, 10, 70, 370].map(|second| (second, "3700".to_owned()));
+    assert_eq!(take_messages_with(&mut home, "PulseTime"), expected);
+
+    home.edit_settings(|settings, _| settings.remove_guard("iron")).unwrap();
+    home.run_for(HOUR);
+    let expected = [3600, 3610, 3670, 3970].map(|second| (second, "0".to_owned()));
+    assert_eq!(take_messages_with(&mut home, "PulseTime"), expected);
 }
 
 #[test]
