@@ -1,6 +1,7 @@
 //! Defines the errors of the commands of `hearsay`. An error ends the program with a message of one line and an exit
 //! code.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -49,10 +50,14 @@ pub(crate) enum Error {
 }
 
 impl Error {
-    /// Returns `Error::Failed` with the text of any error or message.
-    #[allow(clippy::needless_pass_by_value, reason = "so it fits `map_err`")]
-    pub(crate) fn failed(text: impl ToString) -> Self {
-        Self::Failed(text.to_string())
+    /// Returns `Error::Failed` with a message, or with an error and its causes.
+    pub(crate) fn failed(error: impl Display) -> Self {
+        Self::Failed(format!("{error:#}"))
+    }
+
+    /// Returns `Error::Usage` with a message, or with an error and its causes.
+    pub(crate) fn usage(error: impl Display) -> Self {
+        Self::Usage(format!("{error:#}"))
     }
 
     pub(crate) fn exit_code(&self) -> ExitCode {
@@ -73,8 +78,8 @@ impl Error {
 impl From<hearsay_host::Error> for Error {
     fn from(error: hearsay_host::Error) -> Self {
         match error {
-            hearsay_host::Error::Failed(text) => Self::Failed(text),
-            hearsay_host::Error::Usage(text) => Self::Usage(text),
+            hearsay_host::Error::Failed(error) => Self::failed(error),
+            hearsay_host::Error::Usage(error) => Self::usage(error),
         }
     }
 }

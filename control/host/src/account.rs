@@ -4,6 +4,7 @@
 use std::ffi::{CString, OsStr};
 use std::{io, thread};
 
+use anyhow::{Context, Result, anyhow, bail};
 use nix::unistd::{Group, User, getgrouplist};
 use rustix::process::{Gid, Uid, geteuid};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
@@ -21,7 +22,7 @@ pub(super) struct Owner {
 
 impl Account {
     /// Finds a user by name or number. Fails if this process is neither root nor that user.
-    pub(super) fn find(user: &str) -> Result<Self, String> {
+    pub(super) fn find(user: &str) -> Result<Self> {
         let found = match (User::from_name(user), parse_id(user)) {
             (Ok(None), Some(uid)) => User::from_uid(uid.into()),
             (by_name, _) => by_name,
@@ -31,9 +32,7 @@ impl Account {
         let agent_uid = geteuid();
         if !agent_uid.is_root() && agent_uid.as_raw() != account.uid() {
             let agent_user = user_name(agent_uid.as_raw());
-            return Err(format!(
-                "cannot run as {user}: the agent runs as {agent_user}. Start it as root, or name no user"
-            ));
+            bail!("cannot run as {user}: the agent runs as {agent_user}. Start it as root, or name no user");
         }
 
         Ok(account)
@@ -60,13 +59,13 @@ impl Account {
     ///
     /// Linux keeps credentials per thread. So the function runs on a new thread that drops its privileges for good,
     /// while the rest of the process keeps them.
-    pub(super) fn run_as<T: Send>(&self, action: impl FnOnce() -> Result<T, String> + Send) -> Result<T, String> {
+    pub(super) fn run_as<T: Send>(&self, action: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         // `find` has checked that a process without root's rights is this user already.
         if !geteuid().is_root() {
             return action();
         }
 
-        let failed = |error: io::Error| format!("cannot run as {}: {error}", self.name());
+        let failed = |error: io::Error| anyhow!("cannot run as {}: {error}", self.name());
         thread::scope(|scope| {
             let as_user = || self.switch_thread_credentials().map_err(failed).and_then(|()| action());
             let thread = thread::Builder::new().spawn_scoped(scope, as_user).map_err(failed)?;
@@ -91,7 +90,7 @@ impl Account {
 impl Owner {
     /// Resolves `USER`, `USER:GROUP` or `:GROUP`. As with `chown`, each part is first tried as a name, and a number
     /// need not belong to an existing account.
-    pub(super) fn resolve(owner: &str) -> Result<Self, String> {
+    pub(super) fn resolve(owner: &str) -> Result<Self> {
         let (user, group) = owner.split_once(':').unwrap_or((owner, ""));
 
         let uid = (!user.is_empty()).then(|| {
@@ -129,7 +128,7 @@ fn parse_id(text: &str) -> Option<u32> {
 }
 
 /// Returns the result of a lookup, or a message if it has failed or found nothing. `kind` is "user" or "group".
-fn require_found<T>(kind: &str, name: &str, found: nix::Result<Option<T>>) -> Result<T, String> {
-    let found = found.map_err(|error| format!("cannot look up the {kind} {name}: {error}"))?;
-    found.ok_or_else(|| format!("this host has no {kind} {name}: create it, or name another one"))
+fn require_found<T>(kind: &str, name: &str, found: nix::Result<Option<T>>) -> Result<T> {
+    let found = found.with_context(|| format!("cannot look up the {kind} {name}"))?;
+    found.with_context(|| format!("this host has no {kind} {name}: create it, or name another one"))
 }

@@ -13,6 +13,7 @@ use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, anyhow};
 use hearsay_control::model::step::Step;
 use rustix::fs::{Access, MemfdFlags, access, memfd_create};
 use rustix::io::{Errno, ioctl_fionread};
@@ -97,7 +98,7 @@ impl CommandSpec<'_> {
                 } else {
                     "the command was ended"
                 };
-                return status.code().ok_or_else(|| format!("{how} by signal {signal}").into());
+                return status.code().ok_or_else(|| anyhow!("{how} by signal {signal}").into());
             }
 
             if let Err(stop) = task.check_cancel("cancelled")
@@ -110,7 +111,7 @@ impl CommandSpec<'_> {
                     .step
                     .as_ref()
                     .map_or_else(|| "the command".to_owned(), Step::to_string);
-                break format!("{name} took longer than {} s", task.order.timeout_seconds).into();
+                break anyhow!("{name} took longer than {} s", task.order.timeout_seconds).into();
             }
         };
 
@@ -119,8 +120,8 @@ impl CommandSpec<'_> {
     }
 
     /// Starts the command with a clean environment, and records its process in the order's folder.
-    fn start(&self, task: &Task<'_>) -> Result<RunningCommand, String> {
-        let (program, arguments) = self.argv.split_first().ok_or("the command is empty")?;
+    fn start(&self, task: &Task<'_>) -> Result<RunningCommand> {
+        let (program, arguments) = self.argv.split_first().context("the command is empty")?;
         let mut command = Command::new(program);
         command.args(arguments).env_clear().envs(base_environment());
         if let Some(user) = self.user {
@@ -137,7 +138,7 @@ impl CommandSpec<'_> {
             self.check_cwd()?;
             // A task that holds standard error back from its log needs a separate pipe for it.
             self.spawn(command, task.holds_errors())
-                .map_err(|error| format!("cannot run `{}`: {error}", program.display()))
+                .with_context(|| format!("cannot run `{}`", program.display()))
         };
         let (pipes, pid) = match self.user {
             Some(user) => user.run_as(spawn)?,
@@ -156,7 +157,7 @@ impl CommandSpec<'_> {
 
     /// Fails if the working directory cannot be entered. This is checked separately, because the error of a failed
     /// spawn does not say whether the program or the directory is to blame.
-    fn check_cwd(&self) -> Result<(), String> {
+    fn check_cwd(&self) -> Result<()> {
         let Some(cwd) = self.cwd else { return Ok(()) };
 
         let enter = || {
@@ -167,7 +168,7 @@ impl CommandSpec<'_> {
         };
         enter().map_err(|error: io::Error| {
             let user = self.user.map_or_default(|user| format!(" as {}", user.name()));
-            format!("cannot enter the working directory {cwd}{user}: {error}. Name another one")
+            anyhow!("cannot enter the working directory {cwd}{user}: {error}. Name another one")
         })
     }
 
@@ -278,7 +279,7 @@ impl RunningCommand {
 
     /// Gives each pipe that a daemon still has open to a reader that outlives the runner. Without one, the daemon would
     /// die of SIGPIPE at its next write.
-    fn discard_further_output(&mut self) -> Result<(), String> {
+    fn discard_further_output(&mut self) -> Result<()> {
         for pipe in self.pipes.iter_mut().filter_map(Option::take) {
             let mut reader = Command::new("/proc/self/exe");
             reader.arg0("hearsay").args(["step", "keep-output", "/dev/null"]);
@@ -288,7 +289,7 @@ impl RunningCommand {
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
                 .spawn()
-                .map_err(|error| format!("cannot keep the output of the command's daemons open: {error}"))?;
+                .context("cannot keep the output of the command's daemons open")?;
         }
         Ok(())
     }

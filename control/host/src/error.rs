@@ -4,15 +4,21 @@
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The machine or the server did not do what was needed.
-    #[error("{0}")]
-    Failed(String),
+    #[error("{0:#}")]
+    Failed(anyhow::Error),
     /// The arguments or settings are wrong.
-    #[error("{0}")]
-    Usage(String),
+    #[error("{0:#}")]
+    Usage(anyhow::Error),
+}
+
+impl From<anyhow::Error> for Error {
+    fn from(error: anyhow::Error) -> Self {
+        Self::Failed(error)
+    }
 }
 
 impl Error {
-    pub(super) fn failed(error: impl std::fmt::Display) -> Self {
-        Self::Failed(error.to_string())
+    pub(super) fn failed(error: impl Into<anyhow::Error>) -> Self {
+        Self::Failed(error.into())
     }
 }

@@ -5,8 +5,9 @@
 
 use std::fs;
 
+use anyhow::{Context, Result, anyhow, bail};
 use hearsay_base::log_lines;
-use hearsay_control::installer::CANCELLED;
+use hearsay_control::installer::Cancelled;
 use hearsay_control::model::action::Exec;
 use hearsay_control::model::options::HostOptions;
 use hearsay_control::model::step::Step;
@@ -33,7 +34,7 @@ impl StepFailure {
     fn parse(code: i32, last_line: &str) -> Option<Self> {
         let reason = log_lines::parse_message(last_line).filter(|_| code == 1)?;
         Some(match reason {
-            CANCELLED => Self::Cancelled,
+            Cancelled::REASON => Self::Cancelled,
             _ => Self::Other(reason.to_owned()),
         })
     }
@@ -48,17 +49,17 @@ pub(super) fn run_step(step: &Step, options: &HostOptions, task: &mut Task<'_>) 
     // A survey step leaves a result in a file, for the job's next stage. It travels as the reason of a successful task.
     if is_survey && code == 0 {
         let reason = fs::read_to_string(task.folder.path().join(super::steps::members::SURVEY_FILE));
-        let reason = reason.map_err(|error| format!("cannot read the result of the step: {error}"))?;
+        let reason = reason.context("cannot read the result of the step")?;
         return Err(TaskStop { outcome: Outcome::Successful, reason });
     }
 
     match StepFailure::parse(code, &task.last_line()) {
         Some(StepFailure::Cancelled) => {
             // The outcome is "cancelled" only if the task really has been cancelled, and otherwise a failure.
-            task.check_cancel(CANCELLED)?;
-            Err(CANCELLED.to_owned().into())
+            task.check_cancel(Cancelled::REASON)?;
+            Err(anyhow!(Cancelled).into())
         }
-        Some(StepFailure::Other(reason)) => Err(reason.into()),
+        Some(StepFailure::Other(reason)) => Err(anyhow!(reason).into()),
         None => Ok(code),
     }
 }
@@ -72,11 +73,10 @@ pub(super) fn run(exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Re
 
     let mut result = run_with_options(exec, None, options, task);
     if options.stdout_only && matches!(result, Ok(0)) && task.has_masked_secret() {
-        result = Err(
+        result = Err(anyhow!(
             "the command succeeded, but masking a secret has changed its output: pass that value with --env"
-                .to_owned()
-                .into(),
-        );
+        )
+        .into());
     }
 
     if !matches!(result, Ok(0)) {
@@ -121,22 +121,20 @@ fn run_with_options(
 }
 
 /// Reads the variables of an env file on this machine.
-fn read_secrets(path: &str, task: &mut Task<'_>) -> Result<Vec<(String, String)>, String> {
+fn read_secrets(path: &str, task: &mut Task<'_>) -> Result<Vec<(String, String)>> {
     // Only a regular file is read, because a named pipe without a writer would block for ever.
     if fs::metadata(path).is_ok_and(|file| !file.is_file() || file.len() > ENV_FILE_BYTES_MAX) {
-        return Err(format!(
-            "{path} is no regular file, or has more than {ENV_FILE_BYTES_MAX} bytes: name another one"
-        ));
+        bail!("{path} is no regular file, or has more than {ENV_FILE_BYTES_MAX} bytes: name another one");
     }
 
-    let bytes = fs::read(path).map_err(|error| format!("cannot read the secrets in {path}: {error}"))?;
+    let bytes = fs::read(path).with_context(|| format!("cannot read the secrets in {path}"))?;
     parse_secrets(path, &bytes, task)
 }
 
 /// Parses the content of an env file, has the task mask its values, and returns its variables. `path` is only for
 /// messages.
-pub(super) fn parse_secrets(path: &str, bytes: &[u8], task: &mut Task<'_>) -> Result<Vec<(String, String)>, String> {
-    let file = env_file::parse(bytes).map_err(|Diagnostic { line, text }| format!("{path}:{line}: {text}"))?;
+pub(super) fn parse_secrets(path: &str, bytes: &[u8], task: &mut Task<'_>) -> Result<Vec<(String, String)>> {
+    let file = env_file::parse(bytes).map_err(|Diagnostic { line, text }| anyhow!("{path}:{line}: {text}"))?;
     let values = file.variables.iter().map(|(_, value)| value);
     task.mask(values.filter(|value| mask::worth_masking(value)));
     Ok(file.variables)

@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow};
 use gossip_node::{Config, keyring_file};
 use hearsay_base::atomic::{self, write};
 use hearsay_base::stored;
@@ -109,9 +110,9 @@ impl HostIdentity {
         config: &Config,
         machine_id: impl AsyncFnOnce(&Path) -> Result<String, Error>,
     ) -> Result<Self, Error> {
-        let usage = |reason: &str| Error::Usage(format!("server: {reason}"));
+        let usage = |reason: &str| Error::Usage(anyhow!("server: {reason}"));
         let text = if token == "-" { read_stdin_token().await? } else { token };
-        let token: JoinToken = text.parse().map_err(|reason: String| usage(&reason))?;
+        let token: JoinToken = text.parse().context("server").map_err(Error::Usage)?;
         let data = config
             .data
             .clone()
@@ -121,7 +122,7 @@ impl HostIdentity {
             .clone()
             .ok_or_else(|| usage("this host needs a name: set one with --name"))?;
 
-        let failed = |error: io::Error| Error::Failed(format!("cannot use the folder {}: {error}", data.display()));
+        let failed = |error: io::Error| Error::Failed(anyhow!("cannot use the folder {}: {error}", data.display()));
         // The path must be absolute, because commands have another working directory and find their task's folder by
         // its path.
         let data = fs::create_dir_all(&data)
@@ -134,7 +135,7 @@ impl HostIdentity {
         let has_token = |saved: &SavedEnrolment| saved.updated_token(&token).is_some();
         let damaged = |error| {
             let file = file.display();
-            Error::Failed(format!(
+            Error::Failed(anyhow!(
                 "cannot read {file}: {error}. Remove it, and enrol {name} again with a token of `hearsay host add {name}`"
             ))
         };
@@ -243,7 +244,7 @@ impl HostIdentity {
                     | Code::ResourceExhausted
             );
             if !is_transient {
-                return Err(Error::Failed(format!(
+                return Err(Error::Failed(anyhow!(
                     "{} refuses this host: {}",
                     self.token.server,
                     status.message()
@@ -269,11 +270,11 @@ impl HostIdentity {
 }
 
 /// Returns the token and the key with which the agent of this data folder reaches its server.
-pub(super) fn credentials(data: &Path) -> Result<(JoinToken, String), String> {
-    let unreadable = |error: io::Error| format!("cannot read the enrolment in {}: {error}", data.display());
+pub(super) fn credentials(data: &Path) -> Result<(JoinToken, String)> {
+    let unreadable = |error: io::Error| anyhow!("cannot read the enrolment in {}: {error}", data.display());
     let saved = SavedEnrolment::read(&data.join("server")).map_err(unreadable)?;
     let SavedEnrolment { token, key } =
-        saved.ok_or_else(|| format!("{} belongs to no host of a server", data.display()))?;
+        saved.with_context(|| format!("{} belongs to no host of a server", data.display()))?;
 
     let token: JoinToken = token.parse()?;
     let address = stored::read(&data.join("address")).map_err(unreadable)?;
@@ -313,7 +314,7 @@ fn require_keyring(data: &Path) -> Result<(), Error> {
     if !stored::is_missing(&file) {
         return Ok(());
     }
-    Err(Error::Failed(format!(
+    Err(Error::Failed(anyhow!(
         "{} is missing: copy it from the server or another host, or enrol this host again with `hearsay host add NAME`",
         file.display()
     )))
@@ -327,7 +328,7 @@ fn check_hardware(data: &Path, uuid: Option<&str>, was_enrolled: bool) -> Result
 
     match fs::read_to_string(&file).ok().filter(|_| was_enrolled) {
         Some(saved) if saved == uuid => Ok(()),
-        Some(_) => Err(Error::Failed(format!(
+        Some(_) => Err(Error::Failed(anyhow!(
             "this host was enrolled on another machine, so this one may be a clone: enrol it with a token of `hearsay \
              host add`. If it has replaced that machine, delete {}",
             file.display()
@@ -344,13 +345,13 @@ fn check_hardware(data: &Path, uuid: Option<&str>, was_enrolled: bool) -> Result
 fn check_keyring(file: &Path) -> Result<(), Error> {
     let content = stored::read_edited(file).map_err(|error| unreadable_error(file, &error))?;
     if content.is_some() {
-        keyring_file::read(file).map_err(|error| Error::Failed(format!("{error}. {UNREADABLE_REMEDY}")))?;
+        keyring_file::read(file).map_err(|error| anyhow!("{error}. {UNREADABLE_REMEDY}"))?;
     }
     Ok(())
 }
 
 fn unreadable_error(file: &Path, error: &io::Error) -> Error {
-    Error::Failed(format!("cannot read {}: {error}. {UNREADABLE_REMEDY}", file.display()))
+    Error::Failed(anyhow!("cannot read {}: {error}. {UNREADABLE_REMEDY}", file.display()))
 }
 
 /// Locks the data folder, and writes this process's id into the lock file. If another agent has the lock, the error
@@ -368,7 +369,7 @@ fn lock_data_folder(data: &Path) -> Result<File, Error> {
     if file.try_lock().is_err() {
         let mut pid = String::new();
         let _ = file.read_to_string(&mut pid);
-        return Err(Error::Failed(format!(
+        return Err(Error::Failed(anyhow!(
             "the folder {} belongs to another agent, pid {}: stop it, or name another folder with --data",
             data.display(),
             pid.trim()

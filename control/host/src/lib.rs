@@ -64,6 +64,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
 use std::time::Instant;
 
+use anyhow::{Context, anyhow};
 use gossip_node::Config;
 use hearsay_control::host::{self, Host};
 use hearsay_control::session::{FromHost, ToHost};
@@ -135,7 +136,7 @@ impl EnrolledHost {
     pub async fn prepare(token: &str, config: &Config) -> Result<Self, Error> {
         if let Some(data) = config.data.as_deref().filter(|data| data.is_dir() && is_ssh_host(data)) {
             let data = data.display();
-            return Err(Error::Usage(format!(
+            return Err(Error::Usage(anyhow!(
                 "{data} is the folder of a host by SSH: add --ssh, or name another one"
             )));
         }
@@ -145,12 +146,8 @@ impl EnrolledHost {
     }
 
     fn open(identity: HostIdentity, config: &Config) -> Result<Self, Error> {
-        let host = Host::open(Machine, identity.data()).map_err(|error| {
-            Error::Failed(format!(
-                "cannot read the orders in {}: {error}",
-                identity.data().display()
-            ))
-        })?;
+        let host = Host::open(Machine, identity.data())
+            .with_context(|| format!("cannot read the orders in {}", identity.data().display()))?;
         let components = ComponentTracker::new(identity.data(), config.name.clone().unwrap_or_default());
         Ok(Self { identity, host, components })
     }

@@ -10,6 +10,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use anyhow::Result;
 use hearsay_base::stored;
 use hearsay_control::host::System;
 use rustix::process::Signal;
@@ -149,7 +150,7 @@ impl System for Machine {
     }
 
     /// Undoes what the dead runner of an order has left half done.
-    fn undo(&self, folder: &Path) -> Result<(), String> {
+    fn undo(&self, folder: &Path) -> Result<()> {
         runner::recover(&OrderFolder::new(self, folder.to_owned()))
     }
 

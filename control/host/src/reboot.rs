@@ -12,6 +12,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow};
 use hearsay_base::stored;
 use hearsay_control::model::options::HostOptions;
 use hearsay_control::model::step::{MEMBER_RULES_VARIABLE, MemberRules, MemberWait, Step};
@@ -80,8 +81,7 @@ pub(super) fn run_for_patch(task: &mut Task<'_>) -> Result<i32, TaskStop> {
 fn reboot_machine(task: &mut Task<'_>) -> Result<i32, TaskStop> {
     let machine_id = fs::read_to_string("/etc/machine-id").unwrap_or_default();
     refuse_shared_machine(task.folder, &machine_id)?;
-    save_boot_identity(task.folder)
-        .map_err(|error| format!("cannot note the present start of the machine: {error}"))?;
+    save_boot_identity(task.folder).context("cannot note the present start of the machine")?;
 
     let exit_code = CommandSpec::new(&["reboot"]).run(task)?;
     if exit_code != 0 {
@@ -94,7 +94,7 @@ fn reboot_machine(task: &mut Task<'_>) -> Result<i32, TaskStop> {
         task.check_cancel("cancelled after `reboot`")?;
         task.wait(task.time_left(), []);
     }
-    Err(format!(
+    Err(anyhow!(
         "`reboot` succeeded, but the machine still runs after {} s",
         task.order.timeout_seconds
     )
@@ -103,21 +103,21 @@ fn reboot_machine(task: &mut Task<'_>) -> Result<i32, TaskStop> {
 
 /// Fails if several agents share this machine, as those of `hearsay demo` do. Such an agent has an id of its own in the
 /// file `machine`, which differs from the real `machine_id`.
-pub(super) fn refuse_shared_machine(folder: &OrderFolder<'_>, machine_id: &str) -> Result<(), String> {
+pub(super) fn refuse_shared_machine(folder: &OrderFolder<'_>, machine_id: &str) -> Result<()> {
     // An order's folder lies two levels below the agent's data folder.
     let Some(data_folder) = folder.path().parent().and_then(Path::parent) else {
         return Ok(());
     };
     let id_file = data_folder.join("machine");
     let agent_id =
-        stored::read(&id_file).map_err(|error| format!("cannot read {}: {error}. Restore it", id_file.display()))?;
+        stored::read(&id_file).map_err(|error| anyhow!("cannot read {}: {error}. Restore it", id_file.display()))?;
 
     let agent_id = agent_id.as_deref().unwrap_or_default().trim();
     let machine_id = machine_id.trim();
     if agent_id.is_empty() || machine_id.is_empty() || agent_id == machine_id {
         return Ok(());
     }
-    Err(format!(
+    Err(anyhow!(
         "this agent shares its machine with others, says {}: restart the machine by hand",
         id_file.display()
     ))

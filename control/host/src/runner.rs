@@ -9,6 +9,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result, anyhow};
 use hearsay_control::model::action::Action;
 use hearsay_control::model::options::Work;
 use hearsay_control::model::step::Step;
@@ -33,7 +34,7 @@ pub fn run_if_requested() -> Option<Result<(), Error>> {
 /// Reads an order from standard input, runs it, and writes its result into `folder`.
 pub fn run_order(folder: PathBuf) -> Result<(), Error> {
     let order: Order = serde_json::from_reader(io::stdin().lock()).map_err(|error| {
-        Error::Usage(format!(
+        Error::Usage(anyhow!(
             "standard input is no order: {error}. Only an agent starts a runner"
         ))
     })?;
@@ -56,8 +57,7 @@ pub fn run_order(folder: PathBuf) -> Result<(), Error> {
 fn run_action(task: &mut Task<'_>) -> Result<i32, TaskStop> {
     task.check_cancel("cancelled before it started")?;
 
-    let work =
-        Work::from_json(&task.order.action).map_err(|error| format!("this version cannot read the action: {error}"))?;
+    let work = Work::from_json(&task.order.action).context("this version cannot read the action")?;
     let service_secrets = service_secrets(&work, task.folder);
     task.mask(work.options.secret_env.values().chain(&service_secrets));
 
@@ -65,7 +65,7 @@ fn run_action(task: &mut Task<'_>) -> Result<i32, TaskStop> {
         #[cfg(feature = "ssh")]
         return super::ssh::actions::run(data, &work, task);
         #[cfg(not(feature = "ssh"))]
-        return Err(format!(
+        return Err(anyhow!(
             "{} is a host by SSH: build this program with the feature `ssh`",
             data.display()
         )
@@ -86,7 +86,7 @@ fn run_action(task: &mut Task<'_>) -> Result<i32, TaskStop> {
         // The runner performs these two steps itself, without a command, so it could not honour an option such as
         // `user`.
         Action::Step(step @ (Step::Put(_) | Step::Get(_))) if !options.names().is_empty() => {
-            Err(format!("`{step}` takes no options of `exec`: remove them").into())
+            Err(anyhow!("`{step}` takes no options of `exec`: remove them").into())
         }
         Action::Step(Step::Put(put)) => file::put(put, task).map(|()| 0),
         Action::Step(Step::Get(get)) => transfer::get(get, task).map(|()| 0),
@@ -113,15 +113,13 @@ fn ssh_data_folder<'a>(folder: &'a OrderFolder<'_>) -> Option<&'a Path> {
 }
 
 /// Undoes what the dead runner of an order left half done.
-pub(super) fn recover(folder: &OrderFolder<'_>) -> Result<(), String> {
+pub(super) fn recover(folder: &OrderFolder<'_>) -> Result<()> {
     // On a host that is reached by SSH, the remote shell has cleaned up when the connection ended.
     if ssh_data_folder(folder).is_some() {
         return Ok(());
     }
 
-    let order = folder
-        .read_order()
-        .map_err(|error| format!("cannot read the order to undo it: {error}"))?;
+    let order = folder.read_order().context("cannot read the order to undo it")?;
     let Ok(Work { action, options, .. }) = Work::from_json(&order.action) else {
         return Ok(());
     };

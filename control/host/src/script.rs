@@ -14,6 +14,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result, anyhow};
 use rustix::process::geteuid;
 
 use super::account::Account;
@@ -36,9 +37,9 @@ pub(super) struct SavedScript {
 
 impl SavedScript {
     /// Saves a script so that `user` can read it. `order_folder` is the task's folder.
-    pub(super) fn save(name: &str, text: &str, user: Option<&Account>, order_folder: &Path) -> Result<Self, String> {
+    pub(super) fn save(name: &str, text: &str, user: Option<&Account>, order_folder: &Path) -> Result<Self> {
         let text = hearsay_base::text::strip_bom(text);
-        let interpreter = interpreter(text).map_err(|problem| format!("{name}:1: {problem}"))?;
+        let interpreter = interpreter(text).with_context(|| format!("{name}:1"))?;
         let file = file_name(name);
 
         let save = |parent: &str| {
@@ -59,12 +60,12 @@ impl SavedScript {
                 fchown(&file, Some(user.uid()), None)?;
                 fs::set_permissions(&script.folder, Permissions::from_mode(0o711))?;
             }
-            Ok(script)
+            io::Result::Ok(script)
         };
 
         let [first, second] = SCRIPT_FOLDERS;
-        save(first).or_else(|_| save(second)).map_err(|error: io::Error| {
-            format!("cannot save the script in {first} or {second}: {error}. Make room in one of them")
+        save(first).or_else(|_| save(second)).map_err(|error| {
+            anyhow!("cannot save the script in {first} or {second}: {error}. Make room in one of them")
         })
     }
 }
@@ -76,7 +77,7 @@ impl Drop for SavedScript {
 }
 
 /// Removes the script of a task whose process has died. `order_folder` is the task's folder.
-pub(super) fn remove_abandoned(order_folder: &Path) -> Result<(), String> {
+pub(super) fn remove_abandoned(order_folder: &Path) -> Result<()> {
     let prefix = folder_prefix(order_folder);
     let is_abandoned = |entry: &fs::DirEntry| {
         entry.file_name().to_string_lossy().starts_with(&prefix)
@@ -94,7 +95,7 @@ pub(super) fn remove_abandoned(order_folder: &Path) -> Result<(), String> {
         .filter(is_abandoned)
         .map(|entry| entry.path())
         .try_for_each(|folder| {
-            fs::remove_dir_all(&folder).map_err(|error| format!("cannot remove {}: {error}", folder.display()))
+            fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))
         })
 }
 
@@ -119,7 +120,7 @@ fn folder_prefix(order_folder: &Path) -> String {
 ///
 /// As in Linux, everything after the interpreter on the `#!` line is one argument (execve(2)). Unlike Linux, this also
 /// finds `#!` after blank lines and indentation, because `#!/bin/bash -e` would otherwise be ignored silently.
-pub(super) fn interpreter(text: &str) -> Result<Vec<&str>, &'static str> {
+pub(super) fn interpreter(text: &str) -> Result<Vec<&str>> {
     const BLANKS: [char; 2] = [' ', '\t'];
     let first_line = text
         .trim_start_matches([' ', '\t', '\n'])
@@ -127,7 +128,9 @@ pub(super) fn interpreter(text: &str) -> Result<Vec<&str>, &'static str> {
         .next()
         .unwrap_or_default();
     if first_line.contains('\r') {
-        return Err("the line has a carriage return: save the script with Unix line ends");
+        return Err(anyhow!(
+            "the line has a carriage return: save the script with Unix line ends"
+        ));
     }
 
     let Some(line) = first_line.strip_prefix("#!").map(|line| line.trim_matches(BLANKS)) else {
@@ -135,7 +138,7 @@ pub(super) fn interpreter(text: &str) -> Result<Vec<&str>, &'static str> {
     };
     match line.split_once(BLANKS) {
         Some((program, argument)) => Ok(vec![program, argument.trim_start_matches(BLANKS)]),
-        None if line.is_empty() => Err("`#!` names no interpreter: write one, such as #!/bin/sh"),
+        None if line.is_empty() => Err(anyhow!("`#!` names no interpreter: write one, such as #!/bin/sh")),
         None => Ok(vec![line]),
     }
 }
@@ -146,16 +149,19 @@ mod tests {
 
     #[test]
     fn the_first_line_names_the_interpreter() {
-        assert_eq!(interpreter(""), Ok(vec!["/bin/sh"]));
-        assert_eq!(interpreter("true\n#!/bin/bash"), Ok(vec!["/bin/sh"]));
-        assert_eq!(interpreter("\n  #!/bin/bash -e\n  false"), Ok(vec!["/bin/bash", "-e"]));
-        assert_eq!(interpreter("#! /bin/bash \ntrue"), Ok(vec!["/bin/bash"]));
+        assert_eq!(interpreter("").unwrap(), vec!["/bin/sh"]);
+        assert_eq!(interpreter("true\n#!/bin/bash").unwrap(), vec!["/bin/sh"]);
         assert_eq!(
-            interpreter("#!/usr/bin/env \t-S perl -w \n"),
-            Ok(vec!["/usr/bin/env", "-S perl -w"])
+            interpreter("\n  #!/bin/bash -e\n  false").unwrap(),
+            vec!["/bin/bash", "-e"]
+        );
+        assert_eq!(interpreter("#! /bin/bash \ntrue").unwrap(), vec!["/bin/bash"]);
+        assert_eq!(
+            interpreter("#!/usr/bin/env \t-S perl -w \n").unwrap(),
+            vec!["/usr/bin/env", "-S perl -w"]
         );
 
-        assert!(interpreter("#!\n").is_err_and(|error| error.contains("no interpreter")));
-        assert!(interpreter("#!/bin/sh\r\n").is_err_and(|error| error.contains("Unix line ends")));
+        assert!(interpreter("#!\n").is_err_and(|error| format!("{error:#}").contains("no interpreter")));
+        assert!(interpreter("#!/bin/sh\r\n").is_err_and(|error| format!("{error:#}").contains("Unix line ends")));
     }
 }

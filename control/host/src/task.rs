@@ -9,6 +9,7 @@ use std::io::Read as _;
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::time::{Duration, Instant};
 
+use anyhow::anyhow;
 use hearsay_base::log_lines;
 use hearsay_control::host::without_code;
 use hearsay_control::session::{Order, Outcome, TaskResult};
@@ -60,9 +61,12 @@ pub(super) struct TaskStop {
     pub(super) reason: String,
 }
 
-impl From<String> for TaskStop {
-    fn from(reason: String) -> Self {
-        Self { outcome: Outcome::Failed, reason }
+impl From<anyhow::Error> for TaskStop {
+    fn from(error: anyhow::Error) -> Self {
+        Self {
+            outcome: Outcome::Failed,
+            reason: format!("{error:#}"),
+        }
     }
 }
 
@@ -205,7 +209,7 @@ impl<'a> Task<'a> {
     pub(super) fn check_stop(&self) -> Result<(), TaskStop> {
         self.check_cancel("cancelled")?;
         if self.time_left().is_zero() {
-            return Err(format!("the task took longer than {} s", self.order.timeout_seconds).into());
+            return Err(anyhow!("the task took longer than {} s", self.order.timeout_seconds).into());
         }
         Ok(())
     }

@@ -4,10 +4,9 @@
 use std::fmt::{self, Display, Formatter};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
+use anyhow::{Result, anyhow};
 use tokio_rustls::rustls::pki_types::DnsName;
 use tracing::warn;
-
-use crate::error::Error;
 
 /// The value of `--advertise`, which has the form `NAME[:PORT]`.
 #[derive(Debug)]
@@ -18,11 +17,11 @@ pub(crate) struct AdvertisedAddress {
 }
 
 impl AdvertisedAddress {
-    pub(crate) fn parse(text: &str) -> Result<Self, Error> {
+    pub(crate) fn parse(text: &str) -> Result<Self> {
         let invalid = |problem: &str| {
-            Error(format!(
+            anyhow!(
                 "cannot advertise {text:?}: {problem}. Write NAME or NAME:PORT, such as h1.example.org or 10.0.0.1:7481"
-            ))
+            )
         };
 
         if text.contains('/') {

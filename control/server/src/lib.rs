@@ -27,7 +27,6 @@ mod backup;
 mod cleanup;
 mod clock;
 mod driver;
-mod error;
 mod feed;
 mod files;
 mod follower;
@@ -61,6 +60,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
+use anyhow::{Context, Result, anyhow};
 use gossip_node::Agent;
 use hearsay_service::certificate::Certificate;
 use hearsay_service::folder::{FolderLock, lock_folder};
@@ -73,7 +73,6 @@ use address::AdvertisedAddress;
 use api::App;
 pub use backup::{Backup, RestoredAccess, back_up, restore};
 use driver::{Driver, DriverMessage, SharedState};
-pub use error::Error;
 use integrations::JobSources;
 #[cfg(feature = "kafka")]
 pub use integrations::kafka;
@@ -88,7 +87,7 @@ use transfers::TransferService;
 ///
 /// # Errors
 /// A file cannot be read, the key does not belong to the certificate, or the certificate is not valid now.
-pub fn check_certificate(certificate: &Path, key: &Path) -> Result<String, Error> {
+pub fn check_certificate(certificate: &Path, key: &Path) -> Result<String> {
     Ok(Certificate::open_valid(certificate, key)?.fingerprint())
 }
 
@@ -117,7 +116,7 @@ impl Server {
     ///
     /// # Errors
     /// A folder, file or address cannot be used.
-    pub async fn start(config: Config) -> Result<Self, Error> {
+    pub async fn start(config: Config) -> Result<Self> {
         let advertised = config.advertise.as_deref().map(AdvertisedAddress::parse).transpose()?;
         let sources = JobSources::new(&config)?;
         #[cfg(feature = "advice")]
@@ -235,12 +234,12 @@ impl Server {
     ///
     /// # Errors
     /// Fails in the same cases as [`check_certificate`]. The server then keeps its old certificate.
-    pub async fn reload(&mut self) -> Result<bool, Error> {
+    pub async fn reload(&mut self) -> Result<bool> {
         let (Some((certificate, key)), Some(tls)) = (self.files.clone(), &self.tls) else {
             return Ok(false);
         };
         let read = spawn_blocking(move || Certificate::open_valid(&certificate, &key)).await;
-        let certificate = read.map_err(|error| Error(format!("cannot read the certificate: {error}")))??;
+        let certificate = read.context("cannot read the certificate")??;
 
         self.fingerprint = Some(certificate.fingerprint());
         tls.send_replace(certificate);
@@ -294,15 +293,11 @@ fn start_background_tasks(app: &Arc<App>) -> JoinSet<()> {
 
 /// Starts the thread that saves logs, and the driver's thread. Returns the driver's thread, which holds the lock on the
 /// data folder until it ends.
-fn start_threads(
-    driver: Driver,
-    lock: FolderLock,
-    save: impl FnOnce() + Send + 'static,
-) -> Result<JoinHandle<()>, Error> {
+fn start_threads(driver: Driver, lock: FolderLock, save: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-    let runtime = runtime.map_err(|error| Error(format!("cannot start a runtime: {error}")))?;
+    let runtime = runtime.context("cannot start a runtime")?;
 
-    let no_thread = |error| Error(format!("cannot start a thread: {error}"));
+    let no_thread = |error| anyhow!("cannot start a thread: {error}");
     thread::Builder::new()
         .name("logs".to_owned())
         .spawn(save)

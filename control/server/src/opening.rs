@@ -3,12 +3,12 @@
 
 use std::path::Path;
 
+use anyhow::{Context, Result, anyhow, bail};
 use hearsay_service::folder::write_secret;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use crate::clock::wall_time;
-use crate::error::Error;
 use crate::files;
 use crate::logs;
 use crate::secret;
@@ -29,15 +29,12 @@ pub(crate) struct StartConditions {
 
 /// Opens the database. Returns the connection for the driver (the thread that does all writing), the saved state that
 /// the driver starts from, and a connection for readers.
-pub(crate) async fn open(
-    place: DatabaseLocation,
-    start: StartConditions,
-) -> Result<(Store, LoadedState, Store), Error> {
+pub(crate) async fn open(place: DatabaseLocation, start: StartConditions) -> Result<(Store, LoadedState, Store)> {
     let opened = spawn_blocking(move || open_blocking(&place, start)).await;
-    opened.map_err(|error| Error(format!("cannot open the database: {error}")))?
+    opened.context("cannot open the database")?
 }
 
-fn open_blocking(place: &DatabaseLocation, start: StartConditions) -> Result<(Store, LoadedState, Store), Error> {
+fn open_blocking(place: &DatabaseLocation, start: StartConditions) -> Result<(Store, LoadedState, Store)> {
     let data = &place.data;
     // These files are all written after the tables have been created, so any of them shows that a database has existed.
     let was_used = [FIRST_PASSWORD_FILE, "keyring", "logs", "snapshot"]
@@ -46,19 +43,19 @@ fn open_blocking(place: &DatabaseLocation, start: StartConditions) -> Result<(St
     store::preflight::check_database(place, was_used)?;
 
     let mut store = Store::open(place)?;
-    let read_error = |error| Error(format!("cannot read the database {place}: {error}"));
+    let read_error = |error| anyhow!("cannot read the database {place}: {error}");
 
     let host_count = store
         .hosts()
-        .map_err(|error| Error(format!("{}. Restore it from a backup", read_error(error))))?
+        .map_err(|error| anyhow!("{:#}. Restore it from a backup", read_error(error)))?
         .len();
     if start.lacks_identity && host_count > 0 {
-        return Err(Error(format!(
+        bail!(
             "the database {place} has hosts ({host_count}), but {} has no identity.pem, which they trust. Copy the \
              files of the former data folder into this one, or use `hearsay server restore`. If it is lost for good, \
              add --new-identity, and enrol each host again with `hearsay host add NAME`",
             data.display()
-        )));
+        );
     }
 
     // Rows are unreadable if the key with which they were encrypted is missing. They are listed by kind.
@@ -66,7 +63,7 @@ fn open_blocking(place: &DatabaseLocation, start: StartConditions) -> Result<(St
     if let Some(erased) = unreadable.take_if(|_| start.erase_unreadable) {
         let job_ids = erased.rows.get("job").into_iter().flatten();
         for job in job_ids.filter_map(|id| id.parse().ok()) {
-            logs::remove(data, job).map_err(|error| Error(format!("cannot delete the logs of job {job}: {error}")))?;
+            logs::remove(data, job).with_context(|| format!("cannot delete the logs of job {job}"))?;
         }
         let detail = format!("for lack of their key: {}", erased.list_rows());
         store.erase_unreadable(wall_time(), &detail).map_err(read_error)?;
@@ -74,8 +71,8 @@ fn open_blocking(place: &DatabaseLocation, start: StartConditions) -> Result<(St
     }
 
     let saved = store.load().map_err(|error| match &unreadable {
-        Some(unreadable) => Error(format!("some open work cannot go on: {}", unreadable.describe())),
-        None => Error(format!("{}. Restore it from a backup", read_error(error))),
+        Some(unreadable) => anyhow!("some open work cannot go on: {}", unreadable.describe()),
+        None => anyhow!("{:#}. Restore it from a backup", read_error(error)),
     })?;
 
     if let Some(unreadable) = &unreadable {
@@ -109,10 +106,10 @@ fn warn_of_unencrypted_copies(data: &Path) {
 }
 
 /// Makes the account `admin` an admin of all clusters, with a random password that it writes to a file.
-pub(crate) fn reset_first_account(data: &Path, store: &mut Store) -> Result<(), Error> {
+pub(crate) fn reset_first_account(data: &Path, store: &mut Store) -> Result<()> {
     let password = secret::encode(&secret::generate()?);
     write_secret(&data.join(FIRST_PASSWORD_FILE), &format!("{password}\n"))?;
     store
         .add_admin("admin", &secret::hash_password(&password)?, wall_time())
-        .map_err(|error| Error(format!("cannot make the first account: {error}")))
+        .context("cannot make the first account")
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use anyhow::{Result, anyhow};
 use gossip_node::{Agent, Builder, Config, State};
 use hearsay_service::folder;
 use tokio::sync::mpsc;
@@ -14,7 +15,6 @@ use tracing::warn;
 
 use crate::address::{AdvertisedAddress, reachable_address};
 use crate::driver::{DriverMessage, SharedState};
-use crate::error::Error;
 use crate::secret;
 
 /// The interval at which the list of members is polled.
@@ -22,7 +22,7 @@ const MEMBER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the path of the keyring of the server's own gossip network. Creates the file with a random key if it is
 /// missing.
-pub(crate) fn ensure_own_keyring(data: &Path) -> Result<PathBuf, Error> {
+pub(crate) fn ensure_own_keyring(data: &Path) -> Result<PathBuf> {
     let keyring = data.join("keyring");
     if hearsay_base::stored::is_missing(&keyring) {
         let key = secret::hash(&secret::encode(&secret::generate()?));
@@ -40,7 +40,7 @@ pub(crate) async fn join(
     join: Vec<String>,
     keyring: Option<PathBuf>,
     is_open: bool,
-) -> Result<Agent, Error> {
+) -> Result<Agent> {
     let mut config = Config::new(address.to_string());
     config.join = join;
     config.keyring = keyring;
@@ -72,8 +72,8 @@ pub(crate) async fn join(
     };
 
     joined
-        .map(|(agent, _)| agent)
-        .map_err(|error| Error(format!("cannot join the gossip network: {error}")))
+        .map(|(agent, _)| agent) // The message already includes its cause.
+        .map_err(|error| anyhow!("cannot join the gossip network: {error}"))
 }
 
 /// Reports regularly to the driver, the thread that owns the server's state, which hosts are alive. Returns when the

@@ -1,12 +1,11 @@
 //! Generates the control server's random secrets, and hashes secrets, passwords and requests for storage in the
 //! database.
 
+use anyhow::{Context, Result};
 use argon2::Argon2;
 use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher as _, PasswordVerifier as _};
 pub(crate) use hearsay_service::secret::{encode, generate, hash};
-
-use crate::error::Error;
 
 /// File in the data folder with the certificate that agents trust, and its key.
 pub(crate) const IDENTITY_FILE: &str = "identity.pem";
@@ -26,10 +25,9 @@ pub(crate) fn hash_request(request: &impl serde::Serialize) -> String {
 }
 
 /// Hashes a password with Argon2, which is deliberately slow.
-pub(crate) fn hash_password(password: &str) -> Result<String, Error> {
+pub(crate) fn hash_password(password: &str) -> Result<String> {
     let hash = Argon2::default().hash_password(password.as_bytes());
-    hash.map(|hash| hash.to_string())
-        .map_err(|error| Error(format!("cannot hash a password: {error}")))
+    hash.map(|hash| hash.to_string()).context("cannot hash a password")
 }
 
 /// Returns whether `password` matches `hash`. Without a hash, it takes just as long and returns false.

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::time::Duration;
 
+use anyhow::{Context, Result};
 use futures_util::Stream;
 use futures_util::stream::unfold;
 use gossip_node::reply::wait_for_reply;
@@ -23,7 +24,6 @@ use tonic::{Request, Response, Status, Streaming};
 use tracing::error;
 
 use crate::driver::{DriverMessage, OpenSessionRequest, OpenedSession, OutgoingItem, refusal_to_status};
-use crate::error::Error;
 use crate::transfers::TransferService;
 
 /// The maximum size of an agent's message, in bytes. The largest useful message is a Hello that lists 100,000 orders
@@ -60,12 +60,12 @@ impl SessionService {
         listener: TcpListener,
         identity: &str,
         transfers: TransferService,
-    ) -> Result<impl Future<Output = ()> + use<>, Error> {
+    ) -> Result<impl Future<Output = ()> + use<>> {
         let tls = ServerTlsConfig::new()
             .identity(Identity::from_pem(identity, identity))
             .timeout(HANDSHAKE_TIMEOUT);
         let server = Server::builder().tls_config(tls);
-        let server = server.map_err(|error| Error(format!("cannot use the server's certificate: {error}")))?;
+        let server = server.context("cannot use the server's certificate")?;
 
         let server = server
             .http2_keepalive_interval(Some(KEEPALIVE_PERIOD))

@@ -6,9 +6,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::{Context, Result};
 use hearsay_control::model::text;
-
-use crate::error::Error;
 
 /// The settings of a server.
 #[derive(Debug, Clone)]
@@ -69,9 +68,9 @@ impl Source {
 
     /// Validates the settings, and returns the result of `parse` for the location, together with the account's name.
     /// Errors name the command-line option `flag`.
-    pub(crate) fn validate<T>(&self, flag: &str, parse: fn(&str) -> Result<T, String>) -> Result<(T, String), Error> {
-        text::check_name(&format!("{flag}-account"), &self.account).map_err(Error)?;
-        let parsed = parse(&self.location).map_err(|reason| Error(format!("{flag}: {reason}")))?;
+    pub(crate) fn validate<T>(&self, flag: &str, parse: fn(&str) -> Result<T>) -> Result<(T, String)> {
+        text::check_name(&format!("{flag}-account"), &self.account)?;
+        let parsed = parse(&self.location).with_context(|| flag.to_owned())?;
         Ok((parsed, self.account.clone()))
     }
 }

@@ -96,7 +96,9 @@ impl Transfer for TransferService {
     async fn fetch(&self, request: Request<FetchRequest>) -> Result<Response<Self::FetchStream>, Status> {
         let host = self.authenticate_host(request.metadata()).await?;
         let FetchRequest { sha256, offset } = request.into_inner();
-        let sha256: Digest = sha256.parse().map_err(Status::invalid_argument)?;
+        let sha256 = sha256
+            .parse::<Digest>()
+            .map_err(|error| Status::invalid_argument(format!("{error:#}")))?;
 
         let path = self.permitted_path(sha256, host).await?;
         let open = move || {

@@ -10,6 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use anyhow::Result;
 use hearsay_control::host::System;
 use hearsay_control::session::Order;
 
@@ -232,7 +233,7 @@ impl System for Process {
     }
 
     /// Does nothing. A real system undoes here what the dead runner of an order has left half done.
-    fn undo(&self, _: &Path) -> Result<(), String> {
+    fn undo(&self, _: &Path) -> Result<()> {
         Ok(())
     }
 

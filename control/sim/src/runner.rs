@@ -170,7 +170,7 @@ impl Runner {
 
         let result = match machine.update_site.take_result(&step_key) {
             Some(Ok(())) => without_code(number, Outcome::Successful, "", 0),
-            Some(Err(Failure::Failed(reason))) => without_code(number, Outcome::Failed, &reason, 0),
+            Some(Err(Failure::Failed(reason))) => without_code(number, Outcome::Failed, &format!("{reason:#}"), 0),
             Some(Err(Failure::Yielded)) => TaskResult {
                 exit_code: YIELDED.into(),
                 ..without_code(number, Outcome::Failed, "", 0)

@@ -2,6 +2,7 @@
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
+use anyhow::{Context, Result};
 use hearsay_control::model::duration;
 use hearsay_control::model::event::Event;
 use hearsay_control::model::time::Time;
@@ -66,7 +67,7 @@ impl HistoryArguments {
 
 /// Parses the value of `--since`: a duration before now, or a time in UTC as this command prints it. The seconds or the
 /// whole time of day may be left out.
-fn parse_since(text: &str) -> Result<Time, String> {
+fn parse_since(text: &str) -> Result<Time> {
     let stamp = text.trim().to_uppercase();
     let stamp = stamp.trim_end_matches("UTC").trim_end_matches([' ', 'Z']);
     let completions = ["", ":00", " 00:00:00"].map(|rest| humantime::parse_rfc3339_weak(&format!("{stamp}{rest}")));
@@ -75,7 +76,7 @@ fn parse_since(text: &str) -> Result<Time, String> {
         Some(SystemTime::now().checked_sub(ago).unwrap_or(UNIX_EPOCH))
     });
 
-    let time = time.ok_or("write a duration such as 2h, or a time in UTC such as \"2026-12-18 10:42\"")?;
+    let time = time.context("write a duration such as 2h, or a time in UTC such as \"2026-12-18 10:42\"")?;
     Ok(Time(0).after(time.duration_since(UNIX_EPOCH).unwrap_or_default()))
 }
 

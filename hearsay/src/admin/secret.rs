@@ -69,7 +69,7 @@ impl SecretCommand {
                     let problem = "`secret set` takes only a name, because every user can see a command line";
                     return Err(Error::Usage(format!("{problem}: give the value on standard input")));
                 }
-                text::check_name("the secret", &name).map_err(Error::Usage)?;
+                text::check_name("the secret", &name).map_err(Error::usage)?;
 
                 let value = read_value(&name, keep_line_ends)?;
                 let clusters = Some(cluster).filter(|clusters| !clusters.is_empty());
@@ -133,7 +133,7 @@ fn read_value(name: &str, keep_line_ends: bool) -> Result<String, Error> {
         decode_value(&bytes, keep_line_ends)?
     };
 
-    secret::check_value(&value).map_err(Error::Usage)?;
+    secret::check_value(&value).map_err(Error::usage)?;
     Ok(value)
 }
 

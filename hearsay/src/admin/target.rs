@@ -51,7 +51,7 @@ impl TargetFlags {
     pub(super) fn into_job(self, name: &str, action: Action, options: HostOptions) -> Result<NewJob, Error> {
         let Self { on, parallel, tolerate, keep_going, timeout, wait } = self;
         let current_folder = Path::new("");
-        let on = Select::try_from(expand_host_files(&on, current_folder)?).map_err(Error::Usage)?;
+        let on = Select::try_from(expand_host_files(&on, current_folder)?).map_err(Error::usage)?;
 
         let defaults = NewStage::new(on, action);
         let stage = NewStage {
@@ -149,7 +149,7 @@ fn read_host_file(path: &Path) -> Result<Vec<String>, Error> {
             .map(|term| term.trim_matches('"'))
             .filter(|term| !term.is_empty())
         {
-            Select::try_from(term.to_owned()).map_err(invalid)?;
+            Select::try_from(term.to_owned()).map_err(|error| invalid(format!("{error:#}")))?;
             terms.push(term.to_owned());
         }
     }

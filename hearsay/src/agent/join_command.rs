@@ -6,6 +6,7 @@ use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow, bail};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::{Child, Command};
@@ -46,7 +47,7 @@ impl JoinCommand {
     ///
     /// Anybody may read the error at `/readyz`. So it quotes neither the command nor its standard error, which may have
     /// secrets. The standard error goes to the log.
-    pub(super) async fn run(self) -> Result<Vec<String>, String> {
+    pub(super) async fn run(self) -> Result<Vec<String>> {
         let mut message = Vec::new();
         let result = self
             .read_output(&mut message)
@@ -64,17 +65,18 @@ impl JoinCommand {
         }
         *logged = message;
 
-        result.map_err(|reason| format!("join_command {reason}"))
+        // The agent displays only the outermost message, so that includes the causes.
+        result.map_err(|reason| anyhow!("join_command {reason:#}"))
     }
 
     /// Returns the standard output of a successful run, and leaves the end of its standard error in `message`.
-    async fn read_output(&self, message: &mut Vec<u8>) -> Result<Vec<u8>, String> {
+    async fn read_output(&self, message: &mut Vec<u8>) -> Result<Vec<u8>> {
         let mut shell = Command::new(SHELL);
         shell.arg("-c").arg(&*self.line).process_group(0);
         shell.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let child = shell
             .spawn()
-            .map_err(|error| format!("needs {SHELL}, which does not start: {error}"))?;
+            .with_context(|| format!("needs {SHELL}, which does not start"))?;
         let mut command = RunningCommand(child);
 
         let stderr = command.0.stderr.take().expect("it is piped");
@@ -92,7 +94,7 @@ impl JoinCommand {
 
 impl RunningCommand {
     /// Reads the standard output until the command has exited.
-    async fn finish(mut self) -> Result<Vec<u8>, String> {
+    async fn finish(mut self) -> Result<Vec<u8>> {
         let stdout = self.0.stdout.take().expect("it is piped");
         let mut stdout = stdout.take(OUTPUT_BYTES_MAX as u64 + 1);
         let mut output = Vec::new();
@@ -104,19 +106,17 @@ impl RunningCommand {
                 _ = self.0.wait() => timeout(LINGER_TIMEOUT, read).await.ok(),
             }
         };
-        read.transpose().map_err(|error| format!("cannot be read: {error}"))?;
+        read.transpose().context("cannot be read")?;
         if output.len() > OUTPUT_BYTES_MAX {
-            return Err(format!(
-                "prints more than {OUTPUT_BYTES_MAX} bytes: let it print only seeds"
-            ));
+            bail!("prints more than {OUTPUT_BYTES_MAX} bytes: let it print only seeds");
         }
 
         match self.0.wait().await {
             Ok(status) if status.success() => Ok(output),
-            Ok(status) => Err(format!(
+            Ok(status) => Err(anyhow!(
                 "has failed with {status}; the agent's log has its standard error"
             )),
-            Err(error) => Err(format!("cannot be waited for: {error}")),
+            Err(error) => Err(anyhow!("cannot be waited for: {error}")),
         }
     }
 }
@@ -141,25 +141,23 @@ async fn keep_tail(mut pipe: impl AsyncRead + Unpin, tail: &mut Vec<u8>) {
 
 /// Splits the output at white space and commas. It refuses output that is not a list of seeds, such as JSON, whose
 /// words would otherwise be sent to the name server.
-fn parse_seeds(output: &[u8]) -> Result<Vec<String>, String> {
+fn parse_seeds(output: &[u8]) -> Result<Vec<String>> {
     let text =
-        hearsay_base::text::decode(output).map_err(|error| format!("prints no UTF-8 text in line {}", error.line))?;
+        hearsay_base::text::decode(output).map_err(|error| anyhow!("prints no UTF-8 text in line {}", error.line))?;
     let is_seed_character = |c: char| c.is_ascii_alphanumeric() || ".-_:[]+%".contains(c);
 
     let mut seeds = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
         for word in line.split(',').flat_map(str::split_whitespace) {
             if word.len() > SEED_LEN_MAX || !word.chars().all(is_seed_character) {
-                return Err(format!(
-                    "prints something other than HOST or HOST:PORT in line {number}"
-                ));
+                bail!("prints something other than HOST or HOST:PORT in line {number}");
             }
             seeds.push(word.to_owned());
         }
     }
 
     if seeds.is_empty() {
-        return Err("prints no seed".to_owned());
+        bail!("prints no seed");
     }
     Ok(seeds)
 }
@@ -172,12 +170,6 @@ mod tests {
     async fn the_exit_of_the_shell_ends_a_run_although_a_child_holds_its_output() {
         let run = |line| timeout(Duration::from_secs(4), JoinCommand::new(line).run());
         assert_eq!(run("sleep 5 & echo h1 h2").await.unwrap().unwrap(), ["h1", "h2"]);
-        assert!(
-            run("sleep 5 & echo h1; exit 3")
-                .await
-                .unwrap()
-                .unwrap_err()
-                .contains("has failed")
-        );
+        assert!(format!("{:#}", run("sleep 5 & echo h1; exit 3").await.unwrap().unwrap_err()).contains("has failed"));
     }
 }

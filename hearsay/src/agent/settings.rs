@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::num::NonZeroU8;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Result, anyhow};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches, value_parser};
 use gossip_node::Config;
@@ -263,7 +264,7 @@ impl SettingsSources {
                 } else {
                     variable_name(value.key)
                 };
-                Error::Usage(format!("{source}: {reason}"))
+                Error::Usage(format!("{source}: {reason:#}"))
             })?;
         }
 
@@ -325,7 +326,7 @@ impl Default for ProgramSettings {
 
 impl Settings {
     /// Sets the setting `key` from `text`, which has the syntax of the setting's flag.
-    pub(super) fn set(&mut self, key: &'static str, text: &str) -> Result<(), String> {
+    pub(super) fn set(&mut self, key: &'static str, text: &str) -> Result<()> {
         match key {
             "api" => self.program.api = Some(text.into()),
             "http" => self.program.http = Some(parse_address(text)?),
@@ -346,16 +347,16 @@ impl Settings {
             "parallel_handlers" => {
                 self.program.parallel_handlers = text
                     .parse()
-                    .map_err(|_| format!("{text:?} is not a number from 1 to 255"))?;
+                    .map_err(|_| anyhow!("{text:?} is not a number from 1 to 255"))?;
             }
             "leave_on_terminate" => self.program.leave_on_terminate = parse_bool(text)?,
             "protocol" if text.starts_with('{') => {
-                self.config.protocol = serde_json::from_str(text).map_err(|error| error.to_string())?;
+                self.config.protocol = serde_json::from_str(text)?;
             }
             _ => self.config.set(key, text).map_err(|error| {
                 // The key is stripped from the message, because the caller says where the value came from.
                 let text = error.to_string();
-                text.strip_prefix(&format!("{key}: ")).unwrap_or(&text).to_owned()
+                anyhow!("{}", text.strip_prefix(&format!("{key}: ")).unwrap_or(&text))
             })?,
         }
         Ok(())
@@ -363,18 +364,18 @@ impl Settings {
 }
 
 /// Parses `IP:PORT`, `localhost:PORT`, or `:PORT`, which stands for all addresses.
-fn parse_address(text: &str) -> Result<SocketAddr, String> {
+fn parse_address(text: &str) -> Result<SocketAddr> {
     let numeric = match text.split_once(':') {
         Some(("", port)) => format!("0.0.0.0:{port}"),
         Some(("localhost", port)) => format!("127.0.0.1:{port}"),
         _ => text.to_owned(),
     };
-    numeric.parse().map_err(|_| format!("{text:?} is not IP:PORT"))
+    numeric.parse().map_err(|_| anyhow!("{text:?} is not IP:PORT"))
 }
 
 /// Parses `true` or `false`.
-fn parse_bool(text: &str) -> Result<bool, String> {
-    text.parse().map_err(|_| format!("{text:?} is neither true nor false"))
+fn parse_bool(text: &str) -> Result<bool> {
+    text.parse().map_err(|_| anyhow!("{text:?} is neither true nor false"))
 }
 
 impl ProgramSettings {

@@ -123,7 +123,7 @@ fn parse(text: &str) -> Result<(Settings, Vec<FileProblem>), FileProblem> {
     for (offset, name, text) in flag_texts {
         settings
             .set(name, &text)
-            .map_err(|reason| (offset, format!("{name}: {reason}")))?;
+            .map_err(|reason| (offset, format!("{name}: {reason:#}")))?;
     }
     Ok((settings, warnings))
 }

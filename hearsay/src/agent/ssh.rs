@@ -9,7 +9,7 @@ use crate::error::Error;
 /// Validates the settings, and runs the agent for the machine `destination` until it ends or a signal stops it.
 pub(super) async fn run(settings: &Settings, destination: &str, signals: &mut Signals) -> Result<(), Error> {
     let usage = |reason: &str| Error::Usage(format!("ssh: {reason}"));
-    destination::check(destination).map_err(|reason| usage(&reason))?;
+    destination::check(destination).map_err(|reason| usage(&format!("{reason:#}")))?;
     let token = settings.program.server.as_ref();
     let token =
         token.ok_or_else(|| usage("it needs --server, with a token of `hearsay host add NAME --ssh USER@HOST`"))?;

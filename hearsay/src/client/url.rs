@@ -4,6 +4,7 @@ use std::fmt::{self, Display, Formatter};
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use anyhow::{Context, Result, anyhow, bail};
 use hyper::Uri;
 
 /// A URL of the form `http[s]://HOST[:PORT][/PATH]`.
@@ -65,41 +66,41 @@ impl Display for Url {
 }
 
 impl FromStr for Url {
-    type Err = &'static str;
+    type Err = anyhow::Error;
 
     /// Parses a URL. A text without a scheme means HTTP, and must have a port.
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
+    fn from_str(text: &str) -> Result<Self> {
         let has_scheme = text.contains("://");
         let uri = if has_scheme {
             text.parse()
         } else {
             format!("http://{text}").parse()
         };
-        let uri: Uri = uri.map_err(|_| "it is not a URL")?;
+        let uri: Uri = uri.map_err(|_| anyhow!("it is not a URL"))?;
 
         let is_https = match uri.scheme_str() {
             Some("https") => true,
             Some("http") => false,
-            _ => return Err("its scheme is neither http nor https"),
+            _ => bail!("its scheme is neither http nor https"),
         };
 
         let (Some(authority), Some(host @ [_, ..])) = (uri.authority(), uri.host().map(str::as_bytes)) else {
-            return Err("it has no host");
+            bail!("it has no host");
         };
         if authority.as_str().contains('@') {
-            return Err("it has a user, which belongs in --name");
+            bail!("it has a user, which belongs in --name");
         }
         if uri.query().is_some() {
-            return Err("it has a query");
+            bail!("it has a query");
         }
 
         let port = match &authority.as_str()[host.len()..] {
             "" if has_scheme => default_port(is_https),
-            "" => return Err("it has neither a scheme nor a port"),
+            "" => bail!("it has neither a scheme nor a port"),
             _ => authority
                 .port_u16()
                 .filter(|&port| port > 0)
-                .ok_or("its port is not a number from 1 to 65535")?,
+                .context("its port is not a number from 1 to 65535")?,
         };
 
         let path = uri.path().trim_end_matches('/').to_owned();

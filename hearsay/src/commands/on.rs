@@ -85,7 +85,7 @@ impl OnArguments {
 
     /// Connects to the agent. If no agent answers, it retries for the time that `--wait` allows.
     async fn connect(&self, api: Option<&Path>) -> Result<HandlerRunner, Error> {
-        let filter = HandlerFilter::parse(&self.what).map_err(Error::Failed)?;
+        let filter = HandlerFilter::parse(&self.what).map_err(Error::failed)?;
         let mut options = RunnerOptions {
             api_filter: filter.to_api_filter(),
             with_members: self.current,

@@ -229,6 +229,6 @@ async fn reload_certificate(server: &mut Server) {
     match server.reload().await {
         Ok(true) => info!(fingerprint = server.fingerprint(), "reloaded the certificate"),
         Ok(false) => info!("{NO_CERTIFICATE_MESSAGE}"),
-        Err(reason) => error!("the old certificate stays in use: {reason}"),
+        Err(reason) => error!("the old certificate stays in use: {reason:#}"),
     }
 }

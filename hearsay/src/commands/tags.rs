@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Context, Result};
 use gossip_node::{Tags, looks_like_tag_list};
 use serde::Deserialize;
 use serde_json::json;
@@ -78,7 +79,9 @@ impl TagsArguments {
 }
 
 /// Parses an argument of the form `KEY=VALUE`.
-fn parse_tag(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("a tag is KEY=VALUE, and KEY= deletes it")?;
+fn parse_tag(text: &str) -> Result<(String, String)> {
+    let (key, value) = text
+        .split_once('=')
+        .context("a tag is KEY=VALUE, and KEY= deletes it")?;
     Ok((key.to_owned(), value.to_owned()))
 }

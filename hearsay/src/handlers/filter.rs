@@ -4,6 +4,8 @@
 //! The *history* is the agent's numbered list of events, queries, messages and changes of membership. A *gap* is an
 //! entry that says that other entries were missed.
 
+use anyhow::{Result, bail};
+
 use crate::event::Event;
 
 /// The kinds of entries that also exist in Serf, as pairs of Hearsay's name and Serf's name.
@@ -25,7 +27,7 @@ pub(crate) struct HandlerFilter(Vec<(&'static str, Option<String>)>);
 
 impl HandlerFilter {
     /// Parses a list such as `member-join,user:deploy` or `member,event:deploy`.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self> {
         let mut patterns = Vec::new();
         for part in text.split(',').map(str::trim_start).filter(|part| !part.is_empty()) {
             let (selector, name) = match part.split_once(':') {
@@ -43,10 +45,10 @@ impl HandlerFilter {
                 .chain(["message", "gap"].into_iter().filter(|kind| *kind == selector))
                 .collect();
             if kinds.is_empty() {
-                return Err(format!(
+                bail!(
                     "{part:?} is none of *, member-join, member-leave, member-failed, member-update, member-reap, \
                      user, user:NAME, query, query:NAME, or the kinds of \"hearsay watch\""
-                ));
+                );
             }
 
             patterns.extend(kinds.into_iter().map(|kind| (kind, name.map(str::to_owned))));

@@ -20,6 +20,8 @@ use std::ffi::OsString;
 use std::fmt;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail};
+
 pub(crate) use self::filter::HandlerFilter;
 pub(crate) use self::marker::BusyMarker;
 pub(crate) use self::replay::ReplayDetector;
@@ -48,15 +50,15 @@ pub(crate) enum HandlerAction {
 
 impl Handler {
     /// Parses Serf's `SCRIPT` or `FILTER,FILTER=SCRIPT`. As in Serf, each filter yields a handler of its own.
-    pub(crate) fn parse(text: &str) -> Result<Vec<Self>, String> {
+    pub(crate) fn parse(text: &str) -> Result<Vec<Self>> {
         let (filters, script) = text.split_once('=').unwrap_or(("", text));
         let handler = |filter: &str| {
             if filter.trim().is_empty() {
-                return Err(format!("{filters:?} has an empty filter: remove the comma"));
+                bail!("{filters:?} has an empty filter: remove the comma");
             }
 
             let filter = HandlerFilter::parse(filter);
-            let filter = filter.map_err(|reason| format!("{reason}. Put *= before a script that contains ="))?;
+            let filter = filter.map_err(|reason| anyhow!("{reason:#}. Put *= before a script that contains ="))?;
             Ok(Self {
                 filter,
                 action: HandlerAction::Script(script.to_owned()),

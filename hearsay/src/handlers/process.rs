@@ -10,6 +10,7 @@ use std::io::{self, PipeWriter, Read as _};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail, ensure};
 use gossip_node::RESPONSE_MAX;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -77,10 +78,10 @@ struct HandlerProcess {
 impl Invocation<'_> {
     /// Runs the handler to its end. Returns the reply to send, or `None` if the entry needs none or the handler has
     /// none.
-    pub(super) async fn run(self) -> Result<Option<Vec<u8>>, String> {
+    pub(super) async fn run(self) -> Result<Option<Vec<u8>>> {
         let process = self
             .spawn()
-            .map_err(|error| format!("cannot start: {}", self.explain_spawn_error(&error)))?;
+            .map_err(|error| anyhow!("cannot start: {}", self.explain_spawn_error(&error)))?;
 
         // For a request, two more bytes are kept: one for a final newline, and one to notice that the output is too
         // long.
@@ -89,7 +90,7 @@ impl Invocation<'_> {
         let mut finish = std::pin::pin!(process.finish(&self.input, output_max));
         let finished = match *self.action {
             HandlerAction::Program { timeout: limit, .. } => {
-                let killed = |_| format!("killed after {}", humantime::format_duration(limit));
+                let killed = |_| anyhow!("killed after {}", humantime::format_duration(limit));
                 timeout(limit, finish).await.map_err(killed)?
             }
             HandlerAction::Script(_) => match timeout(SLOW_WARNING_DELAY, &mut finish).await {
@@ -104,10 +105,8 @@ impl Invocation<'_> {
             },
         };
 
-        let (status, mut output) = finished.map_err(|error| error.to_string())?;
-        if !status.success() {
-            return Err(format!("ended with {status}{}", excerpt(&output)));
-        }
+        let (status, mut output) = finished?;
+        ensure!(status.success(), "ended with {status}{}", excerpt(&output));
         debug!("{} succeeded{}", self.action, excerpt(&output));
 
         let must_respond = self.reply == ExpectedReply::Response { is_named: true } || self.responds_with_stdout();
@@ -123,9 +122,7 @@ impl Invocation<'_> {
         }
 
         if is_request && (is_truncated || output.len() > RESPONSE_MAX) {
-            return Err(format!(
-                "it printed more than the {RESPONSE_MAX} bytes that a response can have"
-            ));
+            bail!("it printed more than the {RESPONSE_MAX} bytes that a response can have");
         }
         Ok(Some(output))
     }

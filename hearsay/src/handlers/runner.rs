@@ -7,6 +7,7 @@
 use std::fmt::Arguments;
 use std::time::Duration;
 
+use anyhow::{Context, Result, bail};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -320,7 +321,7 @@ impl HandlerRunner {
             let event = event.clone();
             let task = async move {
                 if let Err(reason) = run_handler(&client, &agent, &handler, &event, reply).await {
-                    warn(format_args!("{}: {reason}", handler.action));
+                    warn(format_args!("{}: {reason:#}", handler.action));
                 }
             };
             if is_parallel {
@@ -339,9 +340,9 @@ async fn run_handler(
     handler: &Handler,
     event: &Event,
     reply: ExpectedReply,
-) -> Result<(), String> {
+) -> Result<()> {
     if event.request && event.ends_at.is_some_and(|end| end <= now_ms()) {
-        return Err("not run: the request timed out while it waited for other handlers".to_owned());
+        bail!("not run: the request timed out while it waited for other handlers");
     }
 
     let mut variables: Vec<_> = serf_variables(event, agent)
@@ -368,11 +369,10 @@ async fn run_handler(
     match invocation.run().await {
         Ok(Some(response)) => {
             let sent = client.send("POST", &path, &payload_body(&response, [])).await;
-            sent.map(drop)
-                .map_err(|error| format!("its response was not sent: {error}"))
+            sent.map(drop).context("its response was not sent")
         }
         Err(reason) if matches!(reply, ExpectedReply::Response { .. }) => {
-            let error = json!({ "error": format!("handler: {reason}") }).to_string();
+            let error = json!({ "error": format!("handler: {reason:#}") }).to_string();
             // A failure to send the error is ignored, because the caller logs the reason in any case.
             let _ = client.send("POST", &path, &error).await;
             Err(reason)

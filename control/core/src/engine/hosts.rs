@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use anyhow::anyhow;
+
 use super::{Answer, Change, Effect, Engine, Enrolment, HostEntry, Problem, Refusal, TaskPlace, Timer, refuse};
 use crate::model::action::Action;
 use crate::model::event;
@@ -46,10 +48,10 @@ impl Engine {
         text::check_name("the cluster", &cluster).map_err(invalid)?;
         text::check("the machine id", &machine, text::NAME_MAX).map_err(invalid)?;
         if name == "all" {
-            return Err(invalid("`all` means all hosts: choose another name".to_owned()));
+            return Err(invalid(anyhow!("`all` means all hosts: choose another name")));
         }
         if machine.is_empty() || last_order > ORDER_NUMBER_MAX {
-            return Err(invalid(format!(
+            return Err(invalid(anyhow!(
                 "{name} sent no machine id, or the impossible order number {last_order}: reinstall its agent"
             )));
         }

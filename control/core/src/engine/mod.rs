@@ -34,6 +34,7 @@ pub use api::{
 pub(crate) use submit::{StageHosts, list_hosts};
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt::Display;
 use std::time::Duration;
 
 use crate::model::event::Event;
@@ -286,6 +287,7 @@ impl Engine {
     }
 }
 
-pub(crate) fn refuse(problem: Problem, detail: impl Into<String>) -> Refusal {
-    Refusal { problem, detail: detail.into() }
+/// Returns a refusal with a message, or with an error and its causes.
+pub(crate) fn refuse(problem: Problem, detail: impl Display) -> Refusal {
+    Refusal { problem, detail: format!("{detail:#}") }
 }

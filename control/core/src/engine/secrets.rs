@@ -5,6 +5,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use anyhow::{Result, anyhow};
+
 use super::Engine;
 use crate::model::options::HostOptions;
 use crate::model::secret::{self, Secret, SecretObstacle};
@@ -23,7 +25,7 @@ impl Engine {
         &self,
         hosts: impl IntoIterator<Item = impl AsRef<str>>,
         options: &HostOptions,
-    ) -> Result<(), String> {
+    ) -> Result<()> {
         if options.secrets.is_empty() {
             return Ok(());
         }
@@ -36,11 +38,7 @@ impl Engine {
     }
 
     /// Returns the options as a host in `cluster` gets them, with a value in place of each reference.
-    pub(super) fn resolve_secrets<'a>(
-        &self,
-        options: &'a HostOptions,
-        cluster: &str,
-    ) -> Result<Cow<'a, HostOptions>, String> {
+    pub(super) fn resolve_secrets<'a>(&self, options: &'a HostOptions, cluster: &str) -> Result<Cow<'a, HostOptions>> {
         if options.secrets.is_empty() {
             return Ok(Cow::Borrowed(options));
         }
@@ -49,7 +47,7 @@ impl Engine {
         for (variable, name) in std::mem::take(&mut resolved.secrets) {
             let value = self
                 .secret_value(&name, cluster)
-                .map_err(|obstacle| obstacle.describe(&name, cluster))?;
+                .map_err(|obstacle| anyhow!(obstacle.describe(&name, cluster)))?;
             resolved.secret_env.insert(variable, value.to_owned());
         }
 

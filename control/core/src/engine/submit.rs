@@ -145,7 +145,7 @@ impl Engine {
         let mut stages = Vec::new();
         let mut task_count = 0;
         for (i, stage) in new.stage.into_iter().enumerate() {
-            let invalid = |detail| refuse(Problem::Invalid, format!("stage {}: {detail}", i + 1));
+            let invalid = |detail| refuse(Problem::Invalid, format!("stage {}: {detail:#}", i + 1));
             stage.check().map_err(invalid)?;
 
             let hosts = stage
@@ -165,7 +165,7 @@ impl Engine {
     /// Refuses the stage with this index if one of its hosts cannot get the secrets to which it refers.
     fn check_stage_secrets(&self, index: usize, hosts: &[String], options: &HostOptions) -> Result<(), Refusal> {
         self.check_secrets(hosts, options)
-            .map_err(|detail| refuse(Problem::Conflict, format!("stage {}: {detail}", index + 1)))
+            .map_err(|detail| refuse(Problem::Conflict, format!("stage {}: {detail:#}", index + 1)))
     }
 
     /// Starts a new job for the tasks that did not succeed in an ended job, from its first unsuccessful stage on.

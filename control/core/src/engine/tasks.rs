@@ -108,7 +108,7 @@ impl Engine {
         match self.resolve_secrets(&stage.row.options, &host.row.cluster) {
             Ok(options) => Some(Work::order_json(action, &options)),
             Err(reason) => {
-                self.end_task(now, place, State::Failed, Some(reason));
+                self.end_task(now, place, State::Failed, Some(format!("{reason:#}")));
                 None
             }
         }

@@ -8,6 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use anyhow::anyhow;
+
 use super::services::Placement;
 use super::turns::{member_rules, time_for_members};
 use super::{Change, Fleet, Start};
@@ -42,7 +44,7 @@ impl Fleet {
         let chosen = update
             .on
             .choose(self.engine.host_rows())
-            .map_err(|detail| invalid(format!("`on`: {detail}")))?;
+            .map_err(|detail| invalid(anyhow!("`on`: {detail:#}")))?;
         let is_absent = |host: &String| self.engine.absent_since(host).is_some();
         let present: Vec<String> = chosen.iter().filter(|host| !is_absent(host)).cloned().collect();
         if !update.skip_absent || present.is_empty() {

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Result, bail};
+
 use crate::model::patch::{Choice, TestedVersions};
 use crate::model::update::{HostState, SavedUpdate};
 
@@ -24,7 +26,7 @@ pub fn tested_versions(
     patches: &[SavedUpdate],
     is_tester: impl Fn(&str) -> bool,
     choice: &Choice,
-) -> Result<TestedVersions, String> {
+) -> Result<TestedVersions> {
     let mut patches = Vec::from_iter(patches.iter().filter(|saved| saved.update.state.is_applied()));
     patches.sort_by_key(|saved| saved.update.id);
 
@@ -46,13 +48,11 @@ pub fn tested_versions(
     }
 
     if tested.is_empty() {
-        return Err("`like` names no successful patch that has changed a package: patch the first group".to_owned());
+        bail!("`like` names no successful patch that has changed a package: patch the first group");
     }
     if serde_json::to_vec(&tested).is_ok_and(|json| json.len() > TESTED_BYTES_MAX) {
         let count: usize = tested.values().map(BTreeMap::len).sum();
-        return Err(format!(
-            "`like` has {count} versions, which are too many for one patch: choose some packages by name or pattern"
-        ));
+        bail!("`like` has {count} versions, which are too many for one patch: choose some packages by name or pattern");
     }
     Ok(tested)
 }

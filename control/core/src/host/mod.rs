@@ -455,7 +455,7 @@ fn determine_result<S: System>(system: &S, folder: &Folder<'_, S>, number: u64) 
     // Undo what the dead runner has left half done.
     let undone = system.undo(folder.path());
     let reason = undone.map_or_else(
-        |error| format!("interrupted, and {error}"),
+        |error| format!("interrupted, and {error:#}"),
         |()| "interrupted".to_owned(),
     );
     let result = without_code(number, Outcome::Failed, &reason, system.log_length(folder.path())?);

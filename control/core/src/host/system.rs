@@ -7,6 +7,8 @@ use std::fmt::Debug;
 use std::io;
 use std::path::Path;
 
+use anyhow::Result;
+
 /// The files and processes of a machine. The agent implements this with real ones, and the simulator with simulated
 /// ones that fail on purpose.
 pub trait System {
@@ -88,7 +90,7 @@ pub trait System {
     }
 
     /// Undoes what the dead runner of an order has left half done. The error describes what could not be undone.
-    fn undo(&self, folder: &Path) -> Result<(), String>;
+    fn undo(&self, folder: &Path) -> Result<()>;
 
     /// Returns facts about the machine as JSON. The figures for disk space refer to the file system of `folder`.
     fn facts(&self, folder: &Path) -> String;

@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
-use super::{CANCELLED, Record, Side, Surroundings, members};
+use anyhow::{Result, bail};
+
+use super::{Cancelled, Record, Side, Surroundings, members};
 
 /// The interval between two health checks. While a version is starting, the interval begins at
 /// `FIRST_CHECK_INTERVAL` and doubles up to this value.
@@ -14,12 +16,12 @@ pub(super) const FIRST_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Requires the new version to pass its health check within the release's `ready` time, and then every second for its
 /// `soak` time.
-pub(super) async fn await_ready_and_soak(host: &mut impl Surroundings, record: &Record) -> Result<(), String> {
-    let failed = |reason| format!("health check failed: {reason}");
+pub(super) async fn await_ready_and_soak(host: &mut impl Surroundings, record: &Record) -> Result<()> {
+    let failed = |error: anyhow::Error| error.context("health check failed");
     let ready = await_ready(host, record, Side::New).await;
     ready.map_err(|reason| {
         if is_abandoned(host, record) {
-            CANCELLED.to_owned()
+            Cancelled.into()
         } else {
             failed(reason)
         }
@@ -29,7 +31,7 @@ pub(super) async fn await_ready_and_soak(host: &mut impl Surroundings, record: &
     let end = host.now() + record.release.soak;
     while host.now() < end {
         if is_abandoned(host, record) {
-            return Err(CANCELLED.to_owned());
+            bail!(Cancelled);
         }
         host.sleep(CHECK_INTERVAL.min(end.saturating_sub(host.now()))).await;
         check(host, record, Side::New).await.map_err(failed)?;
@@ -38,7 +40,7 @@ pub(super) async fn await_ready_and_soak(host: &mut impl Surroundings, record: &
 }
 
 /// Requires the old or the new version to pass its health check once within the release's `ready` time.
-pub(super) async fn await_ready(host: &mut impl Surroundings, record: &Record, side: Side) -> Result<(), String> {
+pub(super) async fn await_ready(host: &mut impl Surroundings, record: &Record, side: Side) -> Result<()> {
     // The old version gets at least as much time as it had when it was installed.
     let deadline = host.now() + record.release.ready.max(record.release_of(side).ready);
 
@@ -55,7 +57,7 @@ pub(super) async fn await_ready(host: &mut impl Surroundings, record: &Record, s
 }
 
 /// Checks a version once, together with the members of services that were healthy on this host before the change.
-async fn check(host: &mut impl Surroundings, record: &Record, side: Side) -> Result<(), String> {
+async fn check(host: &mut impl Surroundings, record: &Record, side: Side) -> Result<()> {
     host.check(record, side).await?;
     members::check(host, record).await
 }

@@ -11,10 +11,11 @@
 use std::fmt;
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
 
 use super::health::{CHECK_INTERVAL, FIRST_CHECK_INTERVAL};
-use super::{CANCELLED, Failure, Record, Surroundings};
+use super::{Cancelled, Failure, Record, Surroundings};
 
 /// The number of failed checks in a row after which a running member counts as unhealthy, and may stop without
 /// `safe.sh`. It is this high because a few checks fail during an election.
@@ -86,10 +87,10 @@ impl HostMember {
 }
 
 impl MemberCheck {
-    fn into_result(self) -> Result<(), String> {
+    fn into_result(self) -> Result<()> {
         match self {
             Self::Passed => Ok(()),
-            Self::Failed(reason) | Self::TimedOut(reason) | Self::Exited(reason) => Err(reason),
+            Self::Failed(reason) | Self::TimedOut(reason) | Self::Exited(reason) => Err(anyhow!(reason)),
         }
     }
 
@@ -100,7 +101,7 @@ impl MemberCheck {
 }
 
 /// Returns the members that an update has to respect on this host.
-async fn present_members(host: &mut impl Surroundings, record: &Record) -> Result<Vec<HostMember>, String> {
+async fn present_members(host: &mut impl Surroundings, record: &Record) -> Result<Vec<HostMember>> {
     if !record.release.may_stop_members() {
         return Ok(Vec::new());
     }
@@ -116,7 +117,7 @@ async fn present_members(host: &mut impl Surroundings, record: &Record) -> Resul
 }
 
 /// Returns the members that must be healthy. One that has been stopped or removed since is not among them.
-async fn required_members(host: &mut impl Surroundings, record: &Record) -> Result<Vec<HostMember>, String> {
+async fn required_members(host: &mut impl Surroundings, record: &Record) -> Result<Vec<HostMember>> {
     if record.members.is_empty() {
         return Ok(Vec::new());
     }
@@ -155,7 +156,7 @@ pub(super) async fn survey(host: &mut impl Surroundings, record: &Record) -> Vec
 
         match health.into_result() {
             Ok(()) => healthy.push(member),
-            Err(reason) => host.warn(&format!("{member} has failed its check before the change: {reason}")),
+            Err(reason) => host.warn(&format!("{member} has failed its check before the change: {reason:#}")),
         }
     }
 
@@ -179,12 +180,12 @@ async fn report_leadership(host: &mut impl Surroundings, members: &[HostMember])
 
 /// Waits until the services can spare all members on this host, before an installation or a reboot. Afterwards, the
 /// record lists the members that must be healthy again.
-pub(super) async fn await_clearance(host: &mut impl Surroundings, record: &mut Record) -> Result<(), String> {
+pub(super) async fn await_clearance(host: &mut impl Surroundings, record: &mut Record) -> Result<()> {
     // The previous host's change may have caused an election here. A member that is only recovering from that must not
     // pass as one that nobody needs.
     await_healthy(host, record)
         .await
-        .map_err(|reason| format!("{reason}. It was healthy when this {} began", record.release.noun()))?;
+        .map_err(|reason| anyhow!("{reason:#}. It was healthy when this {} began", record.release.noun()))?;
 
     let mut healthy = Vec::new();
     let mut serving = Vec::new();
@@ -229,7 +230,7 @@ pub(super) async fn await_clearance_for_restore(
         } else if was_healthy && !may_be_on_purpose {
             broken.push(member);
         } else if let Err(reason) = health.into_result() {
-            host.warn(&format!("{member} is not healthy before the rollback: {reason}"));
+            host.warn(&format!("{member} is not healthy before the rollback: {reason:#}"));
         }
     }
 
@@ -249,7 +250,7 @@ pub(super) async fn await_clearance_for_restore(
     }
     await_safety(host, record, &serving, Direction::Back)
         .await
-        .map_err(|reason| postpone(host, reason))?;
+        .map_err(|reason| postpone(host, format!("{reason:#}")))?;
 
     record.members = required;
     Ok(broken)
@@ -269,7 +270,7 @@ async fn await_safety(
     record: &Record,
     members: &[HostMember],
     direction: Direction,
-) -> Result<(), String> {
+) -> Result<()> {
     let limit = match direction {
         Direction::Forward => record.release.ready,
         Direction::Back => record.release.ready.min(RESTORE_WAIT_MAX),
@@ -287,14 +288,14 @@ async fn await_safety(
         };
 
         if host.now() >= deadline {
-            return Err(format!("{refusal}. Repair the service, or use --ignore-services"));
+            bail!("{refusal:#}. Repair the service, or use --ignore-services");
         }
         if direction == Direction::Forward && host.is_cancelled() {
-            return Err(CANCELLED.to_owned());
+            bail!(Cancelled);
         }
         if !has_logged {
             has_logged = true;
-            host.say(&format!("waiting: {refusal}"));
+            host.say(&format!("waiting: {refusal:#}"));
         }
         host.sleep(CHECK_INTERVAL).await;
     }
@@ -302,14 +303,14 @@ async fn await_safety(
 
 /// Asks once whether the services can spare these members. Returns the first refusal, or else the warnings about the
 /// members that can never be spared.
-async fn ask_all(host: &mut impl Surroundings, members: &[HostMember]) -> Result<Vec<String>, String> {
+async fn ask_all(host: &mut impl Surroundings, members: &[HostMember]) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
     for member in members {
         let service = &member.service;
         match host.ask_to_spare(member).await {
             Sparing::Safe => {}
             Sparing::NotNow(reason) if !member.is_indispensable => {
-                return Err(format!("{service} cannot spare its member: {reason}"));
+                bail!("{service} cannot spare its member: {reason}");
             }
             Sparing::NotNow(reason) | Sparing::Never(reason) => {
                 warnings.push(format!("{service} can never spare its member, and may pause: {reason}"));
@@ -321,11 +322,7 @@ async fn ask_all(host: &mut impl Surroundings, members: &[HostMember]) -> Result
 
 /// Restarts the members that the installation or restore has left running on replaced files, one at a time. `safe.sh`
 /// is asked again, because another member may have failed during the transaction.
-pub(super) async fn restart_stale(
-    host: &mut impl Surroundings,
-    record: &Record,
-    direction: Direction,
-) -> Result<(), String> {
+pub(super) async fn restart_stale(host: &mut impl Surroundings, record: &Record, direction: Direction) -> Result<()> {
     for member in host.take_stale_members() {
         if assess(host, &member).await.may_serve() {
             await_safety(host, record, std::slice::from_ref(&member), direction).await?;
@@ -353,30 +350,30 @@ pub(super) async fn revive(host: &mut impl Surroundings, record: &Record, broken
             outcome = await_member(host, record, member).await;
         }
         if let Err(reason) = outcome {
-            host.warn(&format!("{member} has not recovered after the rollback: {reason}"));
+            host.warn(&format!("{member} has not recovered after the rollback: {reason:#}"));
         }
     }
 }
 
 /// Checks once that all members which must be healthy are.
-pub(super) async fn check(host: &mut impl Surroundings, record: &Record) -> Result<(), String> {
+pub(super) async fn check(host: &mut impl Surroundings, record: &Record) -> Result<()> {
     for member in required_members(host, record).await? {
         let health = host.check_member(&member).await.into_result();
-        health.map_err(|reason| format!("{member} is not healthy: {reason}"))?;
+        health.with_context(|| format!("{member} is not healthy"))?;
     }
     Ok(())
 }
 
 /// Requires each member that must be healthy to pass a check within the release's `ready` time.
-pub(super) async fn await_healthy(host: &mut impl Surroundings, record: &Record) -> Result<(), String> {
+pub(super) async fn await_healthy(host: &mut impl Surroundings, record: &Record) -> Result<()> {
     for member in required_members(host, record).await? {
         let health = await_member(host, record, &member).await;
-        health.map_err(|reason| format!("{member} is not healthy: {reason}"))?;
+        health.with_context(|| format!("{member} is not healthy"))?;
     }
     Ok(())
 }
 
-async fn await_member(host: &mut impl Surroundings, record: &Record, member: &HostMember) -> Result<(), String> {
+async fn await_member(host: &mut impl Surroundings, record: &Record, member: &HostMember) -> Result<()> {
     let deadline = host.now() + record.release.ready;
     let mut interval = FIRST_CHECK_INTERVAL;
     loop {

@@ -31,6 +31,8 @@ pub use tracker::{Duty, Tracker, Verdict, describe};
 
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow, bail};
+
 use crate::model::release::Release;
 use crate::model::step::Ticket;
 use members::Direction;
@@ -38,11 +40,16 @@ use members::Direction;
 /// The maximum number of restores of one update that an agent begins by itself, without the server.
 pub const RECOVERIES_MAX: u32 = 3;
 
-/// The reason with which a step fails when it stops because its task was cancelled.
-///
-/// This text is a format: a step runs as a process of its own, and the agent, which may be of another release,
-/// recognises a cancellation by it.
-pub const CANCELLED: &str = "cancelled";
+/// The error of a step that stops because its task was cancelled.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", Self::REASON)]
+pub struct Cancelled;
+
+impl Cancelled {
+    /// This text is a format: a step runs as a process of its own, and the agent, which may be of another release,
+    /// recognises a cancellation by it.
+    pub const REASON: &str = "cancelled";
+}
 
 /// The number of recent records that are always kept, so that a repeated restore still finds its record.
 const RECORDS_KEPT: usize = 4;
@@ -51,7 +58,7 @@ const RECORDS_KEPT: usize = 4;
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The outcome of a step that did not succeed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum Failure {
     /// The step should be repeated later, because another step is installing or restoring, or because a service cannot
     /// spare its member on this host.
@@ -59,12 +66,12 @@ pub enum Failure {
     /// The restore has done nothing, because a member on this host leads its service, and other hosts should go first.
     Yielded,
     /// The step failed for this reason.
-    Failed(String),
+    Failed(anyhow::Error),
 }
 
-impl From<String> for Failure {
-    fn from(reason: String) -> Self {
-        Self::Failed(reason)
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
+        Self::Failed(error)
     }
 }
 
@@ -77,13 +84,11 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
     records.sort_by_key(|record| std::cmp::Reverse(record.number));
 
     if records.iter().any(|record| record.ticket == *ticket) {
-        return Err("this update was prepared here before: start a new one"
-            .to_owned()
-            .into());
+        return Err(anyhow!("this update was prepared here before: start a new one").into());
     }
     if let Some(record) = unfinished(&records).filter(|_| !release.force) {
         let title = record.release.title();
-        return Err(format!("the update to {title} did not finish here: roll it back, or use --force").into());
+        return Err(anyhow!("the update to {title} did not finish here: roll it back, or use --force").into());
     }
 
     // A patch, which upgrades the host's installed packages, is independent of earlier patches and so has no
@@ -115,7 +120,7 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
         let health = host.check(&record, Side::Old).await;
         record.was_healthy = health.is_ok();
         let health = health.map_or_else(
-            |reason| format!("fails the health check: {reason}"),
+            |reason| format!("fails the health check: {reason:#}"),
             |()| "is healthy".into(),
         );
         let installed = format!("{} {previous} is installed, and", release.name);
@@ -166,7 +171,7 @@ async fn prune(host: &mut impl Surroundings, records: &[Record], remembered: &[&
     };
 
     if let Err(error) = delete.await {
-        host.say(&format!("warning: cannot delete older releases: {error}"));
+        host.say(&format!("warning: cannot delete older releases: {error:#}"));
     }
 }
 
@@ -184,9 +189,7 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     let records = host.records().await?;
     let mut record = find_record(&records, ticket)?;
     if record.phase != Phase::Prepared || records.iter().any(|other| other.number > record.number) {
-        return Err("this update was rolled back or replaced here: nothing was installed"
-            .to_owned()
-            .into());
+        return Err(anyhow!("this update was rolled back or replaced here: nothing was installed").into());
     }
 
     // The component must still be as it was when the update was prepared.
@@ -217,7 +220,7 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
         members::restart_stale(host, &record, Direction::Forward).await?;
         health::await_ready_and_soak(host, &record)
             .await
-            .map_err(|reason| format!("{reason}. {remedy}"))?;
+            .map_err(|reason| anyhow!("{reason:#}. {remedy}"))?;
         return Ok(enter_phase(host, &mut record, Phase::Installed).await?);
     }
 
@@ -228,7 +231,7 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
         return Ok(());
     };
 
-    host.say(&reason);
+    host.say(&format!("{reason:#}"));
     let undone = if record.release.no_rollback {
         enter_phase(host, &mut record, Phase::Failed)
             .await
@@ -237,18 +240,18 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
         restore_old_version(host, record).await
     };
     if let Err(Failure::Failed(error)) = undone {
-        host.say(&error);
+        host.say(&format!("{error:#}"));
     }
 
     Err(reason.into())
 }
 
 /// Takes the lock for installing and restoring, and waits for it for up to the time limit of the ticket's release.
-async fn await_lock(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), String> {
+async fn await_lock(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()> {
     let deadline = host.now() + find_record(&host.records().await?, ticket)?.release.timeout;
     while !host.lock().await? {
         if host.is_cancelled() || host.now() >= deadline {
-            return Err("another update is changing this host: this step has done nothing".to_owned());
+            bail!("another update is changing this host: this step has done nothing");
         }
         host.sleep(LOCK_RETRY_INTERVAL).await;
     }
@@ -256,20 +259,16 @@ async fn await_lock(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(),
 }
 
 /// Installs the new version, waits until it has stayed healthy, and makes it durable.
-async fn install_and_commit(host: &mut impl Surroundings, record: &mut Record) -> Result<(), String> {
-    host.install(record)
-        .await
-        .map_err(|reason| format!("installation failed: {reason}"))?;
+async fn install_and_commit(host: &mut impl Surroundings, record: &mut Record) -> Result<()> {
+    host.install(record).await.context("installation failed")?;
     members::restart_stale(host, record, Direction::Forward).await?;
     health::await_ready_and_soak(host, record).await?;
-    host.commit(record)
-        .await
-        .map_err(|reason| format!("installation failed: {reason}"))?;
+    host.commit(record).await.context("installation failed")?;
     enter_phase(host, record, Phase::Installed).await
 }
 
 /// Abandons the unfinished updates that a forced update replaces, and kills their remaining processes.
-async fn abandon_unfinished(host: &mut impl Surroundings, records: &[Record]) -> Result<(), String> {
+async fn abandon_unfinished(host: &mut impl Surroundings, records: &[Record]) -> Result<()> {
     for record in records.iter().filter(|record| record.is_unfinished()) {
         kill_leftovers(host, record).await?;
         enter_phase(host, &mut record.clone(), Phase::Dropped).await?;
@@ -288,12 +287,10 @@ pub async fn verify(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(),
         return Ok(());
     }
     if record.phase != Phase::Installed {
-        return Err("the new version is no longer installed".to_owned().into());
+        return Err(anyhow!("the new version is no longer installed").into());
     }
 
-    host.check(&record, Side::New)
-        .await
-        .map_err(|reason| format!("health check failed: {reason}"))?;
+    host.check(&record, Side::New).await.context("health check failed")?;
     // The members get time, because the change of the last host may just have caused an election.
     members::await_healthy(host, &record).await?;
 
@@ -349,14 +346,14 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
         .first()
         .or(repetitions.first().filter(|_| record.phase == Phase::Restored));
     if let Some(newer) = newer.filter(|_| !record.findings.is_identical) {
-        return Err(format!("the update to {} has replaced this one here", newer.release.title()).into());
+        return Err(anyhow!("the update to {} has replaced this one here", newer.release.title()).into());
     }
 
     // `confirm_harmless` fails if undoing the installation would break other software.
     match record.phase {
         // A mark shows that this update had begun to change the host before it was dropped.
         Phase::Dropped if record.mark.is_some() => {
-            return Err("a forced update has replaced this one here".to_owned().into());
+            return Err(anyhow!("a forced update has replaced this one here").into());
         }
         phase if phase == Phase::Prepared || phase == Phase::Dropped || record.findings.is_identical => {
             host.say("this update changed nothing here");
@@ -398,7 +395,7 @@ pub async fn recover(host: &mut impl Surroundings) -> Result<(), Failure> {
         return Ok(enter_phase(host, &mut record, Phase::Failed).await?);
     }
     if record.recoveries >= RECOVERIES_MAX {
-        return Err(format!("{RECOVERIES_MAX} attempts to restore have failed").into());
+        return Err(anyhow!("{RECOVERIES_MAX} attempts to restore have failed").into());
     }
 
     record.recoveries += 1;
@@ -409,7 +406,7 @@ pub async fn recover(host: &mut impl Surroundings) -> Result<(), Failure> {
 /// Kills the processes that the interrupted step of an unfinished update has left behind.
 ///
 /// A maintainer script outlives a killed dpkg, and would otherwise keep running during the restore.
-async fn kill_leftovers(host: &mut impl Surroundings, record: &Record) -> Result<(), String> {
+async fn kill_leftovers(host: &mut impl Surroundings, record: &Record) -> Result<()> {
     match record.mark.as_ref().filter(|_| record.is_unfinished()) {
         Some(mark) => host.kill(mark).await,
         None => Ok(()),
@@ -431,13 +428,11 @@ async fn restore_cleared(
 ) -> Result<(), Failure> {
     enter_phase(host, &mut record, Phase::Restoring).await?;
     host.say(&format!("rolling back {}", record.release.title()));
-    host.restore(&record)
-        .await
-        .map_err(|reason| format!("restore failed: {reason}"))?;
+    host.restore(&record).await.context("restore failed")?;
 
     members::restart_stale(host, &record, Direction::Back)
         .await
-        .map_err(|reason| members::postpone(host, reason))?;
+        .map_err(|reason| members::postpone(host, format!("{reason:#}")))?;
     members::revive(host, &record, broken).await;
 
     let health = if record.was_healthy {
@@ -445,7 +440,7 @@ async fn restore_cleared(
     } else {
         members::await_healthy(host, &record).await
     };
-    health.map_err(|reason| format!("the old version fails its health check: {reason}"))?;
+    health.context("the old version fails its health check")?;
 
     enter_phase(host, &mut record, Phase::Restored).await?;
     host.say(&restored_message(&record));
@@ -464,7 +459,7 @@ fn restored_message(record: &Record) -> String {
 
 /// Moves a record to another phase, and saves it. When an installation or restore begins, the record also gets the mark
 /// that identifies this step's processes.
-async fn enter_phase(host: &mut impl Surroundings, record: &mut Record, phase: Phase) -> Result<(), String> {
+async fn enter_phase(host: &mut impl Surroundings, record: &mut Record, phase: Phase) -> Result<()> {
     record.phase = phase;
     if record.is_unfinished() {
         record.mark = Some(host.mark());
@@ -472,8 +467,8 @@ async fn enter_phase(host: &mut impl Surroundings, record: &mut Record, phase: P
     host.write(record).await
 }
 
-fn find_record(records: &[Record], ticket: &Ticket) -> Result<Record, String> {
-    let missing = || "this host has no record of the update: it was not prepared here, or its data was lost".to_owned();
+fn find_record(records: &[Record], ticket: &Ticket) -> Result<Record> {
+    let missing = || anyhow!("this host has no record of the update: it was not prepared here, or its data was lost");
     records
         .iter()
         .find(|record| record.ticket == *ticket)

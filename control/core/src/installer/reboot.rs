@@ -6,9 +6,11 @@
 
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow};
+
 use super::health::{self, CHECK_INTERVAL};
 use super::{
-    CANCELLED, FORMAT, Failure, Findings, HostMember, Phase, Record, Surroundings, await_lock, find_record, members,
+    Cancelled, FORMAT, Failure, Findings, HostMember, Phase, Record, Surroundings, await_lock, find_record, members,
 };
 use crate::model::patch::Choice;
 use crate::model::release::Release;
@@ -26,7 +28,7 @@ pub async fn prepare_reboot(host: &mut impl Surroundings, ticket: &Ticket) -> Re
     host.write(&record).await.map_err(refused)?;
 
     if host.is_cancelled() {
-        return Err(CANCELLED.to_owned().into());
+        return Err(anyhow!(Cancelled).into());
     }
     host.say("rebooting");
     Ok(())
@@ -37,7 +39,7 @@ pub async fn prepare_reboot(host: &mut impl Surroundings, ticket: &Ticket) -> Re
 /// # Errors
 /// A unit, a member or the patch's health check has not recovered in time.
 pub async fn resume(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), Failure> {
-    let failed = |reason: String| format!("after the reboot: {reason}");
+    let failed = |error: anyhow::Error| error.context("after the reboot");
     let record = installed_record(host, ticket).await.map_err(failed)?;
 
     let deadline = host.now() + record.release.ready;
@@ -74,7 +76,7 @@ pub async fn await_members(
     members: Vec<HostMember>,
 ) -> Result<(), Failure> {
     let health = members::await_healthy(host, &record_of_job(limit, members)).await;
-    Ok(health.map_err(|reason| format!("after the reboot: {reason}"))?)
+    Ok(health.context("after the reboot")?)
 }
 
 /// Returns a record that is never saved. For its members, a job's reboot is a patch that changes no package.
@@ -94,18 +96,20 @@ fn record_of_job(ready: Duration, members: Vec<HostMember>) -> Record {
     }
 }
 
-fn refused(reason: String) -> String {
-    match &*reason {
-        CANCELLED => reason,
-        _ => format!("not rebooted: {reason}"),
+/// Says that the host was not rebooted. A cancellation stays as it is, because the agent recognises its text.
+fn refused(error: anyhow::Error) -> anyhow::Error {
+    if error.is::<Cancelled>() {
+        error
+    } else {
+        error.context("not rebooted")
     }
 }
 
-async fn installed_record(host: &mut impl Surroundings, ticket: &Ticket) -> Result<Record, String> {
+async fn installed_record(host: &mut impl Surroundings, ticket: &Ticket) -> Result<Record> {
     let record = find_record(&host.records().await?, ticket)?;
     if record.phase == Phase::Installed {
         Ok(record)
     } else {
-        Err("the patch is no longer installed".to_owned())
+        Err(anyhow!("the patch is no longer installed"))
     }
 }

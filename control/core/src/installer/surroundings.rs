@@ -7,6 +7,8 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
+
 use super::{Findings, HostMember, MemberCheck, Record, Side, Sparing};
 use crate::model::release::Release;
 use crate::model::report::Notes;
@@ -41,68 +43,68 @@ pub trait Surroundings {
 
     /// Takes the agent's lock for installing and restoring, and holds it until this step ends. Returns false if another
     /// step holds it.
-    async fn lock(&mut self) -> Result<bool, String>;
+    async fn lock(&mut self) -> Result<bool>;
 
     /// Returns the records of the component, in any order.
-    async fn records(&mut self) -> Result<Vec<Record>, String>;
+    async fn records(&mut self) -> Result<Vec<Record>>;
 
     /// Creates or replaces a record, atomically and durably. Replacing works on a full disk.
-    async fn write(&mut self, record: &Record) -> Result<(), String>;
+    async fn write(&mut self, record: &Record) -> Result<()>;
 
     /// Deletes a record.
-    async fn remove(&mut self, record: &Record) -> Result<(), String>;
+    async fn remove(&mut self, record: &Record) -> Result<()>;
 
     /// Kills the processes with a mark, and returns when they are gone.
-    async fn kill(&mut self, mark: &str) -> Result<(), String>;
+    async fn kill(&mut self, mark: &str) -> Result<()>;
 
     /// Checks that the release can be installed and undone, and stores the old and the new version. Makes both stored
     /// versions and the present installation durable. Stops no services.
     ///
     /// The `Findings` name the installed version, and hold what is needed later to install, check and restore.
-    async fn prepare(&mut self, ticket: &Ticket, new: &Release, current: Option<&Record>) -> Result<Findings, String>;
+    async fn prepare(&mut self, ticket: &Ticket, new: &Release, current: Option<&Record>) -> Result<Findings>;
 
     /// Deletes the stored versions that are neither the old nor the new version of any record in `kept`.
-    async fn prune(&mut self, kept: &[&Record]) -> Result<(), String>;
+    async fn prune(&mut self, kept: &[&Record]) -> Result<()>;
 
     /// Fails if the component is no longer as it was when the record was prepared.
-    async fn confirm(&mut self, record: &Record) -> Result<(), String>;
+    async fn confirm(&mut self, record: &Record) -> Result<()>;
 
     /// Stops the services, installs the new version and starts them, within the release's `timeout`. After a failure
     /// none of the commands that it started is still running.
-    async fn install(&mut self, record: &Record) -> Result<(), String>;
+    async fn install(&mut self, record: &Record) -> Result<()>;
 
     /// Does the additional work that a release asks for, such as restarting units, on a host that already has this
     /// release.
-    async fn keep(&mut self, _record: &Record) -> Result<(), String> {
+    async fn keep(&mut self, _record: &Record) -> Result<()> {
         Ok(())
     }
 
     /// Makes the new version durable, after its health check has passed.
-    async fn commit(&mut self, record: &Record) -> Result<(), String>;
+    async fn commit(&mut self, record: &Record) -> Result<()>;
 
     /// Fails if undoing a finished installation would break other software. It changes nothing.
-    async fn confirm_harmless(&mut self, _record: &Record) -> Result<(), String> {
+    async fn confirm_harmless(&mut self, _record: &Record) -> Result<()> {
         Ok(())
     }
 
     /// Returns true if a finished restore has left changes behind that a further restore could now undo.
-    async fn has_leftovers(&mut self, _record: &Record) -> Result<bool, String> {
+    async fn has_leftovers(&mut self, _record: &Record) -> Result<bool> {
         Ok(false)
     }
 
     /// Brings back the old version, or removes the component if there was none, durably and within the release's
     /// `timeout`. It must cope with an installation or an earlier restore that stopped at any point.
-    async fn restore(&mut self, record: &Record) -> Result<(), String>;
+    async fn restore(&mut self, record: &Record) -> Result<()>;
 
     /// Checks the health of the old or the new version, as `side` says, once.
-    async fn check(&mut self, record: &Record, side: Side) -> Result<(), String>;
+    async fn check(&mut self, record: &Record, side: Side) -> Result<()>;
 
     /// Changes the notes that the host reports to the server about this update.
     fn note(&mut self, _change: impl FnOnce(&mut Notes)) {}
 
     /// Returns the members of services that have been started on this host. There are none if the step ignores
     /// services.
-    async fn members(&mut self) -> Result<Vec<HostMember>, String> {
+    async fn members(&mut self) -> Result<Vec<HostMember>> {
         Ok(Vec::new())
     }
 
@@ -127,7 +129,7 @@ pub trait Surroundings {
     }
 
     /// Returns whether [`keep`](Self::keep) would restart anything.
-    async fn has_restarts(&mut self, _record: &Record) -> Result<bool, String> {
+    async fn has_restarts(&mut self, _record: &Record) -> Result<bool> {
         Ok(false)
     }
 
@@ -138,23 +140,23 @@ pub trait Surroundings {
     }
 
     /// Restarts a member, without waiting for its health.
-    async fn restart_member(&mut self, _member: &HostMember) -> Result<(), String> {
+    async fn restart_member(&mut self, _member: &HostMember) -> Result<()> {
         Ok(())
     }
 
     /// Fails if a restore would delete a file that a member runs. [`confirm_harmless`](Self::confirm_harmless) includes
     /// this.
-    async fn confirm_members_keep_programs(&mut self, _record: &Record) -> Result<(), String> {
+    async fn confirm_members_keep_programs(&mut self, _record: &Record) -> Result<()> {
         Ok(())
     }
 
     /// Saves durably which units must run again after a reboot. Fails if this host would not return from one.
-    async fn save_boot_state(&mut self, _record: &Record) -> Result<(), String> {
+    async fn save_boot_state(&mut self, _record: &Record) -> Result<()> {
         Ok(())
     }
 
     /// Checks once that the units which ran before the reboot run again.
-    async fn check_boot(&mut self, _record: &Record) -> Result<(), String> {
+    async fn check_boot(&mut self, _record: &Record) -> Result<()> {
         Ok(())
     }
 }

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use super::{Phase, RECOVERIES_MAX, Record, current, unfinished};
@@ -43,9 +44,11 @@ pub struct Verdict {
 impl Verdict {
     /// Returns the verdict after one more check.
     #[must_use]
-    pub fn after(&self, records: &[Record], check: Result<(), String>) -> Self {
+    pub fn after(&self, records: &[Record], check: Result<()>) -> Self {
         let Self { change, failures, .. } = self.valid_for(records);
-        let reason = check.err().map(|reason| text::clean(&reason, REASON_BYTES_MAX));
+        let reason = check
+            .err()
+            .map(|reason| text::clean(&format!("{reason:#}"), REASON_BYTES_MAX));
         Self {
             change,
             failures: if reason.is_some() {
@@ -242,6 +245,8 @@ impl Tracker {
 
 #[cfg(test)]
 mod tests {
+    use anyhow::anyhow;
+
     use super::*;
     use crate::installer::{FORMAT, Findings};
     use crate::model::release::{Kind, Release};
@@ -271,7 +276,7 @@ mod tests {
         let mut records = vec![record(1, Phase::Installed)];
         let mut verdict = Verdict::default();
         let states = [false, true, false, false].map(|passes| {
-            verdict = verdict.after(&records, if passes { Ok(()) } else { Err("down".to_owned()) });
+            verdict = verdict.after(&records, if passes { Ok(()) } else { Err(anyhow!("down")) });
             describe(&records, &verdict, false).unwrap().state
         });
         assert_eq!(

@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::step::{MemberRules, Step};
@@ -116,11 +117,11 @@ impl PrivateSource {
     ///
     /// # Errors
     /// More users could read that file than the source. Making it private unasked could lock out a program.
-    pub fn check_replacement(self, path: &str, old_mode: u32) -> Result<(), String> {
+    pub fn check_replacement(self, path: &str, old_mode: u32) -> Result<()> {
         if old_mode & self.forbidden_bits() == 0 {
             return Ok(());
         }
-        Err(format!(
+        Err(anyhow!(
             "{path} has the mode {old_mode:o}, so more users could read it than its source: choose with --mode {:o} or \
              --mode {old_mode:o}",
             self.new_mode()
@@ -200,7 +201,7 @@ impl Action {
     ///
     /// # Errors
     /// The action is incomplete or too long.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<()> {
         match self {
             Self::Exec(exec) => exec.check(),
             Self::File(file) => file.check(),
@@ -240,17 +241,17 @@ impl Serialize for Action {
 }
 
 impl Exec {
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<()> {
         let Self { command, env_file } = self;
         if command.first().is_none_or(String::is_empty) {
-            return Err("`command` is empty: name a program, such as [\"uname\", \"-r\"]".to_owned());
+            bail!("`command` is empty: name a program, such as [\"uname\", \"-r\"]");
         }
 
         command
             .iter()
             .try_for_each(|part| text::check("`command`", part, Action::BYTES_MAX))?;
         if command.iter().map(String::len).sum::<usize>() > Action::BYTES_MAX {
-            return Err(format!("`command` is longer than {} bytes", Action::BYTES_MAX));
+            bail!("`command` is longer than {} bytes", Action::BYTES_MAX);
         }
 
         env_file.as_ref().map_or(Ok(()), |path| check_path("`env_file`", path))
@@ -262,22 +263,22 @@ impl File {
     ///
     /// # Errors
     /// The mode is not an octal number, or is too large.
-    pub fn mode_bits(&self) -> Result<Option<u32>, String> {
+    pub fn mode_bits(&self) -> Result<Option<u32>> {
         let read = |mode: &String| match u32::from_str_radix(mode, 8) {
             Ok(bits) if bits <= 0o7777 => Ok(bits),
-            _ => Err(format!("`mode` is {mode:?}: write octal digits, such as \"640\"")),
+            _ => Err(anyhow!("`mode` is {mode:?}: write octal digits, such as \"640\"")),
         };
         self.mode.as_ref().map(read).transpose()
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<()> {
         check_path("`to`", &self.to)?;
         if self.from.is_some() {
-            return Err("only `hearsay job submit` reads `from`: send the text as `content`".to_owned());
+            bail!("only `hearsay job submit` reads `from`: send the text as `content`");
         }
 
-        let content = self.content.as_ref().ok_or("the file has no `content`")?;
-        let remedy = |error| format!("{error}. An `artifact` in its place may be any file");
+        let content = self.content.as_ref().context("the file has no `content`")?;
+        let remedy = |error| anyhow!("{error:#}. An `artifact` in its place may be any file");
         text::check("`content`", content, Action::BYTES_MAX).map_err(remedy)?;
 
         if let Some(check) = &self.check {
@@ -291,12 +292,10 @@ impl File {
 const PATH_BYTES_MAX: usize = 4096;
 
 /// Checks that `path` is absolute and does not end with a slash. `what` names the field in the error.
-pub(super) fn check_path(what: &str, path: &str) -> Result<(), String> {
+pub(super) fn check_path(what: &str, path: &str) -> Result<()> {
     text::check(what, path, PATH_BYTES_MAX)?;
     if !path.starts_with('/') || path.ends_with('/') {
-        return Err(format!(
-            "{what} is {path:?}: write the whole path of a file, such as /etc/motd"
-        ));
+        bail!("{what} is {path:?}: write the whole path of a file, such as /etc/motd");
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ mod template;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
 
 use super::action::{Action, Exec};
@@ -226,32 +227,30 @@ impl NewBatch {
     ///
     /// # Errors
     /// The batch is incomplete or exceeds a limit. The first name in backquotes in the error is the name of the field.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<()> {
         match (self.count, &self.items, &self.artifact) {
             (Some(count), None, None) => check_count("`count`", count as usize)?,
             (None, Some(items), None) => {
                 check_count("`items`", items.len())?;
                 for (i, item) in items.iter().enumerate() {
-                    check_item(item).map_err(|error| format!("`items[{i}]`: {error}"))?;
+                    check_item(item).with_context(|| format!("`items[{i}]`"))?;
                 }
             }
             (None, None, Some(_)) => {}
-            _ => return Err("a batch needs exactly one of `count`, `items` and `artifact`".to_owned()),
+            _ => bail!("a batch needs exactly one of `count`, `items` and `artifact`"),
         }
 
         self.check_command(self.count.is_none())
     }
 
     /// Checks everything except the items. `has_list` is false if the items are numbers.
-    pub(crate) fn check_command(&self, has_list: bool) -> Result<(), String> {
+    pub(crate) fn check_command(&self, has_list: bool) -> Result<()> {
         let action = self.action();
         action.check()?;
 
         let mut variables = self.options.variables().chain(&self.options.secrets);
         if variables.any(|(name, _)| name == ITEM_VARIABLE) {
-            return Err(format!(
-                "`env` has {ITEM_VARIABLE}, which the batch sets itself: choose another name"
-            ));
+            bail!("`env` has {ITEM_VARIABLE}, which the batch sets itself: choose another name");
         }
 
         // The options must stay within their limits even with the longest item in the environment.
@@ -263,25 +262,22 @@ impl NewBatch {
         self.check_length()?;
 
         if self.retries > RETRIES_MAX {
-            return Err(format!(
-                "`retries` is {}, and may be at most {RETRIES_MAX}",
-                self.retries
-            ));
+            bail!("`retries` is {}, and may be at most {RETRIES_MAX}", self.retries);
         }
         if self.max_failures == Some(0) {
-            return Err("`max_failures` is 0: leave it out, or write 1 to stop at the first failure".to_owned());
+            bail!("`max_failures` is 0: leave it out, or write 1 to stop at the first failure");
         }
         if self.timeout.is_some_and(|timeout| timeout.is_zero()) {
-            return Err("`timeout` is 0: leave it out, or give an item some time".to_owned());
+            bail!("`timeout` is 0: leave it out, or give an item some time");
         }
         Ok(())
     }
 
     /// Checks the placeholder, and refuses commands in which an item could become the program or shell code.
-    fn check_template(&self, has_list: bool) -> Result<(), String> {
+    fn check_template(&self, has_list: bool) -> Result<()> {
         let template = self.template();
         if template.placeholder.is_empty() {
-            return Err("`placeholder` is empty: write a text that the command has nowhere else, such as @".to_owned());
+            bail!("`placeholder` is empty: write a text that the command has nowhere else, such as @");
         }
         text::check("`placeholder`", template.placeholder, PLACEHOLDER_BYTES_MAX)?;
 
@@ -289,31 +285,31 @@ impl NewBatch {
         let in_program = template.replacements_in(program).next().map(|(text, _)| text);
         let is_assignment = program.contains('=') && self.options.script.is_none();
         if in_program.is_some() || is_assignment {
-            return Err(format!(
+            bail!(
                 "`command` must begin with the name of a program, without `{}` or `=`. To set variables, begin with: \
                  env NAME=VALUE",
                 text::clean(in_program.unwrap_or(template.placeholder), PLACEHOLDER_BYTES_MAX)
-            ));
+            );
         }
 
         if let Some((found, _)) = template
             .all_replacements()
             .find(|&(_, field)| field == Replacement::Unsupported)
         {
-            return Err(format!(
+            bail!(
                 "`command` has `{}`, which cannot be expanded: an item is one column, and no Perl code runs. Use \
                  {{}}, {{.}}, {{/}}, {{//}}, {{/.}}, {{#}} or {{%}}",
                 text::clean(found, PLACEHOLDER_BYTES_MAX)
-            ));
+            );
         }
 
         // Left as it is, `mv {} {.}.done` would move all files to one name.
         if let Some(found) = template.unexpanded().first().filter(|_| self.placeholder.is_none()) {
-            return Err(format!(
+            bail!(
                 "`command` has `{}`, which GNU parallel would replace: add --expand to replace it, or -I '{{}}' to pass \
                  it on as it is. The API calls them `expand` and `placeholder`",
                 text::clean(found, PLACEHOLDER_BYTES_MAX)
-            ));
+            );
         }
 
         let mut in_code = shell_code(&self.command).flat_map(|code| template.replacements_in(code));
@@ -324,7 +320,7 @@ impl NewBatch {
                     Replacement::Item => format!("write \"${ITEM_VARIABLE}\" there"),
                     _ => format!("pass it as an argument, as in sh -c 'echo \"$1\"' sh {found}"),
                 };
-                Err(format!(
+                Err(anyhow!(
                     "`command` has `{found}` in shell code, where an item could run as a command: {remedy}"
                 ))
             }
@@ -332,7 +328,7 @@ impl NewBatch {
     }
 
     /// Refuses a command that the longest item would make too long.
-    fn check_length(&self) -> Result<(), String> {
+    fn check_length(&self) -> Result<()> {
         // The item also appears once in the prefix `env HEARSAY_ITEM=…`, which is put before the command.
         let template = self.template();
         let prefix = "env".len() + ITEM_VARIABLE.len() + 1;
@@ -341,10 +337,10 @@ impl NewBatch {
         let length: usize = template.fill("", 0, 0).iter().map(String::len).sum();
 
         if prefix + length + uses * ITEM_BYTES_MAX > Action::BYTES_MAX {
-            return Err(format!(
+            bail!(
                 "`command` could exceed {} bytes with an item: shorten it, or use `{{}}` less often",
                 Action::BYTES_MAX
-            ));
+            );
         }
         Ok(())
     }
@@ -366,10 +362,10 @@ impl NewBatch {
 ///
 /// # Errors
 /// There are none, or too many.
-pub fn check_count(what: &str, count: usize) -> Result<(), String> {
+pub fn check_count(what: &str, count: usize) -> Result<()> {
     match count {
-        0 => Err(format!("{what} gives no item: a batch needs at least one")),
-        _ if count > ITEMS_MAX as usize => Err(format!("{what} gives more than {ITEMS_MAX} items: split the batch")),
+        0 => Err(anyhow!("{what} gives no item: a batch needs at least one")),
+        _ if count > ITEMS_MAX as usize => Err(anyhow!("{what} gives more than {ITEMS_MAX} items: split the batch")),
         _ => Ok(()),
     }
 }
@@ -378,7 +374,7 @@ pub fn check_count(what: &str, count: usize) -> Result<(), String> {
 ///
 /// # Errors
 /// The item contains U+0000, which no argument can hold, or it is too long.
-pub fn check_item(item: &str) -> Result<(), String> {
+pub fn check_item(item: &str) -> Result<()> {
     text::check("the item", item, ITEM_BYTES_MAX)
 }
 
@@ -456,7 +452,7 @@ mod tests {
     use super::*;
 
     /// Checks a request for `gzip {}` on all hosts, after adding or replacing `fields`.
-    fn check(fields: &Value) -> Result<(), String> {
+    fn check(fields: &Value) -> Result<()> {
         let mut batch = json!({"on": "all", "command": ["gzip", "{}"]});
         batch
             .as_object_mut()
@@ -525,21 +521,19 @@ mod tests {
             json!(["su", "olga", "--command", "cat '{}'"]),
         ] {
             assert!(
-                check(&json!({"items": ["a"], "command": command}))
-                    .unwrap_err()
+                format!("{:#}", check(&json!({"items": ["a"], "command": command})).unwrap_err())
                     .contains("$HEARSAY_ITEM")
             );
-            assert_eq!(check(&json!({"count": 3, "command": command})), Ok(()));
+            check(&json!({"count": 3, "command": command})).unwrap();
         }
 
         for command in [json!(["sh", "-c", "cat \"$1\"", "sh", "{}"]), json!(["wc", "-c", "{}"])] {
-            assert_eq!(check(&json!({"items": ["a"], "command": command})), Ok(()));
+            check(&json!({"items": ["a"], "command": command})).unwrap();
         }
 
         for command in [json!(["{}"]), json!(["A=1", "{}"])] {
             assert!(
-                check(&json!({"count": 1, "command": command}))
-                    .unwrap_err()
+                format!("{:#}", check(&json!({"count": 1, "command": command})).unwrap_err())
                     .contains("name of a program")
             );
         }
@@ -582,7 +576,7 @@ mod tests {
             ),
         ] {
             let error = check(&fields).unwrap_err();
-            assert!(error.contains(expected), "{error}");
+            assert!(format!("{error:#}").contains(expected), "{error}");
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::text;
@@ -33,23 +34,21 @@ impl From<[u8; 32]> for Digest {
 }
 
 impl FromStr for Digest {
-    type Err = String;
+    type Err = anyhow::Error;
 
-    fn from_str(digits: &str) -> Result<Self, String> {
+    fn from_str(digits: &str) -> Result<Self> {
         if digits.len() != 64 || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             let shown = text::clean(digits, 80);
-            return Err(format!(
-                "{shown:?} is not a SHA-256: write the 64 digits that `hearsay artifact add` prints"
-            ));
+            bail!("{shown:?} is not a SHA-256: write the 64 digits that `hearsay artifact add` prints");
         }
         Ok(Self(digits.to_ascii_lowercase()))
     }
 }
 
 impl TryFrom<String> for Digest {
-    type Error = String;
+    type Error = anyhow::Error;
 
-    fn try_from(digits: String) -> Result<Self, String> {
+    fn try_from(digits: String) -> Result<Self> {
         digits.parse()
     }
 }

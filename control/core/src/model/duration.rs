@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail};
 use humantime::DurationError;
 use serde::{Deserialize, Deserializer, Serializer, de};
 
@@ -21,7 +22,7 @@ const DIGITS_MAX: usize = 11;
 ///
 /// # Errors
 /// The text is not a duration, is not a whole number of seconds, or means more than a year.
-pub fn parse(text: &str) -> Result<Duration, String> {
+pub fn parse(text: &str) -> Result<Duration> {
     let unsigned = text.strip_prefix('+').unwrap_or(text);
     let digit_count = unsigned
         .trim_start_matches('0')
@@ -29,17 +30,17 @@ pub fn parse(text: &str) -> Result<Duration, String> {
         .filter(u8::is_ascii_digit)
         .count();
     if digit_count > DIGITS_MAX {
-        return Err(format!("`{text}` is longer than a year, or has too many digits"));
+        bail!("`{text}` is longer than a year, or has too many digits");
     }
 
     match humantime::parse_duration(unsigned) {
-        Ok(duration) if duration.as_secs() > SECONDS_MAX => Err(format!("`{text}` is longer than a year")),
+        Ok(duration) if duration.as_secs() > SECONDS_MAX => Err(anyhow!("`{text}` is longer than a year")),
         Ok(duration) if duration.subsec_nanos() == 0 => Ok(duration),
         // humantime also returns `NumberOverflow` for a fraction that the unit cannot express.
-        Ok(_) | Err(DurationError::NumberOverflow) => Err(format!(
+        Ok(_) | Err(DurationError::NumberOverflow) => Err(anyhow!(
             "`{text}` is not a whole number of seconds: round it, as in 1s or 90s"
         )),
-        Err(_) => Err(format!("`{text}` is not a duration such as 30s, 5m, 1h or 2d")),
+        Err(_) => Err(anyhow!("`{text}` is not a duration such as 30s, 5m, 1h or 2d")),
     }
 }
 
@@ -113,7 +114,7 @@ mod tests {
         ];
         let new = [("1h30m", 5400), ("1.5h", 5400), ("2 weeks", 1_209_600), ("2000ms", 2)];
         for (text, seconds) in released.into_iter().chain(new) {
-            assert_eq!(parse(text), Ok(Duration::from_secs(seconds)), "{text}");
+            assert_eq!(parse(text).unwrap(), Duration::from_secs(seconds), "{text}");
         }
     }
 
@@ -129,7 +130,7 @@ mod tests {
         ] {
             for text in texts {
                 assert!(
-                    parse(text).is_err_and(|error| error.contains(reason)),
+                    parse(text).is_err_and(|error| format!("{error:#}").contains(reason)),
                     "{text}: {:?}",
                     parse(text)
                 );

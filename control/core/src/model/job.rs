@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::action::Action;
@@ -127,14 +128,14 @@ impl NewStage {
     }
 
     /// Checks a stage that somebody sent, except for its choice of hosts.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<()> {
         self.action.check()?;
         if let Some(name) = &self.name {
             text::check("`name`", name, STAGE_NAME_BYTES_MAX)?;
         }
         self.options.check(&self.action)?;
         if self.timeout.is_zero() {
-            return Err("`timeout` is 0: leave it out, or give the action some time".to_owned());
+            bail!("`timeout` is 0: leave it out, or give the action some time");
         }
         Ok(())
     }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::{Map, Value};
 
@@ -132,7 +133,7 @@ impl HostOptions {
         self.env.iter().chain(&self.secret_env)
     }
 
-    pub(crate) fn check(&self, action: &Action) -> Result<(), String> {
+    pub(crate) fn check(&self, action: &Action) -> Result<()> {
         let applies = |name: &&str| {
             let option_action = if ["owner", "parents"].contains(name) {
                 "file"
@@ -142,17 +143,17 @@ impl HostOptions {
             action.name() == option_action
         };
         if let Some(name) = self.names().into_iter().find(|name| !applies(name)) {
-            return Err(format!("`{}` has no option `{name}`: remove it", action.name()));
+            bail!("`{}` has no option `{name}`: remove it", action.name());
         }
 
         let is_account = |name: &str| {
             (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.starts_with('-') && !name.contains(is_account_separator)
         };
         if let Some(user) = self.user.as_ref().filter(|user| !is_account(user)) {
-            return Err(format!(
+            bail!(
                 "`user` is {:?}: write the name or number of a user",
                 text::clean(user, NAME_BYTES_MAX)
-            ));
+            );
         }
 
         let is_owner = |owner: &str| match owner.split_once(':') {
@@ -160,17 +161,18 @@ impl HostOptions {
             None => is_account(owner),
         };
         if let Some(owner) = self.owner.as_ref().filter(|owner| !is_owner(owner)) {
-            return Err(format!(
+            bail!(
                 "`owner` is {:?}: write USER, USER:GROUP or :GROUP",
                 text::clean(owner, NAME_BYTES_MAX)
-            ));
+            );
         }
 
         if let Some(cwd) = &self.cwd {
             text::check("`cwd`", cwd, PATH_BYTES_MAX)?;
-            if !cwd.starts_with('/') {
-                return Err(format!("`cwd` is {cwd:?}: write an absolute path, such as /srv/app"));
-            }
+            ensure!(
+                cwd.starts_with('/'),
+                "`cwd` is {cwd:?}: write an absolute path, such as /srv/app"
+            );
         }
 
         if let Some(script) = &self.script {
@@ -179,20 +181,17 @@ impl HostOptions {
 
         let length = self.stdin.as_ref().map_or(0, Vec::len);
         if length > Action::BYTES_MAX {
-            return Err(format!(
-                "`stdin` has {length} bytes, and may have {}",
-                Action::BYTES_MAX
-            ));
+            bail!("`stdin` has {length} bytes, and may have {}", Action::BYTES_MAX);
         }
         self.check_env()
     }
 
-    fn check_env(&self) -> Result<(), String> {
+    fn check_env(&self) -> Result<()> {
         for (variable, secret_name) in &self.secrets {
             secret::check_reference(variable, secret_name)?;
             if self.variables().any(|(name, _)| name == variable) {
                 let shown = text::clean(variable, text::NAME_MAX);
-                return Err(format!("{shown} is in `secrets`, and also has a value: remove one"));
+                bail!("{shown} is in `secrets`, and also has a value: remove one");
             }
         }
 
@@ -205,19 +204,16 @@ impl HostOptions {
             let is_name = name.starts_with(|first: char| !first.is_ascii_digit())
                 && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
             let shown = text::clean(name, text::NAME_MAX);
-            if !is_name {
-                return Err(format!(
-                    "`{key}` has the name {shown:?}: use letters, digits and `_`, with no digit first"
-                ));
-            }
+            ensure!(
+                is_name,
+                "`{key}` has the name {shown:?}: use letters, digits and `_`, with no digit first"
+            );
 
             if ["HEARSAY_HOST", "HEARSAY_INDEX", "HEARSAY_COUNT", "HEARSAY_TASK"].contains(&name.as_str()) {
-                return Err(format!(
-                    "`{key}` has {name}, which the host sets itself: choose another name"
-                ));
+                bail!("`{key}` has {name}, which the host sets itself: choose another name");
             }
             if self.env.contains_key(name) && self.secret_env.contains_key(name) {
-                return Err(format!("{shown} is in `env` and in `secret_env`: remove one"));
+                bail!("{shown} is in `env` and in `secret_env`: remove one");
             }
             text::check(&format!("the value of {shown}"), value, Action::BYTES_MAX)?;
         }
@@ -225,14 +221,14 @@ impl HostOptions {
         self.check_env_size()
     }
 
-    pub(crate) fn check_env_size(&self) -> Result<(), String> {
+    pub(crate) fn check_env_size(&self) -> Result<()> {
         // Linux limits each `NAME=value` to 128 KiB, with its terminator.
         let total_bytes: usize = self.variables().map(|(name, value)| name.len() + value.len() + 2).sum();
         if total_bytes > Action::BYTES_MAX {
-            return Err(format!(
+            bail!(
                 "the variables and secrets of the command have more than {} bytes together: put some into an `env_file`",
                 Action::BYTES_MAX
-            ));
+            );
         }
         Ok(())
     }
@@ -403,7 +399,7 @@ mod tests {
                 .unwrap()
                 .check(&exec())
                 .unwrap_err();
-            assert!(error.contains(expected), "{json}: {error}");
+            assert!(format!("{error:#}").contains(expected), "{json}: {error}");
         }
     }
 }

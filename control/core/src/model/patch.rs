@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
@@ -104,16 +105,16 @@ impl Choice {
         self.reboot.is_some() && self.exclude == ["*"]
     }
 
-    pub(super) fn check(&self) -> Result<(), String> {
+    pub(super) fn check(&self) -> Result<()> {
         for (field, list, punctuation) in [
             ("packages", &self.packages, "._+-~:^="),
             ("exclude", &self.exclude, "._+-"),
         ] {
             if list.len() > PATTERNS_MAX {
-                return Err(format!(
+                bail!(
                     "`{field}` has {} names, and may have {PATTERNS_MAX}: use `*`",
                     list.len()
-                ));
+                );
             }
 
             for pattern in list {
@@ -126,17 +127,13 @@ impl Choice {
                 }
 
                 if name.contains(':') || version.is_empty() || version.contains('=') {
-                    return Err(format!(
-                        "`{field}` has {pattern:?}: write NAME or NAME=VERSION, without an architecture"
-                    ));
+                    bail!("`{field}` has {pattern:?}: write NAME or NAME=VERSION, without an architecture");
                 }
             }
         }
 
         if let Some((name, version)) = self.pinned().next().filter(|_| self.like.is_some()) {
-            return Err(format!(
-                "`packages` has {name}={version}, and `like` chooses the versions: write only the name"
-            ));
+            bail!("`packages` has {name}={version}, and `like` chooses the versions: write only the name");
         }
         // The server has taken these from the reports of hosts, and other hosts pass them to their package manager.
         for (name, version) in self.tested.values().flatten() {
@@ -420,10 +417,10 @@ mod tests {
 
     #[test]
     fn a_name_is_never_an_option() {
-        assert_eq!(choice(&["g++", "*ssl*", "redis=5:7.0~u1"], false).check(), Ok(()));
+        choice(&["g++", "*ssl*", "redis=5:7.0~u1"], false).check().unwrap();
         for wrong in ["-o", "", "a b", "a=", "a*=1", "a=1=2", "./a.deb", "libc6:i386"] {
             assert!(
-                choice(&[wrong], false).check().unwrap_err().starts_with("`packages`"),
+                format!("{:#}", choice(&[wrong], false).check().unwrap_err()).starts_with("`packages`"),
                 "{wrong}"
             );
         }

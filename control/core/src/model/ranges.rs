@@ -1,6 +1,8 @@
 //! Expands ranges in host names, such as `h[1-3]`, `web[01:10]`, `h[1,4-6]` and `db-[a-c]`. Users write them when they
 //! choose hosts with `--on`.
 
+use anyhow::{Result, anyhow, bail};
+
 /// The maximum number of names that all ranges in one choice of hosts may produce.
 pub(super) const NAMES_MAX: usize = 100_000;
 
@@ -12,18 +14,18 @@ const WILDCARDS_MAX: usize = 1000;
 const PATTERN_BYTES_MAX: usize = 1024;
 
 /// Returns the names that a pattern stands for.
-pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
+pub(super) fn expand(pattern: &str) -> Result<Vec<String>> {
     if !pattern.contains(['[', ']']) {
         return Ok(vec![pattern.to_owned()]);
     }
     if pattern.len() > PATTERN_BYTES_MAX {
-        return Err(format!(
+        bail!(
             "a name with ranges has {} bytes, and may have {PATTERN_BYTES_MAX}: split it",
             pattern.len()
-        ));
+        );
     }
 
-    let invalid = || format!("`{pattern}` has an invalid range: write h[1-3], h[01-10], h[1,4-6] or db-[a-c]");
+    let invalid = || anyhow!("`{pattern}` has an invalid range: write h[1-3], h[01-10], h[1,4-6] or db-[a-c]");
     let max = if pattern.contains('*') {
         WILDCARDS_MAX
     } else {
@@ -41,9 +43,7 @@ pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
         for range in ranges.split(',') {
             values.extend(range_values(range.trim()).ok_or_else(invalid)?.take(max + 1));
             if names.len().saturating_mul(values.len()) > max {
-                return Err(format!(
-                    "`{pattern}` stands for more than {max} names: use `*` or labels"
-                ));
+                bail!("`{pattern}` stands for more than {max} names: use `*` or labels");
             }
         }
 
@@ -101,10 +101,16 @@ mod tests {
         for pattern in [
             "h[3-1]", "h[1-", "h1]", "h[]", "h[1-b]", "h[a-Z]", "h[[1]]", "h[+1]", "h[1-2-3]", "]h[1]",
         ] {
-            assert!(expand(pattern).unwrap_err().contains("invalid range"), "{pattern}");
+            assert!(
+                format!("{:#}", expand(pattern).unwrap_err()).contains("invalid range"),
+                "{pattern}"
+            );
         }
         for pattern in ["h[1-18446744073709551615]", "h[1-999][1-999]", "*[1-1001]"] {
-            assert!(expand(pattern).unwrap_err().contains("more than"), "{pattern}");
+            assert!(
+                format!("{:#}", expand(pattern).unwrap_err()).contains("more than"),
+                "{pattern}"
+            );
         }
     }
 

@@ -7,6 +7,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
@@ -329,11 +330,11 @@ impl Release {
     ///
     /// # Errors
     /// A field is invalid. The error names that field.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<()> {
         if !self.is_patch() {
             check_name(&self.name)?;
         } else if self.name != patch::NAME || !self.services.is_empty() {
-            return Err("`kind` is patch, which is no component: use `hearsay patch apply`".to_owned());
+            bail!("`kind` is patch, which is no component: use `hearsay patch apply`");
         }
         check_word("version", &self.version, "._+-~:^", VERSION_BYTES_MAX)?;
         if let Some(image) = &self.image {
@@ -345,23 +346,23 @@ impl Release {
         check_units("services", &self.services)?;
 
         if self.previous_files().count() > PREVIOUS_FILES_MAX {
-            return Err(format!(
+            bail!(
                 "`previous` has {} files, and may have {PREVIOUS_FILES_MAX}",
                 self.previous_files().count()
-            ));
+            );
         }
         if let Some(choice) = &self.patch {
             choice.check()?;
         }
         self.check_folder()?;
         if self.skip_newer && !self.no_downgrade {
-            return Err("`skip_newer` needs `no_downgrade`: set that too".to_owned());
+            bail!("`skip_newer` needs `no_downgrade`: set that too");
         }
 
         if let Some(check) = &self.check {
             text::check("`check`", check, CHECK_BYTES_MAX)?;
             if check.trim().is_empty() {
-                return Err("`check` is empty, so it would always pass: write a command, or leave it out".to_owned());
+                bail!("`check` is empty, so it would always pass: write a command, or leave it out");
             }
         }
 
@@ -371,7 +372,7 @@ impl Release {
     }
 
     /// Checks the installation folder `into`, and the options that depend on it.
-    fn check_folder(&self) -> Result<(), String> {
+    fn check_folder(&self) -> Result<()> {
         let Some(folder) = &self.into else {
             let options = [
                 ("keep_top", self.keep_top),
@@ -379,7 +380,7 @@ impl Release {
                 ("keep_owners", self.keep_owners == Some(true)),
             ];
             return match options.iter().find(|(_, is_set)| *is_set) {
-                Some((field, _)) => Err(format!("`{field}` needs `into`: remove it")),
+                Some((field, _)) => Err(anyhow!("`{field}` needs `into`: remove it")),
                 None => Ok(()),
             };
         };
@@ -390,13 +391,13 @@ impl Release {
         if folder.starts_with('/') && !folder.trim_matches('/').is_empty() && folder.split('/').all(is_plain) {
             return Ok(());
         }
-        Err(format!(
+        Err(anyhow!(
             "`into` is {folder:?}: use an absolute path without `..`, such as /opt/{}",
             self.name
         ))
     }
 
-    fn check_times(&self) -> Result<(), String> {
+    fn check_times(&self) -> Result<()> {
         let times = [
             ("ready", self.ready),
             ("soak", self.soak),
@@ -405,17 +406,17 @@ impl Release {
         ];
         for (field, time) in times {
             if time > DURATION_MAX {
-                return Err(format!("`{field}` is {}, and may be 1d", duration::format(time)));
+                bail!("`{field}` is {}, and may be 1d", duration::format(time));
             }
             if time.is_zero() && matches!(field, "every" | "timeout") {
-                return Err(format!("`{field}` is 0: use 1s or more"));
+                bail!("`{field}` is 0: use 1s or more");
             }
         }
         Ok(())
     }
 
     /// Checks that the release has the field that its kind needs, and no field that its kind does not support.
-    fn check_kind(&self) -> Result<(), String> {
+    fn check_kind(&self) -> Result<()> {
         let (needed, allowed): (Option<&str>, &[&str]) = match self.kind {
             Kind::Archive => (Some("artifact"), &["into", "outside_links", "leave_files"]),
             Kind::Apt => (
@@ -458,9 +459,9 @@ impl Release {
         let kind = self.kind.name();
         for (field, is_set) in fields {
             match (is_set, needed == Some(field)) {
-                (false, true) => return Err(format!("the kind {kind} needs `{field}`")),
+                (false, true) => bail!("the kind {kind} needs `{field}`"),
                 (true, false) if !allowed.contains(&field) => {
-                    return Err(format!("the kind {kind} has no `{field}`: remove it"));
+                    bail!("the kind {kind} has no `{field}`: remove it");
                 }
                 _ => {}
             }
@@ -473,7 +474,7 @@ impl Release {
 ///
 /// # Errors
 /// It is empty or too long, or has characters that no package name has.
-pub fn check_name(name: &str) -> Result<(), String> {
+pub fn check_name(name: &str) -> Result<()> {
     check_word("name", name, "._+-", text::NAME_MAX)
 }
 
@@ -481,31 +482,27 @@ pub fn check_name(name: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// The name is neither a valid component name nor the reserved name.
-pub fn check_folder_name(name: &str) -> Result<(), String> {
+pub fn check_folder_name(name: &str) -> Result<()> {
     if name == patch::NAME { Ok(()) } else { check_name(name) }
 }
 
 /// Checks that the shared paths stay within a release, and that none contains another.
-fn check_shared_paths(paths: &[String]) -> Result<(), String> {
+fn check_shared_paths(paths: &[String]) -> Result<()> {
     if paths.len() > SHARED_PATHS_MAX {
-        return Err(format!(
-            "`shared` has {} paths, and may have {SHARED_PATHS_MAX}",
-            paths.len()
-        ));
+        bail!("`shared` has {} paths, and may have {SHARED_PATHS_MAX}", paths.len());
     }
 
     for (index, path) in paths.iter().enumerate() {
         text::check("`shared`", path, FOLDER_PATH_BYTES_MAX)?;
         let is_plain = |part: &str| !matches!(part, "" | "." | "..") && !part.contains(char::is_control);
-        if !path.strip_suffix('/').unwrap_or(path).split('/').all(is_plain) {
-            return Err(format!(
-                "`shared` has {path:?}: use a path within the release without `.` and `..`, such as var/log"
-            ));
-        }
+        ensure!(
+            path.strip_suffix('/').unwrap_or(path).split('/').all(is_plain),
+            "`shared` has {path:?}: use a path within the release without `.` and `..`, such as var/log"
+        );
 
         let overlaps = |other: &&String| Path::new(path).starts_with(other) || Path::new(other).starts_with(path);
         if let Some(other) = paths[..index].iter().find(overlaps) {
-            return Err(format!("`shared` has {other:?} and {path:?}, which overlap: keep one"));
+            bail!("`shared` has {other:?} and {path:?}, which overlap: keep one");
         }
     }
     Ok(())
@@ -519,12 +516,9 @@ pub(super) fn title(name: &str, version: &str) -> String {
     }
 }
 
-pub(super) fn check_units(field: &str, units: &[String]) -> Result<(), String> {
+pub(super) fn check_units(field: &str, units: &[String]) -> Result<()> {
     if units.len() > SERVICES_MAX {
-        return Err(format!(
-            "`{field}` has {} units, and may have {SERVICES_MAX}",
-            units.len()
-        ));
+        bail!("`{field}` has {} units, and may have {SERVICES_MAX}", units.len());
     }
     units
         .iter()
@@ -533,7 +527,7 @@ pub(super) fn check_units(field: &str, units: &[String]) -> Result<(), String> {
 
 /// Checks that `word` has at most `max` bytes, begins with a letter or digit, and contains only letters, digits and the
 /// characters in `punctuation`.
-pub(super) fn check_word(field: &str, word: &str, punctuation: &str, max: usize) -> Result<(), String> {
+pub(super) fn check_word(field: &str, word: &str, punctuation: &str, max: usize) -> Result<()> {
     let is_word = word.len() <= max
         && word.starts_with(|first: char| first.is_ascii_alphanumeric())
         && word
@@ -544,7 +538,7 @@ pub(super) fn check_word(field: &str, word: &str, punctuation: &str, max: usize)
     }
 
     let shown = text::clean(word, max);
-    Err(format!(
+    Err(anyhow!(
         "`{field}` is {shown:?}: use up to {max} letters, digits and `{punctuation}`, with a letter or digit first"
     ))
 }

@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use anyhow::{Result, anyhow, bail};
+
 use super::account::ALL;
 use super::text;
 
@@ -70,17 +72,17 @@ pub fn covers(clusters: &BTreeSet<String>, cluster: &str) -> bool {
 ///
 /// # Errors
 /// An environment variable cannot hold the value, or hosts could not mask it. The error does not quote it.
-pub fn check_value(value: &str) -> Result<(), String> {
+pub fn check_value(value: &str) -> Result<()> {
     if value.trim().is_empty() {
-        return Err("the value is empty, or has only blanks: give the secret itself".to_owned());
+        bail!("the value is empty, or has only blanks: give the secret itself");
     }
     text::check("the value", value, VALUE_BYTES_MAX)
 }
 
 /// Checks that a reference names a secret. The error does not quote the text, which may be a value by mistake.
-pub(crate) fn check_reference(variable: &str, name: &str) -> Result<(), String> {
+pub(crate) fn check_reference(variable: &str, name: &str) -> Result<()> {
     text::check_name("the secret", name).map_err(|_| {
-        format!(
+        anyhow!(
             "`secrets` needs the name of a secret for {}, not a value: `hearsay secret ls` lists the names",
             text::clean(variable, text::NAME_MAX)
         )

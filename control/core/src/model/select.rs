@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use anyhow::{Result, anyhow, bail};
 use serde::{Deserialize, Deserializer, Serialize, de};
 
 use super::host::Host;
@@ -65,7 +66,7 @@ impl Select {
     /// # Errors
     /// No host is left, or a term matches no host. That applies to exclusions too, because a mistyped exclusion would
     /// widen the choice.
-    pub fn choose<'a>(&self, hosts: impl Iterator<Item = &'a Host> + Clone) -> Result<Vec<String>, String> {
+    pub fn choose<'a>(&self, hosts: impl Iterator<Item = &'a Host> + Clone) -> Result<Vec<String>> {
         let is_in_scope = |host: &&Host| {
             self.clusters
                 .as_ref()
@@ -95,9 +96,7 @@ impl Select {
 
         if chosen.is_empty() {
             let shown = text::clean(&self.to_string(), 200);
-            return Err(format!(
-                "`{shown}` leaves no host: `hearsay host ls` lists the hosts with their labels"
-            ));
+            bail!("`{shown}` leaves no host: `hearsay host ls` lists the hosts with their labels");
         }
         Ok(hosts
             .iter()
@@ -108,33 +107,29 @@ impl Select {
 }
 
 impl Alternative {
-    fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str) -> Result<Self> {
         match (text, text.split_once('=')) {
             ("", _) => {
                 let forms = "`all`, names such as `web-*`, or `label=value`";
-                Err(format!("`on` has an empty part: write {forms}, joined by commas"))
+                Err(anyhow!("`on` has an empty part: write {forms}, joined by commas"))
             }
             ("all", _) => Ok(Self::All),
-            _ if text.starts_with('@') => Err(format!("only the command line reads `{text}`: list the hosts")),
+            _ if text.starts_with('@') => Err(anyhow!("only the command line reads `{text}`: list the hosts")),
             (_, Some((name, value))) => Ok(Self::Label(name.to_owned(), value.to_owned())),
             (_, None) => Ok(Self::Name(text.to_owned())),
         }
     }
 
     /// Returns the names of the matching hosts, and fails if there are none. `all_names` are the names of `hosts`.
-    fn matching_hosts<'a>(
-        &self,
-        hosts: &[&'a Host],
-        all_names: &BTreeSet<&'a str>,
-    ) -> Result<BTreeSet<&'a str>, String> {
+    fn matching_hosts<'a>(&self, hosts: &[&'a Host], all_names: &BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>> {
         let no_match_error = |what: &dyn fmt::Display| {
-            format!("no host fits `{what}`: `hearsay host ls` lists the hosts with their labels")
+            anyhow!("no host fits `{what}`: `hearsay host ls` lists the hosts with their labels")
         };
 
         let mut found = BTreeSet::new();
         match self {
             Self::All if all_names.is_empty() => {
-                return Err("there is no host yet: `hearsay host add` tells how to add one".to_owned());
+                bail!("there is no host yet: `hearsay host add` tells how to add one");
             }
             Self::All => found.clone_from(all_names),
 
@@ -180,11 +175,11 @@ impl Alternative {
 }
 
 /// Returns the error for an unknown host name, with a hint if the name looks like a list with the wrong separator.
-fn unknown_host_error(name: &str) -> String {
+fn unknown_host_error(name: &str) -> anyhow::Error {
     if name.contains([':', ';', ' ']) {
-        return format!("there is no host {name}: separate hosts by commas");
+        return anyhow!("there is no host {name}: separate hosts by commas");
     }
-    format!("there is no host {name}: `hearsay host ls` lists the hosts, `hearsay host add` adds one")
+    anyhow!("there is no host {name}: `hearsay host ls` lists the hosts, `hearsay host add` adds one")
 }
 
 /// Returns whether `name` matches a pattern, in which `*` stands for any characters.
@@ -208,9 +203,9 @@ pub fn fits(pattern: &str, name: &str) -> bool {
 }
 
 impl TryFrom<String> for Select {
-    type Error = String;
+    type Error = anyhow::Error;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self> {
         text::check("`on`", &text, Self::BYTES_MAX)?;
 
         // A comma inside the brackets of a range, as in `h[1,3]`, does not separate terms.
@@ -228,10 +223,7 @@ impl TryFrom<String> for Select {
                 let Alternative::Name(pattern) = part else { continue };
                 name_count += ranges::expand(pattern)?.len();
                 if name_count > ranges::NAMES_MAX {
-                    return Err(format!(
-                        "`on` has more than {} names: use `*` or labels",
-                        ranges::NAMES_MAX
-                    ));
+                    bail!("`on` has more than {} names: use `*` or labels", ranges::NAMES_MAX);
                 }
             }
             terms.push(term);
@@ -242,7 +234,7 @@ impl TryFrom<String> for Select {
 }
 
 impl Term {
-    fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str) -> Result<Self> {
         let text = text.trim();
         let (operator, text) = match (text.strip_prefix('&'), text.strip_prefix('!')) {
             (Some(rest), _) => (SetOperator::Restrict, rest.trim_start()),
@@ -254,11 +246,7 @@ impl Term {
         Ok(Self { operator, parts: parts.collect::<Result<_, _>>()? })
     }
 
-    fn matching_hosts<'a>(
-        &self,
-        hosts: &[&'a Host],
-        all_names: &BTreeSet<&'a str>,
-    ) -> Result<BTreeSet<&'a str>, String> {
+    fn matching_hosts<'a>(&self, hosts: &[&'a Host], all_names: &BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>> {
         let mut found = BTreeSet::new();
         for part in &self.parts {
             found.extend(part.matching_hosts(hosts, all_names)?);
@@ -365,9 +353,9 @@ mod tests {
 
     /// Returns the chosen names, separated by spaces. Also asserts that the choice survives being printed and parsed
     /// again.
-    fn choose(text: &str, hosts: &[Host]) -> Result<String, String> {
+    fn choose(text: &str, hosts: &[Host]) -> Result<String> {
         let select = Select::try_from(text.to_owned())?;
-        assert_eq!(Select::try_from(select.to_string()).as_ref(), Ok(&select));
+        assert_eq!(Select::try_from(select.to_string()).as_ref().unwrap(), &select);
         select.choose(hosts.iter()).map(|names| names.join(" "))
     }
 
@@ -386,7 +374,7 @@ mod tests {
             ("cluster=us", "h3 h4"),
             ("role=web,&env=prod|h[3,4]", "h2 h3"),
         ] {
-            assert_eq!(choose(text, &hosts()).as_deref(), Ok(expected), "{text}");
+            assert_eq!(choose(text, &hosts()).unwrap(), expected, "{text}");
         }
     }
 
@@ -394,7 +382,7 @@ mod tests {
     fn a_label_named_cluster_keeps_its_meaning() {
         let mut hosts = hosts();
         hosts[0].labels.insert("cluster".to_owned(), "us".to_owned());
-        assert_eq!(choose("cluster=us", &hosts).as_deref(), Ok("h1"));
+        assert_eq!(choose("cluster=us", &hosts).unwrap(), "h1");
     }
 
     #[test]
@@ -411,7 +399,7 @@ mod tests {
             ("a[1-60000],b[1-60000]", "more than 100000 names"),
         ] {
             let error = choose(text, &hosts()).unwrap_err();
-            assert!(error.contains(expected), "{text}: {error}");
+            assert!(format!("{error:#}").contains(expected), "{text}: {error}");
         }
     }
 

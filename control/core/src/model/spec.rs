@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use serde_json::{Map, Value, json};
 
@@ -122,14 +123,14 @@ pub enum Parallel {
 }
 
 impl TryFrom<JobFields> for NewJob {
-    type Error = String;
+    type Error = anyhow::Error;
 
-    fn try_from(fields: JobFields) -> Result<Self, String> {
+    fn try_from(fields: JobFields) -> Result<Self> {
         let JobFields { name, exclusive, keep_going, stage, others } = fields;
         match (stage, others.keys().next()) {
             (Some(stage), None) => Ok(Self { name, exclusive, keep_going, stage }),
             (None, _) if others.contains_key("command") => {
-                let command: Command = serde_json::from_value(others.into()).map_err(|error| error.to_string())?;
+                let command: Command = serde_json::from_value(others.into())?;
                 let job = Self::from(command);
                 Ok(Self {
                     name: if name.is_empty() { job.name } else { name },
@@ -140,15 +141,15 @@ impl TryFrom<JobFields> for NewJob {
             }
             (_, Some(key)) => {
                 let keys = "`name`, `exclusive` and `stage`, and may have `keep_going`";
-                Err(format!("unknown field `{key}`: a job has {keys}"))
+                Err(anyhow!("unknown field `{key}`: a job has {keys}"))
             }
-            (None, None) => Err("the job has no `stage`".to_owned()),
+            (None, None) => Err(anyhow!("the job has no `stage`")),
         }
     }
 }
 
 impl TryFrom<StageFields> for NewStage {
-    type Error = String;
+    type Error = anyhow::Error;
 
     fn try_from(fields: StageFields) -> Result<Self, Self::Error> {
         let StageFields {
@@ -172,9 +173,11 @@ impl TryFrom<StageFields> for NewStage {
                 (Action::Step(Step::Get(get)), HostOptions::default())
             }
             (None, None, None, None) => {
-                return Err("a stage needs an action, such as exec = { command = [\"uname\", \"-r\"] }".to_owned());
+                return Err(anyhow!(
+                    "a stage needs an action, such as exec = {{ command = [\"uname\", \"-r\"] }}"
+                ));
             }
-            _ => return Err("a stage has one action: write a stage for each".to_owned()),
+            _ => return Err(anyhow!("a stage has one action: write a stage for each")),
         };
 
         let defaults = Self::new(on, action);
@@ -192,7 +195,7 @@ impl TryFrom<StageFields> for NewStage {
 
 impl ExecFields {
     /// Checks the keys, and splits them into an action and its options.
-    fn into_action(self) -> Result<(Action, HostOptions), &'static str> {
+    fn into_action(self) -> anyhow::Result<(Action, HostOptions)> {
         let Self {
             command,
             shell,
@@ -210,10 +213,10 @@ impl ExecFields {
         } = self;
 
         if script.is_none() && (args.is_some() || script_name.is_some()) {
-            return Err("`args` and `script_name` belong to `script`: `command` has its arguments after the program");
+            bail!("`args` and `script_name` belong to `script`: `command` has its arguments after the program");
         }
         if stdin.is_some() && stdin_base64.is_some() {
-            return Err("`exec` has `stdin` and `stdin_base64`: remove one");
+            bail!("`exec` has `stdin` and `stdin_base64`: remove one");
         }
 
         let command = match (command, shell, &script) {
@@ -223,7 +226,7 @@ impl ExecFields {
                 let name = script_name.unwrap_or_else(|| "script".to_owned());
                 std::iter::once(name).chain(args.into_iter().flatten()).collect()
             }
-            _ => return Err("`exec` needs exactly one of `command`, `shell` and `script`"),
+            _ => bail!("`exec` needs exactly one of `command`, `shell` and `script`"),
         };
 
         let options = HostOptions {
@@ -243,7 +246,7 @@ impl ExecFields {
 impl FileFields {
     /// Checks the keys, and splits them into an action and its options. With an `artifact`, which is a file stored at
     /// the server, the action is a `Put` step that holds the options itself.
-    fn into_action(self) -> Result<(Action, HostOptions), String> {
+    fn into_action(self) -> Result<(Action, HostOptions)> {
         let Self {
             to,
             content,
@@ -279,9 +282,11 @@ impl FileFields {
                 put.check()?;
                 Ok((Action::Step(Step::Put(Box::new(put))), HostOptions::default()))
             }
-            None if folder => Err("`folder` belongs to `artifact`: `from` finds a folder by itself".to_owned()),
+            None if folder => Err(anyhow!(
+                "`folder` belongs to `artifact`: `from` finds a folder by itself"
+            )),
             None if outside_links || delete || !exclude.is_empty() => {
-                Err("`outside_links`, `delete` and `exclude` belong to a folder".to_owned())
+                Err(anyhow!("`outside_links`, `delete` and `exclude` belong to a folder"))
             }
             None => Ok((
                 Action::File(file),
@@ -383,9 +388,9 @@ impl Default for Parallel {
 }
 
 impl std::str::FromStr for Parallel {
-    type Err = String;
+    type Err = anyhow::Error;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self> {
         let parallel = match text.strip_suffix('%') {
             Some(percent) => percent
                 .trim()
@@ -395,7 +400,7 @@ impl std::str::FromStr for Parallel {
                 .map(Self::Percent),
             None => text.parse().ok().map(Self::Hosts),
         };
-        parallel.ok_or_else(|| format!("`parallel` is {text}: write a number of hosts, or \"1%\" to \"100%\""))
+        parallel.with_context(|| format!("`parallel` is {text}: write a number of hosts, or \"1%\" to \"100%\""))
     }
 }
 

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -170,11 +171,9 @@ impl Step {
     ///
     /// # Errors
     /// The arguments are not a valid step.
-    pub fn parse(verb: &str, body: &str) -> Result<Self, String> {
+    pub fn parse(verb: &str, body: &str) -> Result<Self> {
         let read = |body: Value| serde_json::from_value(Value::Object([(verb.to_owned(), body)].into_iter().collect()));
-        let step: Self = serde_json::from_str(body)
-            .and_then(read)
-            .map_err(|error| error.to_string())?;
+        let step: Self = serde_json::from_str(body).and_then(read)?;
 
         match &step {
             Self::Prepare(_, release) => release.check()?,

@@ -1,5 +1,7 @@
 //! Validates and truncates the texts and names that users and agents send to the server.
 
+use anyhow::{Result, anyhow, bail};
+
 /// The maximum length of the name of a host, cluster, label or account, in bytes.
 pub const NAME_MAX: usize = 64;
 
@@ -7,12 +9,12 @@ pub const NAME_MAX: usize = 64;
 ///
 /// # Errors
 /// It is longer than `max` bytes, or has the character U+0000, which PostgreSQL does not store.
-pub fn check(what: &str, text: &str, max: usize) -> Result<(), String> {
+pub fn check(what: &str, text: &str, max: usize) -> Result<()> {
     if text.len() > max {
-        return Err(format!("{what} has {} bytes, and may have {max}", text.len()));
+        bail!("{what} has {} bytes, and may have {max}", text.len());
     }
     if text.contains('\0') {
-        return Err(format!("{what} has the character U+0000: remove it"));
+        bail!("{what} has the character U+0000: remove it");
     }
     Ok(())
 }
@@ -22,7 +24,7 @@ pub fn check(what: &str, text: &str, max: usize) -> Result<(), String> {
 /// # Errors
 /// The name is empty or too long, has characters other than letters, digits, `-`, `_` and `.`, or does not begin with a
 /// letter or digit.
-pub fn check_name(what: &str, name: &str) -> Result<(), String> {
+pub fn check_name(what: &str, name: &str) -> Result<()> {
     let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     let is_name = name.len() <= NAME_MAX
         && name.bytes().all(is_part)
@@ -30,24 +32,24 @@ pub fn check_name(what: &str, name: &str) -> Result<(), String> {
 
     if !is_name {
         let shown: String = name.chars().take(NAME_MAX).collect();
-        return Err(format!(
+        bail!(
             "{what} {shown:?} is not a name: use up to {NAME_MAX} letters, digits, `-`, `_` and `.`, with a letter \
              or digit first"
-        ));
+        );
     }
     Ok(())
 }
 
 /// Checks that a name is an identifier, which a template can use after a dot: a letter, followed by letters, digits and
 /// `_`.
-pub(crate) fn check_identifier(what: &str, name: &str) -> Result<(), String> {
+pub(crate) fn check_identifier(what: &str, name: &str) -> Result<()> {
     let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
     if name.len() <= NAME_MAX && name.starts_with(char::is_alphabetic) && name.bytes().all(is_part) {
         return Ok(());
     }
 
     let shown = clean(name, NAME_MAX);
-    Err(format!(
+    Err(anyhow!(
         "{what} is {shown:?}: use up to {NAME_MAX} letters, digits and `_`, with a letter first"
     ))
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::Manner;
@@ -171,13 +172,10 @@ impl<'a> Situation<'a> {
     ///
     /// # Errors
     /// The start could lose data. The message says what is at stake, and names the repair.
-    pub fn plan(&self) -> Result<Plan, String> {
+    pub fn plan(&self) -> Result<Plan> {
         let lost = self.hosts_where(|seat| self.is_lost(seat));
         if !lost.is_empty() && !self.manner.repairs_storage() {
-            return Err(format!(
-                "the storage on {lost} is lost: {}",
-                repair_advice(self.service)
-            ));
+            bail!("the storage on {lost} is lost: {}", repair_advice(self.service));
         }
 
         for role in &self.layout.roles {
@@ -207,7 +205,7 @@ impl<'a> Situation<'a> {
     }
 
     /// Fails if the service's version of the stack would lose surviving data in the repair of this member.
-    fn require_capable_stack(&self, role: &RoleRules, empty: &Seat) -> Result<(), String> {
+    fn require_capable_stack(&self, role: &RoleRules, empty: &Seat) -> Result<()> {
         let is_at_stake = |seat: &Seat| role.when_empty == WhenEmpty::Leads || seat.role == role.name;
         let survivors = self.hosts_where(|seat| is_at_stake(seat) && self.has_data(seat));
         let Some(stack) = role
@@ -219,15 +217,16 @@ impl<'a> Situation<'a> {
         };
 
         let service = self.service;
-        Err(format!(
+        Err(anyhow!(
             "the {} on {} is empty, and this version of the stack could lose the data on {survivors}: run `hearsay \
              service stop {service}` and `hearsay service set {service} --stack {stack}`, and then repeat this",
-            role.name, empty.host
+            role.name,
+            empty.host
         ))
     }
 
     /// Decides about an empty member that the others would follow.
-    fn plan_for_leader(&self, role: &RoleRules, leader: &Seat) -> Result<Plan, String> {
+    fn plan_for_leader(&self, role: &RoleRules, leader: &Seat) -> Result<Plan> {
         let Self { service, layout, .. } = self;
         let problem = format!("the {} on {} is empty", role.name, leader.host);
         self.require_connected(&problem, |_| true)?;
@@ -240,10 +239,10 @@ impl<'a> Situation<'a> {
 
         if let Some(rescuer) = &role.rescue_by {
             let Some(by) = layout.seats_of(rescuer).find(|seat| self.has_data(seat)) else {
-                return Err(format!(
+                bail!(
                     "{problem}. No {rescuer} has a copy: restore its storage from a backup, or give up all data with \
                      `hearsay service rm {service}` and `add --old-data set-aside`"
-                ));
+                );
             };
             self.require_chosen(&problem)?;
             return Ok(Plan::Rescue { lost: leader.id, by: by.id });
@@ -264,7 +263,7 @@ impl<'a> Situation<'a> {
     }
 
     /// Decides about a role with empty members whose majority prevails.
-    fn plan_for_voters(&self, role: &RoleRules) -> Result<Plan, String> {
+    fn plan_for_voters(&self, role: &RoleRules) -> Result<Plan> {
         let name = &role.name;
         if self.keeps_no_data(name) || self.missing_votes(name) == 0 {
             return Ok(Plan::Copy);
@@ -275,11 +274,10 @@ impl<'a> Situation<'a> {
         let problem = format!("the {name} on {empty} is empty");
         self.require_connected(&problem, |seat| seat.role == *name)?;
         let down = self.hosts_where(|seat| seat.role == *name && self.is_kept_down(seat) && self.has_data(seat));
-        if !down.is_empty() {
-            return Err(format!(
-                "{problem}, and could outvote {down}, which is kept down with its data: name all hosts with --on"
-            ));
-        }
+        ensure!(
+            down.is_empty(),
+            "{problem}, and could outvote {down}, which is kept down with its data: name all hosts with --on"
+        );
 
         let survivors = self.hosts_where(|seat| self.has_data(seat));
         if survivors.is_empty() || self.layout.seats_of(name).any(|seat| self.has_data(seat)) {
@@ -291,36 +289,35 @@ impl<'a> Situation<'a> {
     }
 
     /// Returns the plan that gives up all data, if the user has accepted that.
-    fn anew(&self, problem: &str) -> Result<Plan, String> {
-        if !self.manner.accept_loss {
-            return Err(format!(
-                "{problem}. Only --accept-loss starts the service empty, and sets aside what is left"
-            ));
-        }
+    fn anew(&self, problem: &str) -> Result<Plan> {
+        ensure!(
+            self.manner.accept_loss,
+            "{problem}. Only --accept-loss starts the service empty, and sets aside what is left"
+        );
         self.require_connected(problem, |_| true)?;
         self.require_chosen(problem)?;
         Ok(Plan::Anew)
     }
 
     /// Fails if one of the selected members has not reported, because it may have data.
-    fn require_connected(&self, problem: &str, is_selected: impl Fn(&Seat) -> bool) -> Result<(), String> {
+    fn require_connected(&self, problem: &str, is_selected: impl Fn(&Seat) -> bool) -> Result<()> {
         let absent = self.hosts_where(|seat| is_selected(seat) && self.layout.absent.contains(&seat.id));
         if absent.is_empty() {
             return Ok(());
         }
-        Err(format!(
+        Err(anyhow!(
             "{problem}, and could overrule data on {absent}, which is not connected: connect it, or stop its member \
              and remove it with `hearsay host rm`"
         ))
     }
 
     /// Fails if the operation leaves out a member that has data.
-    fn require_chosen(&self, problem: &str) -> Result<(), String> {
+    fn require_chosen(&self, problem: &str) -> Result<()> {
         let left_out = self.hosts_where(|seat| self.has_data(seat) && !self.layout.chosen.contains(&seat.id));
         if left_out.is_empty() {
             return Ok(());
         }
-        Err(format!(
+        Err(anyhow!(
             "{problem}. This start leaves out {left_out}: name all hosts with --on"
         ))
     }
@@ -361,7 +358,7 @@ impl<'a> Situation<'a> {
     /// Returns the variables that describe the situation to the stack's scripts, without their prefix.
     #[must_use]
     pub fn variables(&self) -> [(&'static str, String); 3] {
-        let is_anew = self.plan() == Ok(Plan::Anew);
+        let is_anew = matches!(self.plan(), Ok(Plan::Anew));
         let seats = || self.layout.seats.iter();
         let reported = |with_data: bool| {
             let seats = seats().filter(|seat| self.findings.storages.contains_key(&seat.id));
@@ -436,9 +433,9 @@ impl From<Seat> for String {
 }
 
 impl TryFrom<String> for Seat {
-    type Error = String;
+    type Error = anyhow::Error;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self> {
         let parse = || {
             let [host, role, id, offset, address] = Vec::from_iter(text.split('/')).try_into().ok()?;
             Some(Self {
@@ -449,6 +446,6 @@ impl TryFrom<String> for Seat {
                 address: address.to_owned(),
             })
         };
-        parse().ok_or_else(|| format!("{text:?} is not HOST/ROLE/ID/OFFSET/ADDRESS"))
+        parse().with_context(|| format!("{text:?} is not HOST/ROLE/ID/OFFSET/ADDRESS"))
     }
 }

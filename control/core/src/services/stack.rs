@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -220,7 +221,7 @@ impl Manifest {
     ///
     /// # Errors
     /// The manifest is not valid. The message names the key that is wrong.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<()> {
         check_identifier("`name`", &self.name)?;
         text::check_name("`version`", &self.version)?;
         check_line("`description`", &self.description)?;
@@ -228,18 +229,14 @@ impl Manifest {
             check_identifier("an element of `needs`", name)?;
         }
         if self.needs.contains(&self.name) {
-            return Err("`needs` names the stack itself: remove it".to_owned());
+            bail!("`needs` names the stack itself: remove it");
         }
 
         if !(1..=ROLES_MAX).contains(&self.roles.len()) || self.settings.len() > SETTINGS_MAX {
-            return Err(format!(
-                "a stack has 1 to {ROLES_MAX} `[[role]]` tables, and up to {SETTINGS_MAX} settings"
-            ));
+            bail!("a stack has 1 to {ROLES_MAX} `[[role]]` tables, and up to {SETTINGS_MAX} settings");
         }
         if self.format.is_some_and(|format| !(1..=FORMAT).contains(&format)) {
-            return Err(format!(
-                "`format` must be 1 to {FORMAT}: a later one needs a newer server"
-            ));
+            bail!("`format` must be 1 to {FORMAT}: a later one needs a newer server");
         }
 
         self.check_format_4_options()?;
@@ -247,16 +244,13 @@ impl Manifest {
         let mut names = BTreeSet::new();
         for role @ Role { name, min, max, user, .. } in &self.roles {
             check_role(name)?;
-            self.check_role_options(role)
-                .map_err(|detail| format!("role {name}: {detail}"))?;
+            self.check_role_options(role).with_context(|| format!("role {name}"))?;
             if let Some(user) = user {
                 text::check_name("`user`", user)?;
             }
-            if !names.insert(name) {
-                return Err(format!("there are two roles {name}: rename one"));
-            }
+            ensure!(names.insert(name), "there are two roles {name}: rename one");
             if max.is_some_and(|max| max < (*min).max(1)) {
-                return Err(format!("role {name}: `max` must be at least 1, and at least `min`"));
+                bail!("role {name}: `max` must be at least 1, and at least `min`");
             }
         }
 
@@ -267,18 +261,15 @@ impl Manifest {
     }
 
     /// Validates the keys of a role that came after format 1.
-    fn check_role_options(&self, role: &Role) -> Result<(), String> {
+    fn check_role_options(&self, role: &Role) -> Result<()> {
         if role
             .check_timeout
             .is_some_and(|time| time < Duration::from_secs(1) || time > CHECK_TIMEOUT_MAX)
         {
-            return Err(format!(
-                "`check_timeout` must be 1s to {}",
-                duration::format(CHECK_TIMEOUT_MAX)
-            ));
+            bail!("`check_timeout` must be 1s to {}", duration::format(CHECK_TIMEOUT_MAX));
         }
         if (role.shrink || role.successor.is_some()) && self.format < Some(2) {
-            return Err("`shrink` and `successor` need `format = 2` at the top of the file".to_owned());
+            bail!("`shrink` and `successor` need `format = 2` at the top of the file");
         }
         self.check_format_3_options(role)?;
 
@@ -286,7 +277,7 @@ impl Manifest {
             return Ok(());
         };
         if (role.min, role.max) != (1, Some(1)) || successor.name == role.name || !role.has(Script::Promote) {
-            return Err("`successor` names another role, and needs `max = 1` and promote.sh".to_owned());
+            bail!("`successor` names another role, and needs `max = 1` and promote.sh");
         }
 
         let differences = [
@@ -295,44 +286,44 @@ impl Manifest {
             (successor.stop_signal != role.stop_signal, "stop_signal"),
         ];
         if let Some((_, key)) = differences.into_iter().find(|(differs, _)| *differs) {
-            return Err(format!(
+            bail!(
                 "a promoted member keeps running, so {} needs the same `{key}`",
                 successor.name
-            ));
+            );
         }
 
         Ok(())
     }
 
     /// Validates the keys of a role that came with format 3.
-    fn check_format_3_options(&self, role: &Role) -> Result<(), String> {
+    fn check_format_3_options(&self, role: &Role) -> Result<()> {
         let key = role
             .format_3_feature()
             .or(role.optional.then_some("`optional`"))
             .or(role.leave_by.is_some().then_some("`leave_by`"));
         if let Some(key) = key.filter(|_| self.format < Some(3)) {
-            return Err(format!("{key} needs `format = 3` at the top of the file"));
+            bail!("{key} needs `format = 3` at the top of the file");
         }
         if role.name == SHARED_SCRIPTS && self.format >= Some(3) {
-            return Err("this is the name of the folder of shared scripts: rename the role".to_owned());
+            bail!("this is the name of the folder of shared scripts: rename the role");
         }
 
         if role.user_in_demo && role.user.is_none() {
-            return Err("`user_in_demo` needs a `user`".to_owned());
+            bail!("`user_in_demo` needs a `user`");
         }
         if role.optional && role.min > 0 {
-            return Err("`optional` needs `min = 0`".to_owned());
+            bail!("`optional` needs `min = 0`");
         }
 
         let remover = role.leave_by.as_ref().map(|name| self.role(name)).transpose()?;
         if remover.is_some_and(|remover| remover.name == role.name || !remover.has(Script::Leave)) {
-            return Err("`leave_by` names another role, which needs leave.sh".to_owned());
+            bail!("`leave_by` names another role, which needs leave.sh");
         }
         Ok(())
     }
 
     /// Validates the keys that came with format 4.
-    fn check_format_4_options(&self) -> Result<(), String> {
+    fn check_format_4_options(&self) -> Result<()> {
         let keys = [
             ("password", self.password.is_some()),
             ("unsafe", !self.hazards.is_empty()),
@@ -340,16 +331,14 @@ impl Manifest {
             ("rescue_by", self.roles.iter().any(|role| role.rescue_by.is_some())),
         ];
         if let Some((key, _)) = keys.into_iter().find(|(_, is_used)| *is_used && self.format < Some(4)) {
-            return Err(format!("`{key}` needs `format = 4` at the top of the file"));
+            bail!("`{key}` needs `format = 4` at the top of the file");
         }
 
         if let Some(variable) = &self.password {
             check_identifier("`password`", variable)?;
         }
         if self.format >= Some(4) && self.role(CLIENT_TEMPLATES).is_ok() {
-            return Err(format!(
-                "role {CLIENT_TEMPLATES}: this is the name of the folder of the clients' templates: rename the role"
-            ));
+            bail!("role {CLIENT_TEMPLATES}: this is the name of the folder of the clients' templates: rename the role");
         }
 
         for role in &self.roles {
@@ -357,10 +346,10 @@ impl Manifest {
             let rescuer = self.role(rescuer)?;
             let can_rescue = rescuer.name != role.name && rescuer.max == Some(1) && rescuer.has(Script::Rescue);
             if !can_rescue || self.when_empty(role) != WhenEmpty::Leads {
-                return Err(format!(
+                bail!(
                     "role {}: `rescue_by` is for a role that leads, and names another with `max = 1` and rescue.sh",
                     role.name
-                ));
+                );
             }
         }
         Ok(())
@@ -398,10 +387,10 @@ impl Manifest {
     ///
     /// # Errors
     /// The stack has no such role. The message lists the roles that it has.
-    pub fn role(&self, name: &str) -> Result<&Role, String> {
+    pub fn role(&self, name: &str) -> Result<&Role> {
         self.roles.iter().find(|role| role.name == name).ok_or_else(|| {
             let known: Vec<&str> = self.roles.iter().map(|role| role.name.as_str()).collect();
-            format!(
+            anyhow!(
                 "{} has no role {:?}, only {}",
                 self.name,
                 text::clean(name, text::NAME_MAX),
@@ -415,7 +404,7 @@ impl Manifest {
     ///
     /// # Errors
     /// The setting is unknown, or the value does not fit.
-    pub fn setting(&self, name: &str, value: &Value) -> Result<Value, String> {
+    pub fn setting(&self, name: &str, value: &Value) -> Result<Value> {
         if let Some((key, conf)) = name.strip_prefix(CONF).zip(self.conf.as_ref()) {
             return conf.check_setting(key, value);
         }
@@ -435,9 +424,7 @@ impl Manifest {
                 None if name.starts_with(CONF) => ". A later version may pass others on: see --stack".to_owned(),
                 None => String::new(),
             };
-            return Err(format!(
-                "{stack} {version} has no setting {name:?}. Its settings: {known}{hint}"
-            ));
+            bail!("{stack} {version} has no setting {name:?}. Its settings: {known}{hint}");
         };
 
         convert_setting(name, default, value)
@@ -446,15 +433,13 @@ impl Manifest {
 
 impl Conf {
     /// Validates a pass-through setting, and returns its value as a string. `key` is its name without `conf.`.
-    fn check_setting(&self, key: &str, value: &Value) -> Result<Value, String> {
+    fn check_setting(&self, key: &str, value: &Value) -> Result<Value> {
         let name = format!("{CONF}{}", text::clean(key, text::NAME_MAX * 2));
         let is_plain = key
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
         if !is_plain || !key.starts_with(char::is_alphanumeric) || key.len() > text::NAME_MAX * 2 {
-            return Err(format!(
-                "{name:?} is no name of a setting: use letters, digits, `-`, `.` and `_`"
-            ));
+            bail!("{name:?} is no name of a setting: use letters, digits, `-`, `.` and `_`");
         }
         let lowercase_key = key.to_ascii_lowercase();
         let is_reserved = self
@@ -462,9 +447,7 @@ impl Conf {
             .iter()
             .any(|pattern| select::fits(&pattern.to_ascii_lowercase(), &lowercase_key));
         if is_reserved {
-            return Err(format!(
-                "{name} is managed by the stack: `hearsay stack show` lists the settings for it"
-            ));
+            bail!("{name} is managed by the stack: `hearsay stack show` lists the settings for it");
         }
 
         let text = if value.is_boolean() {
@@ -477,7 +460,7 @@ impl Conf {
 }
 
 /// Converts `value` to the type of `default`, parsing a string if necessary. `name` names the setting in errors.
-fn convert_setting(name: &str, default: &Value, value: &Value) -> Result<Value, String> {
+fn convert_setting(name: &str, default: &Value, value: &Value) -> Result<Value> {
     let trimmed = value.as_str().map(str::trim);
     let (converted, expected_type) = match default {
         // A later version of a stack may turn a number into a string, in order to allow a word such as `auto`.
@@ -499,7 +482,7 @@ fn convert_setting(name: &str, default: &Value, value: &Value) -> Result<Value, 
     };
 
     let type_error = || {
-        format!(
+        anyhow!(
             "the setting {name} must be {expected_type}, not {}",
             text::clean(&value.to_string(), 80)
         )
@@ -514,12 +497,10 @@ fn convert_setting(name: &str, default: &Value, value: &Value) -> Result<Value, 
 }
 
 /// Checks that a text has at most `TEXT_BYTES_MAX` bytes and no control characters. `what` names the text in errors.
-fn check_line(what: &str, line: &str) -> Result<(), String> {
+fn check_line(what: &str, line: &str) -> Result<()> {
     text::check(what, line, TEXT_BYTES_MAX)?;
     if line.contains(char::is_control) {
-        return Err(format!(
-            "{what} has a line break or another control character: remove it"
-        ));
+        bail!("{what} has a line break or another control character: remove it");
     }
     Ok(())
 }

@@ -9,6 +9,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use anyhow::{Context, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 
@@ -100,14 +101,13 @@ impl fmt::Debug for JoinToken {
 }
 
 impl FromStr for JoinToken {
-    type Err = String;
+    type Err = anyhow::Error;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        parse_token(text.trim()).ok_or_else(|| {
+    fn from_str(text: &str) -> Result<Self> {
+        parse_token(text.trim()).context(
             "the join token is incomplete or wrong: copy the whole text that `hearsay host add` shows, from \
-             `hearsay1:` on"
-                .to_owned()
-        })
+             `hearsay1:` on",
+        )
     }
 }
 
@@ -156,7 +156,7 @@ mod tests {
                 certificate: vec![48, 250],
                 gossip_port,
             };
-            assert_eq!(token.to_string().parse(), Ok(token.clone()));
+            assert_eq!(token.to_string().parse::<JoinToken>().unwrap(), token);
             assert_eq!(token.gossip_address().as_deref(), gossip);
             assert!(!format!("{token:?}").contains(&token.secret_text()));
         }

@@ -141,7 +141,7 @@ impl JobTemplate {
         for (name, parameter) in &self.parameters {
             parameter
                 .check_declaration(name, &mut budget)
-                .map_err(|message| TemplateError::at(&["parameters", name], message))?;
+                .map_err(|message| TemplateError::at(&["parameters", name], format!("{message:#}")))?;
         }
         self.check_values(saved)
     }
@@ -310,7 +310,7 @@ impl JobTemplate {
             }
             parameter
                 .check_value(name, value)
-                .map_err(|message| TemplateError::of_value(name, &["parameters", name], message))?;
+                .map_err(|message| TemplateError::of_value(name, &["parameters", name], format!("{message:#}")))?;
         }
         Ok(())
     }
@@ -354,7 +354,9 @@ impl JobTemplate {
                         has_pattern: parameter.pattern.is_some(),
                         has_own_value: own_value.is_some(),
                     };
-                    insertion.check(value).map_err(error)?;
+                    insertion
+                        .check(value)
+                        .map_err(|refusal| error(format!("{refusal:#}")))?;
                 }
                 if is_code && !is_plain_word(value) {
                     return Err(error(requested::would_be_code(name)));

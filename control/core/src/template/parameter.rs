@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Context, Result, anyhow, bail};
 use serde_json::Value;
 
 use super::TemplateError;
@@ -46,26 +47,27 @@ impl Parameter {
 
         let parse = |(name, declaration): (&String, &Value)| {
             let parameter = Self::parse(name, declaration);
-            let parameter = parameter.map_err(|message| TemplateError::at(&["parameters", name], message))?;
+            let parameter =
+                parameter.map_err(|message| TemplateError::at(&["parameters", name], format!("{message:#}")))?;
             Ok((name.clone(), parameter))
         };
         declarations.iter().map(parse).collect()
     }
 
-    fn parse(name: &str, declaration: &Value) -> Result<Self, String> {
+    fn parse(name: &str, declaration: &Value) -> Result<Self> {
         if !is_parameter_name(name) {
             let name = text::clean(name, text::NAME_MAX);
-            return Err(format!("`{name}` is not a name: use letters, digits, `_` and `-`"));
+            bail!("`{name}` is not a name: use letters, digits, `_` and `-`");
         }
 
         let mut parameter = Self::default();
         let Value::Object(options) = declaration else {
-            parameter.default = Some(scalar_text(declaration).ok_or(FORM)?);
+            parameter.default = Some(scalar_text(declaration).context(FORM)?);
             return Ok(parameter);
         };
 
         for (key, value) in options {
-            let wrong_type = |expected| format!("`{key}` of `{name}` needs {expected}");
+            let wrong_type = |expected| anyhow!("`{key}` of `{name}` needs {expected}");
             let short_text = || {
                 let text = value.as_str().ok_or_else(|| wrong_type("a text in quotes"))?;
                 text::check(&format!("`{key}` of `{name}`"), text, OPTION_BYTES_MAX).map(|()| text.to_owned())
@@ -82,28 +84,23 @@ impl Parameter {
                 "description" => parameter.description = Some(short_text()?),
                 "secret" => parameter.secret = Some(value.as_bool().ok_or_else(|| wrong_type("true or false"))?),
                 _ => {
-                    return Err(format!(
-                        "`{name}` has the unknown key `{}`: {FORM}",
-                        text::clean(key, 64)
-                    ));
+                    bail!("`{name}` has the unknown key `{}`: {FORM}", text::clean(key, 64));
                 }
             }
             parameter.has_options = true;
         }
 
         if !parameter.choices.is_empty() && (parameter.pattern.is_some() || parameter.secret == Some(true)) {
-            return Err(format!(
-                "`{name}` has `choices`, so it needs neither `pattern` nor `secret`: remove one"
-            ));
+            bail!("`{name}` has `choices`, so it needs neither `pattern` nor `secret`: remove one");
         }
         Ok(parameter)
     }
 
     /// Checks what `parse` leaves out because it takes time: that the pattern is valid, and that the default fits.
     /// `budget` is the size that remains for the job's patterns.
-    pub(super) fn check_declaration(&self, name: &str, budget: &mut usize) -> Result<(), String> {
+    pub(super) fn check_declaration(&self, name: &str, budget: &mut usize) -> Result<()> {
         let places = self.parse_pattern(name)?.map_or(0, |pattern| pattern.places());
-        *budget = budget.checked_sub(places).ok_or_else(|| {
+        *budget = budget.checked_sub(places).with_context(|| {
             format!(
                 "with that of `{name}`, the job's patterns have more than {} characters once their repetitions are \
                  written out: lower the counts, or write + for {{1,N}}",
@@ -117,7 +114,7 @@ impl Parameter {
         if fits_pattern && (self.choices.is_empty() || self.choices.contains(default)) {
             Ok(())
         } else {
-            Err(format!(
+            Err(anyhow!(
                 "the default of `{name}` does not fit its `choices` or `pattern`: change one"
             ))
         }
@@ -128,34 +125,34 @@ impl Parameter {
         self.default.as_ref() == Some(value) || self.choices.contains(value)
     }
 
-    pub(super) fn check_value(&self, name: &str, value: &String) -> Result<(), String> {
+    pub(super) fn check_value(&self, name: &str, value: &String) -> Result<()> {
         if self.is_declared_value(value) {
             return Ok(());
         }
         if !self.choices.is_empty() {
             let choices = text::one_line(&self.choices.join(", "));
-            return Err(format!("`{name}` must be one of: {choices}"));
+            bail!("`{name}` must be one of: {choices}");
         }
 
         if self.fits_pattern(name, value)? {
             return Ok(());
         }
         let pattern = text::one_line(self.pattern.as_deref().unwrap_or_default());
-        Err(format!("`{name}` must match the pattern {pattern}"))
+        Err(anyhow!("`{name}` must match the pattern {pattern}"))
     }
 
-    fn fits_pattern(&self, name: &str, value: &str) -> Result<bool, String> {
+    fn fits_pattern(&self, name: &str, value: &str) -> Result<bool> {
         let Some(pattern) = self.parse_pattern(name)? else {
             return Ok(true);
         };
         pattern
             .matches(value)
-            .ok_or_else(|| format!("`{name}` has too many different characters for its pattern: shorten it"))
+            .with_context(|| format!("`{name}` has too many different characters for its pattern: shorten it"))
     }
 
-    fn parse_pattern(&self, name: &str) -> Result<Option<Pattern>, String> {
+    fn parse_pattern(&self, name: &str) -> Result<Option<Pattern>> {
         let parsed = self.pattern.as_deref().map(Pattern::parse).transpose();
-        parsed.map_err(|cause| format!("the `pattern` of `{name}` is no regular expression: {cause}"))
+        parsed.with_context(|| format!("the `pattern` of `{name}` is no regular expression"))
     }
 }
 

@@ -3,6 +3,7 @@
 //! A class such as `\w` has thousands of characters, and `\w{1,255}` repeats their automaton 255 times, which takes
 //! megabytes. So a pattern is compiled for one value, with only that value's characters left in each class.
 
+use anyhow::{Result, anyhow};
 use regex_automata::meta::Regex;
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind, Look};
 
@@ -18,11 +19,11 @@ pub(super) struct Pattern(Hir);
 
 impl Pattern {
     /// Parses a regular expression. The error is the cause, without the pattern itself.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self> {
         regex_syntax::parse(text).map(Self).map_err(|error| match error {
-            regex_syntax::Error::Parse(error) => error.kind().to_string(),
-            regex_syntax::Error::Translate(error) => error.kind().to_string(),
-            other => other.to_string(),
+            regex_syntax::Error::Parse(error) => anyhow!("{}", error.kind()),
+            regex_syntax::Error::Translate(error) => anyhow!("{}", error.kind()),
+            other => other.into(),
         })
     }
 

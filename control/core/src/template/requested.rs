@@ -4,6 +4,8 @@
 //! A value is never quoted or otherwise changed. It is inserted as it is, or it is refused. The rules are strictest for
 //! a parameter without a pattern, since its author has said nothing about its values.
 
+use anyhow::{Result, bail};
+
 use super::places::Place;
 
 /// The maximum length of a requested value, in bytes.
@@ -34,30 +36,30 @@ pub(super) struct Insertion<'a> {
 
 impl Insertion<'_> {
     /// Fails if the value could be more than text here.
-    pub(super) fn check(&self, value: &str) -> Result<(), String> {
+    pub(super) fn check(&self, value: &str) -> Result<()> {
         let name = self.name;
         if self.needs_choices() {
-            return Err(format!(
+            bail!(
                 "`{name}` chooses a program, an option, a folder, hosts or a setting, so a run can give it only a \
                  value that the job lists: declare its `choices`, or save a value with --param"
-            ));
+            );
         }
 
         crate::model::text::check(&format!("`{name}`"), value, VALUE_BYTES_MAX)?;
         if value.trim().is_empty() {
-            return Err(format!("`{name}` cannot be empty: give it a value, or leave it out"));
+            bail!("`{name}` cannot be empty: give it a value, or leave it out");
         }
         if self.is_data() {
             return Ok(());
         }
 
         if let Some(fault) = self.fault_of(value) {
-            return Err(format!("`{name}` cannot {fault}"));
+            bail!("`{name}` cannot {fault}");
         }
         if self.needs_plain_word() && !is_plain_word(value) {
-            return Err(format!(
+            bail!(
                 "`{name}` can have only letters, digits and _-.,:=@%+ here, because anything else could be read as code"
-            ));
+            );
         }
         Ok(())
     }

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow};
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::step::service::{ServiceStep, Verb};
 use hearsay_control::services::member::{self, Record, Release, Verdict};
@@ -101,10 +102,10 @@ impl SimulatedSite<'_> {
     }
 
     /// Simulates the installation of a release, which fails if its `mood` says `no package on` this host.
-    pub(crate) fn install(&mut self, release: Release) -> Result<Release, String> {
+    pub(crate) fn install(&mut self, release: Release) -> Result<Release> {
         let is_refused = self.machines.moods[&release.fingerprint].contains(&format!("no package on {}", self.key.1));
         if is_refused {
-            Err("no package".to_owned())
+            Err(anyhow!("no package"))
         } else {
             Ok(release)
         }
@@ -127,7 +128,7 @@ impl member::Site for SimulatedSite<'_> {
         self.is_cancelled
     }
 
-    fn write(&mut self, record: &Record) -> Result<(), String> {
+    fn write(&mut self, record: &Record) -> Result<()> {
         self.access_member().record = record.clone();
         Ok(())
     }
@@ -137,7 +138,7 @@ impl member::Site for SimulatedSite<'_> {
         self.access_member().verdict = verdict.clone();
     }
 
-    fn is_empty(&mut self) -> Result<bool, String> {
+    fn is_empty(&mut self) -> Result<bool> {
         Ok(!self.access_member().has_data)
     }
 
@@ -153,19 +154,19 @@ impl member::Site for SimulatedSite<'_> {
         self.findings.clone()
     }
 
-    fn report(&mut self, result: &str) -> Result<(), String> {
+    fn report(&mut self, result: &str) -> Result<()> {
         result.clone_into(&mut self.result);
         Ok(())
     }
 
-    fn init(&mut self, _: &Release, _: Duration) -> Result<(), String> {
+    fn init(&mut self, _: &Release, _: Duration) -> Result<()> {
         let had_data = std::mem::replace(&mut self.access_member().has_data, true);
         assert!(!had_data, "data was formatted");
         self.access_member().format_count += 1;
         Ok(())
     }
 
-    fn start(&mut self, release: &Release) -> Result<(), String> {
+    fn start(&mut self, release: &Release) -> Result<()> {
         let member = self.access_member();
         assert!(member.running.is_none() && member.record.current.as_ref() == Some(release));
         assert!(!member.is_in_repair, "a member that is kept down was started");
@@ -175,7 +176,7 @@ impl member::Site for SimulatedSite<'_> {
         Ok(())
     }
 
-    fn stop(&mut self) -> Result<(), String> {
+    fn stop(&mut self) -> Result<()> {
         // `Change` restarts a member with a new release, and `Undo` reverts that. `Repair` and `UndoFailed` do the
         // same, but only for an unhealthy member.
         let is_rolling = matches!(
@@ -197,34 +198,30 @@ impl member::Site for SimulatedSite<'_> {
     }
 
     /// Checks that the member's process is running.
-    fn process(&mut self) -> Result<(), String> {
-        self.access_member()
-            .running
-            .as_ref()
-            .map(drop)
-            .ok_or_else(|| "exited".to_owned())
+    fn process(&mut self) -> Result<()> {
+        self.access_member().running.as_ref().map(drop).context("exited")
     }
 
-    fn check(&mut self, _: &Release) -> Result<String, String> {
+    fn check(&mut self, _: &Release) -> Result<String> {
         if self.machines.is_healthy(&self.key) {
             Ok("fine".to_owned())
         } else {
-            Err("ill".to_owned())
+            Err(anyhow!("ill"))
         }
     }
 
     /// Moves the data of the stopped member away, which leaves its storage empty.
-    fn set_aside(&mut self) -> Result<(), String> {
+    fn set_aside(&mut self) -> Result<()> {
         self.access_member().has_data = false;
         Ok(())
     }
 
     /// Simulates `safe.sh`, which fails if the service cannot spare the member.
-    fn safe(&mut self, _: &Release, _: &Release) -> Result<(), String> {
+    fn safe(&mut self, _: &Release, _: &Release) -> Result<()> {
         if self.key.0 != "zk" || self.machines.working_peers(&self.key) == 2 {
             Ok(())
         } else {
-            Err("no quorum".to_owned())
+            Err(anyhow!("no quorum"))
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Tests the decisions about empty storage, with each combination of the members' states, and who may take part.
 
+use anyhow::Result;
 use hearsay_control::engine::{Input, Problem};
 use hearsay_control::model::update::State::Successful;
 use hearsay_control::services::draft::Request;
@@ -15,7 +16,7 @@ const STATES: [char; 4] = ['d', 'e', 'a', 'k'];
 
 /// Returns the plan for members with these states, and the ids of those that start first. The first `leading` members
 /// have the role `when_empty`, and the others copy.
-fn decide(when_empty: &str, leading: usize, states: &[char], accept_loss: bool) -> (Result<Plan, String>, Vec<usize>) {
+fn decide(when_empty: &str, leading: usize, states: &[char], accept_loss: bool) -> (Result<Plan>, Vec<usize>) {
     let ids = |wanted: &str| Vec::from_iter((0..states.len()).filter(|&id| wanted.contains(states[id])));
     let seat = |id| format!("h{id}/{}/{id}/0/::1", if id < leading { "first" } else { "second" });
     let layout = json!({
@@ -53,7 +54,7 @@ fn empty_voters_never_have_a_majority_without_all_that_have_data() {
 
             let (plan, first) = decide("votes", states.len(), &states, false);
             if count('d') >= majority || (count('d') > 0 && is_all_known) {
-                assert_eq!(plan, Ok(Plan::Copy), "{states:?}");
+                assert_eq!(plan.as_ref().unwrap(), &Plan::Copy, "{states:?}");
                 assert_eq!(first.len(), majority.max(count('d')), "{states:?}");
                 assert_eq!(first.iter().filter(|&&id| states[id] == 'd').count(), count('d'));
             } else {
@@ -89,9 +90,9 @@ fn an_empty_leader_starts_only_anew_and_only_if_all_others_can_set_their_data_as
 fn empty_voters_do_not_overrule_the_data_of_another_role() {
     let states = ['e', 'e', 'e', 'd', 'e'];
     let (plan, first) = decide("votes", 3, &states, false);
-    assert!(plan.unwrap_err().contains("would overrule the data on h3"));
+    assert!(format!("{:#}", plan.unwrap_err()).contains("would overrule the data on h3"));
     assert!(first.contains(&3) && !first.contains(&4), "{first:?}");
-    assert_eq!(decide("votes", 3, &states, true).0, Ok(Plan::Anew));
+    assert_eq!(decide("votes", 3, &states, true).0.unwrap(), Plan::Anew);
 }
 
 #[test]

@@ -437,7 +437,7 @@ impl World {
 
         let (outcome, exit_code, reason) = match step_result {
             Ok(Ok(())) => (Outcome::Successful, 0, site.result),
-            Ok(Err(Failure::Failed(reason))) => (Outcome::Failed, -1, reason),
+            Ok(Err(Failure::Failed(reason))) => (Outcome::Failed, -1, format!("{reason:#}")),
             // The exit code `LATER` asks the server to repeat the step later.
             Ok(Err(_)) => (Outcome::Failed, LATER.into(), String::new()),
             // `SimulatedSite::access_member` unwinds with `()` to kill the step. Any other panic is a failed assertion.

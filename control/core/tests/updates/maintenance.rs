@@ -308,7 +308,7 @@ fn the_tested_version_is_that_of_the_latest_patch_that_stands() {
     let patches = patches.map(|id| server.saved_update(id));
     let tested_on = |tester: &str| tested_versions(&patches, |host| host == tester, &Choice::default());
     assert_eq!(json!(tested_on("h1").unwrap()), json!({"debian 12": {"libc6": "3"}}));
-    assert!(tested_on("h9").unwrap_err().contains("patch the first group"));
+    assert!(format!("{:#}", tested_on("h9").unwrap_err()).contains("patch the first group"));
 }
 
 #[test]

@@ -16,6 +16,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Result, anyhow};
 use hearsay_base::stored;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -113,7 +114,7 @@ impl<'a> FileChange<'a> {
 
     /// Restores the state before `install`. If somebody has written to the file since, that content is saved, and its
     /// path is returned. After an error the journal stays, so that the next change can undo this one.
-    pub(super) fn undo(self) -> Result<Option<PathBuf>, String> {
+    pub(super) fn undo(self) -> Result<Option<PathBuf>> {
         let Self { target, lock, journal: Some(journal), is_installed } = self else {
             return Ok(None);
         };
@@ -137,7 +138,7 @@ impl<'a> FileChange<'a> {
             } else {
                 String::new()
             };
-            format!("cannot bring back {}{from}: {error}", target.path.display())
+            anyhow!("cannot bring back {}{from}: {error}", target.path.display())
         })
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Context, Result, bail};
 use hearsay_base::log_lines::{FileOutcome, FileResult};
 use hearsay_control::model::digest::Digest;
 use similar::TextDiff;
@@ -18,18 +19,18 @@ const DIFF_BYTES_MAX: u64 = 1 << 20;
 const DIFF_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns a unified diff between the old file, if there is one, and a text.
-pub(super) fn with_text(path: &str, old: Option<&OldFile>, text: &str) -> Result<String, String> {
+pub(super) fn with_text(path: &str, old: Option<&OldFile>, text: &str) -> Result<String> {
     let Some(old) = old else {
         return Ok(unified_diff("/dev/null", "", path, text));
     };
     if old.metadata.len() > DIFF_BYTES_MAX {
-        return Err(format!(
+        bail!(
             "{path} has {} bytes, and is compared up to {DIFF_BYTES_MAX}",
             old.metadata.len()
-        ));
+        );
     }
 
-    let content = old.read().map_err(|error| format!("cannot read {path}: {error}"))?;
+    let content = old.read().with_context(|| format!("cannot read {path}"))?;
     Ok(unified_diff(path, &String::from_utf8_lossy(&content), path, text))
 }
 

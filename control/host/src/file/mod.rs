@@ -24,6 +24,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow};
 use hearsay_base::log_lines::{FileOutcome, FileResult};
 use hearsay_control::model::action::{File, PrivateSource};
 use hearsay_control::model::digest::Digest;
@@ -51,7 +52,7 @@ pub(super) fn put(put: &Put, task: &mut Task<'_>) -> Result<(), TaskStop> {
 }
 
 /// Like [`recover`], but for a file or folder whose content is an artifact.
-pub(super) fn recover_put(put: &Put, order_folder: &Path) -> Result<(), String> {
+pub(super) fn recover_put(put: &Put, order_folder: &Path) -> Result<()> {
     match (put.folder, put.file.dry_run) {
         (true, _) => folder::recover(put, order_folder),
         (false, false) => recover(&put.file),
@@ -131,7 +132,7 @@ fn write_file(
         Ok(lock) => lock,
         // The folder may be read-only. That is no error if the file is already as wanted.
         Err(error) => {
-            let old = already_as_wanted().ok_or_else(|| format!("cannot write {}: {error}", file.to))?;
+            let old = already_as_wanted().with_context(|| format!("cannot write {}: {error}", file.to))?;
             return check_unchanged(file, old, task);
         }
     };
@@ -148,7 +149,7 @@ fn write_file(
 }
 
 /// Fails if private content would reach more readers by keeping the old file's mode.
-fn check_readers(file: &File, old: &OldFile, wanted: &WantedFile<'_>) -> Result<(), String> {
+fn check_readers(file: &File, old: &OldFile, wanted: &WantedFile<'_>) -> Result<()> {
     match file.source.map(|source| source.check_replacement(&file.to, old.mode())) {
         Some(Err(refusal)) if wanted.mode.is_none() && !old.has_content(wanted.content) => Err(refusal),
         _ => Ok(()),
@@ -156,7 +157,7 @@ fn check_readers(file: &File, old: &OldFile, wanted: &WantedFile<'_>) -> Result<
 }
 
 /// Cleans up after a runner that has died: the old file is restored, unless the check had succeeded.
-pub(super) fn recover(file: &File) -> Result<(), String> {
+pub(super) fn recover(file: &File) -> Result<()> {
     let target = TargetPath::resolve(&file.to)?;
     if TargetLock::is_absent(&target) {
         return Ok(());
@@ -164,8 +165,8 @@ pub(super) fn recover(file: &File) -> Result<(), String> {
 
     // If another host holds the lock by now, that host has undone the change before taking it.
     match TargetLock::clear_abandoned(&target, |journal| change::undo_abandoned(&target, journal)) {
-        Ok(warning) => warning.flatten().map_or(Ok(()), Err),
-        Err(error) => Err(format!("cannot bring back {}: {error}", file.to)),
+        Ok(warning) => warning.flatten().map_or(Ok(()), |warning| Err(anyhow!(warning))),
+        Err(error) => Err(anyhow!("cannot bring back {}: {error}", file.to)),
     }
 }
 
@@ -198,11 +199,11 @@ fn wait_for_lock(
         if task.time_left().is_zero() {
             let lock = TargetLock::path(target);
             let seconds = task.order.timeout_seconds;
-            let reason = format!(
+            let error = anyhow!(
                 "another task still holds {} after {seconds} s: try again later",
                 lock.display()
             );
-            return Err(reason.into());
+            return Err(error.into());
         }
     }
 }
@@ -241,7 +242,7 @@ fn replace_file(
 
     let installed = change.install(old, wanted, file.check.is_some(), fill);
     let installed = installed
-        .map_err(|error| download_error.unwrap_or_else(|| format!("cannot write {}: {error}", file.to).into()));
+        .map_err(|error| download_error.unwrap_or_else(|| anyhow!("cannot write {}: {error}", file.to).into()));
 
     let mode = match installed.and_then(|mode| run_check(file, task).map(|()| mode)) {
         Ok(mode) => mode,
@@ -252,7 +253,7 @@ fn replace_file(
                     task.warn(&format!("what was written during the check is in {}", saved.display()));
                     format!("{} is as before", file.to)
                 }
-                Err(error) => error,
+                Err(error) => format!("{error:#}"),
             };
             return Err(TaskStop {
                 reason: format!("{}: {outcome}", stop.reason),
@@ -263,7 +264,7 @@ fn replace_file(
 
     change
         .commit()
-        .map_err(|error| format!("{} has the new content, but may lose it again: {error}", file.to))?;
+        .with_context(|| format!("{} has the new content, but may lose it again", file.to))?;
     if old.is_some_and(OldFile::has_hard_links) {
         task.warn(&format!("the other hard links of {} keep the old file", file.to));
     }
@@ -284,6 +285,6 @@ fn run_check(file: &File, task: &mut Task<'_>) -> Result<(), TaskStop> {
     };
     match CommandSpec::new(&["sh", "-c", command]).run(task)? {
         0 => Ok(()),
-        code => Err(format!("the check ended with exit code {code}").into()),
+        code => Err(anyhow!("the check ended with exit code {code}").into()),
     }
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use anyhow::anyhow;
 use hearsay_base::stored;
 
 use super::folder::create_folder;
@@ -39,7 +40,7 @@ pub(super) fn create_and_run(
         match made.and_then(|()| hearsay_base::atomic::sync_folder(path.parent().unwrap_or(path))) {
             // Another host that shares the file system may have just created the folder.
             Err(error) if error.kind() != ErrorKind::AlreadyExists => {
-                Err(format!("cannot create {}: {error}", path.display()).into())
+                Err(anyhow!("cannot create {}: {error}", path.display()).into())
             }
             _ => Ok(()),
         }

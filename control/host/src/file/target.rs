@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Result, anyhow};
 use rustix::fs::{Mode, OFlags};
 use sha2::{Digest as _, Sha256};
 
@@ -61,11 +62,11 @@ impl FileContent<'_> {
 
 impl TargetPath {
     /// Resolves a path. If it is a symbolic link, the file behind the link is the target.
-    pub(super) fn resolve(path: &str) -> Result<Self, String> {
+    pub(super) fn resolve(path: &str) -> Result<Self> {
         match fs::canonicalize(path) {
             Ok(path) => Ok(Self { path }),
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(format!("cannot find {path}: {error}")),
-            Err(_) if Path::new(path).is_symlink() => Err(format!(
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(anyhow!("cannot find {path}: {error}")),
+            Err(_) if Path::new(path).is_symlink() => Err(anyhow!(
                 "{path} is a symbolic link to nothing: remove it, or name another path"
             )),
             Err(_) => Ok(Self { path: path.into() }),
@@ -90,7 +91,7 @@ impl TargetPath {
     }
 
     /// Opens the old file, if there is one.
-    pub(super) fn open_old(&self) -> Result<Option<OldFile>, String> {
+    pub(super) fn open_old(&self) -> Result<Option<OldFile>> {
         let path = self.path.display();
         let opened = fs::metadata(&self.path).and_then(|found| {
             // The type is checked first, because merely opening a device may have side effects.
@@ -103,12 +104,12 @@ impl TargetPath {
 
         match opened {
             Ok(Some(old)) => Ok(Some(old)),
-            Ok(None) => Err(format!("{path} is no regular file: name another path")),
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(format!(
+            Ok(None) => Err(anyhow!("{path} is no regular file: name another path")),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(anyhow!(
                 "cannot read {path}: {error}. Let the agent read it, or move it away"
             )),
             Err(_) if self.folder().exists() => Ok(None),
-            Err(_) => Err(format!(
+            Err(_) => Err(anyhow!(
                 "there is no folder {}: create it first, or add --parents",
                 self.folder().display()
             )),

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context, anyhow};
 use hearsay_base::log_lines::MESSAGE_PREFIX;
 use hearsay_control::model::action::{Action, Exec, File, PrivateSource};
 use hearsay_control::model::digest::Digest;
@@ -30,17 +31,13 @@ const REBOOT_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, TaskStop> {
     // `stdout_only` keeps the standard error out of a successful command's log, and `parents` creates missing folders.
     match &work.action {
-        Action::Exec(_) if work.options.stdout_only => Err(
-            "`stdout_only` needs an agent on the host itself, and this one is reached by SSH"
-                .to_owned()
-                .into(),
-        ),
+        Action::Exec(_) if work.options.stdout_only => {
+            Err(anyhow!("`stdout_only` needs an agent on the host itself, and this one is reached by SSH").into())
+        }
         Action::Exec(exec) => run_command(&RemoteMachine::read(data)?, exec, &work.options, task),
-        Action::File(_) if work.options.parents => Err(
-            "`parents` needs an agent on the host itself, and this one is reached by SSH"
-                .to_owned()
-                .into(),
-        ),
+        Action::File(_) if work.options.parents => {
+            Err(anyhow!("`parents` needs an agent on the host itself, and this one is reached by SSH").into())
+        }
         Action::File(file) => put_file(
             &RemoteMachine::read(data)?,
             file,
@@ -49,7 +46,7 @@ pub(crate) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, 
             task,
         ),
         Action::Step(step @ Step::Put(_)) if !work.options.names().is_empty() => {
-            Err(format!("`{step}` takes no options of `exec`: remove them").into())
+            Err(anyhow!("`{step}` takes no options of `exec`: remove them").into())
         }
         Action::Step(Step::Put(step)) if !step.folder && !step.parents => put_file(
             &RemoteMachine::read(data)?,
@@ -60,7 +57,7 @@ pub(crate) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, 
         ),
         Action::Reboot(_) => reboot_machine(&RemoteMachine::read(data)?, task),
         Action::Step(step) => {
-            Err(format!("`{step}` needs an agent on the host itself, and this one is reached by SSH").into())
+            Err(anyhow!("`{step}` needs an agent on the host itself, and this one is reached by SSH").into())
         }
     }
 }
@@ -93,7 +90,7 @@ fn run_command(
     let mut file_name = "";
     if let Some((text, name)) = options.script.as_ref().zip(exec.command.first()) {
         let text = hearsay_base::text::strip_bom(text);
-        let interpreter = script::interpreter(text).map_err(|problem| format!("{name}:1: {problem}"))?;
+        let interpreter = script::interpreter(text).with_context(|| format!("{name}:1"))?;
         let script_path = r#""$dir/run/$script""#.to_owned();
         argv.splice(..1, interpreter.into_iter().map(quote).chain([script_path]));
         files.push(("script", text.as_bytes()));
@@ -139,7 +136,7 @@ fn read_secrets(remote: &RemoteMachine, path: &str, task: &mut Task<'_>) -> Resu
             let rule = format!("it must be a file of at most {CAPTURED_BYTES_MAX} bytes");
             Err(script.error_with_sudo_refusal(&format!("cannot read the secrets in {path}: {rule}")))
         }
-        ScriptEnd::ConnectionLost(reason) => Err(format!("cannot read the secrets in {path}: {reason}").into()),
+        ScriptEnd::ConnectionLost(reason) => Err(anyhow!("cannot read the secrets in {path}: {reason}").into()),
     }
 }
 
@@ -196,7 +193,7 @@ fn put_file(
 /// disappears when this process exits.
 fn fetch_artifact(artifact: &Digest, task: &mut Task<'_>) -> Result<(Arc<std::fs::File>, u64), TaskStop> {
     let path = task.folder.path().join("content");
-    let cannot_write = |error| format!("cannot write {} on the agent's machine: {error}", path.display());
+    let cannot_write = |error| anyhow!("cannot write {} on the agent's machine: {error}", path.display());
     let file = std::fs::File::create_new(&path).map_err(cannot_write)?;
     std::fs::remove_file(&path).map_err(cannot_write)?;
 
@@ -240,5 +237,5 @@ fn reboot_machine(remote: &RemoteMachine, task: &mut Task<'_>) -> Result<i32, Ta
         // The empty array means that there are no file descriptors to watch meanwhile.
         task.wait(REBOOT_PROBE_INTERVAL.min(task.time_left()), []);
     }
-    Err(format!("{} s after `reboot` the machine {state}", task.order.timeout_seconds).into())
+    Err(anyhow!("{} s after `reboot` the machine {state}", task.order.timeout_seconds).into())
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow};
 use gossip_node::Config;
 use hearsay_base::stored;
 use tokio::time::{Instant, sleep};
@@ -39,7 +40,7 @@ pub async fn run(token: &str, destination: &str, config_file: Option<&Path>, con
         && !stored::is_missing(&data.join("server"))
     {
         let data = data.display();
-        return Err(Error::Usage(format!(
+        return Err(Error::Usage(anyhow!(
             "{data} is the folder of this machine's own agent: name another with --data"
         )));
     }
@@ -47,7 +48,7 @@ pub async fn run(token: &str, destination: &str, config_file: Option<&Path>, con
     let save = |data: &Path| {
         remote
             .save(data)
-            .map_err(|error| Error::Failed(format!("cannot use the folder {}: {error}", data.display())))
+            .map_err(|error| Error::Failed(anyhow!("cannot use the folder {}: {error}", data.display())))
     };
     // The machine id is needed only for an enrolment. The SSH settings are saved before that, because their file marks
     // the data folder as one for a remote machine.
@@ -76,7 +77,7 @@ pub async fn run(token: &str, destination: &str, config_file: Option<&Path>, con
         order_thread
             .send(SessionEvent::Disconnected)
             .await
-            .map_err(|_| Error::failed("the thread of the orders has ended"))?;
+            .map_err(|_| anyhow!("the thread of the orders has ended"))?;
     }
 }
 
@@ -84,28 +85,28 @@ pub async fn run(token: &str, destination: &str, config_file: Option<&Path>, con
 /// another working directory.
 fn find_config(file: &Path) -> Result<PathBuf, Error> {
     let found = std::fs::File::open(file).and_then(|_| std::path::absolute(file));
-    found.map_err(|error| Error::Usage(format!("ssh_config: cannot read {}: {error}", file.display())))
+    found.map_err(|error| Error::Usage(anyhow!("ssh_config: cannot read {}: {error}", file.display())))
 }
 
 /// Probes the machine once, on a thread that may block.
-async fn probe_once(remote: &RemoteMachine) -> Result<MachineProbe, String> {
+async fn probe_once(remote: &RemoteMachine) -> Result<MachineProbe> {
     let remote = remote.clone();
     // `None` says that the probe belongs to no task.
-    let probed = tokio::task::spawn_blocking(move || MachineProbe::run(&remote, None).map_err(|stop| stop.reason));
-    probed.await.map_err(|error| error.to_string())?
+    let probed = tokio::task::spawn_blocking(move || MachineProbe::run(&remote, None));
+    probed.await?.map_err(|stop| anyhow!(stop.reason))
 }
 
 /// Probes the machine until it answers. A repeated error is logged only once.
 async fn probe_until_reachable(remote: &RemoteMachine) -> MachineProbe {
     let mut last_error = String::new();
     loop {
-        match probe_once(remote).await {
+        let error = match probe_once(remote).await {
             Ok(probe) => return probe,
-            Err(reason) if reason != last_error => {
-                warn!("{}", hearsay_base::terminal::escape(&reason));
-                last_error = reason;
-            }
-            Err(_) => {}
+            Err(error) => format!("{error:#}"),
+        };
+        if error != last_error {
+            warn!("{}", hearsay_base::terminal::escape(&error));
+            last_error = error;
         }
         sleep(PROBE_RETRY_DELAY).await;
     }
@@ -119,7 +120,10 @@ async fn probe_until_lost(remote: &RemoteMachine, proxy: &SshProxyState) {
         match probe_once(remote).await {
             Ok(probe) => *proxy.facts() = probe.facts(&remote.destination).to_string(),
             Err(reason) => {
-                warn!("ending the session: {}", hearsay_base::terminal::escape(&reason));
+                warn!(
+                    "ending the session: {}",
+                    hearsay_base::terminal::escape(&format!("{reason:#}"))
+                );
                 break;
             }
         }

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, anyhow};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::RemoteMachine;
@@ -63,13 +64,13 @@ impl SshConnection {
         let mut command = remote.command();
         // This environment variable marks `ssh` as one of the task's processes.
         command.envs(task.as_ref().map(|task| (TASK_MARK, task.folder.path())));
-        let token = names::random().map_err(|error| format!("cannot draw a name: {error}"))?;
+        let token = names::random().context("cannot draw a name")?;
         let ssh = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn();
-        let mut ssh = ssh.map_err(|error| format!("cannot run `ssh`: {error}. Install OpenSSH's client"))?;
+        let mut ssh = ssh.map_err(|error| anyhow!("cannot run `ssh`: {error}. Install OpenSSH's client"))?;
 
         let (input, parts) = channel();
         let stdin = ssh.stdin.take();
@@ -94,7 +95,7 @@ impl SshConnection {
         };
         std::thread::Builder::new()
             .spawn(write_input)
-            .map_err(|error| format!("cannot start a thread: {error}"))?;
+            .context("cannot start a thread")?;
 
         connection.set_up_shell(&format!("cannot log in to {}", remote.destination), task)?;
         Ok(connection)
@@ -131,9 +132,9 @@ impl SshConnection {
                 task.check_stop()?;
             }
             if self.is_closed() {
-                return Err(format!("{failure}: {}", self.close_reason()).into());
+                return Err(anyhow!("{failure}: {}", self.close_reason()).into());
             } else if Instant::now() >= deadline {
-                return Err(format!("{failure}: no shell within {} s", LOGIN_TIMEOUT.as_secs()).into());
+                return Err(anyhow!("{failure}: no shell within {} s", LOGIN_TIMEOUT.as_secs()).into());
             }
         }
     }

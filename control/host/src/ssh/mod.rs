@@ -24,6 +24,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use anyhow::{Result, anyhow};
 use serde::{Deserialize, Serialize};
 
 use super::SSH_FILE;
@@ -70,10 +71,10 @@ impl RemoteMachine {
         }
     }
 
-    fn read(data: &Path) -> Result<Self, String> {
+    fn read(data: &Path) -> Result<Self> {
         let file = data.join(SSH_FILE);
         let read = || Ok::<_, io::Error>(serde_json::from_slice(&std::fs::read(&file)?)?);
-        read().map_err(|error| format!("cannot read {}: {error}. Restart the agent", file.display()))
+        read().map_err(|error| anyhow!("cannot read {}: {error}. Restart the agent", file.display()))
     }
 
     fn save(&self, data: &Path) -> io::Result<()> {

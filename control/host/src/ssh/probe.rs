@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use anyhow::anyhow;
 use serde_json::{Value, json};
 
 use super::RemoteMachine;
@@ -40,12 +41,12 @@ impl MachineProbe {
             if report.is_some() {
                 break;
             } else if connection.is_closed() {
-                return Err(format!("{destination} does not answer: {}", connection.close_reason()).into());
+                return Err(anyhow!("{destination} does not answer: {}", connection.close_reason()).into());
             } else if answer.len() > OUTPUT_BYTES_MAX {
                 let limit = OUTPUT_BYTES_MAX >> 10;
-                return Err(format!("{destination} prints more than {limit} KiB when asked for its facts").into());
+                return Err(anyhow!("{destination} prints more than {limit} KiB when asked for its facts").into());
             } else if Instant::now() >= deadline {
-                return Err(format!(
+                return Err(anyhow!(
                     "{destination} does not tell its facts within {} s",
                     PROBE_TIMEOUT.as_secs()
                 )
@@ -56,7 +57,7 @@ impl MachineProbe {
         let probe = Self::parse(&String::from_utf8_lossy(&answer));
         match probe.value("missing") {
             "" => Ok(probe),
-            tool => Err(format!("{destination} has no `{tool}`: install coreutils, grep and util-linux there").into()),
+            tool => Err(anyhow!("{destination} has no `{tool}`: install coreutils, grep and util-linux there").into()),
         }
     }
 

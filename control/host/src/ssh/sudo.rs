@@ -4,6 +4,7 @@
 //! A *report* is a line by which a remote script gives its result. It is marked with the connection's *token*, a random
 //! word, to tell it from other output.
 
+use anyhow::anyhow;
 use hearsay_control::model::text;
 
 use super::RemoteMachine;
@@ -66,7 +67,7 @@ impl PrivilegedOperation<'_> {
                 let message = text::clean(last_line, SUDO_MESSAGE_BYTES_MAX);
                 let reason = format!("{failure} ({message}): let that login run `sudo sh` without a password");
                 if matches!(self, Self::RunAs(_)) {
-                    Err(reason.into())
+                    Err(anyhow!(reason).into())
                 } else {
                     Ok(Some(reason))
                 }

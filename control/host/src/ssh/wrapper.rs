@@ -9,6 +9,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use anyhow::anyhow;
+
 use super::connection::SshConnection;
 use super::sudo::PrivilegedOperation;
 use super::{RemoteMachine, shell};
@@ -57,11 +59,11 @@ impl ScriptEnd {
     /// it for its own errors.
     pub(super) fn exit_code(self) -> Result<i32, TaskStop> {
         match self {
-            Self::Exited(255) => Err("outcome unknown: exit code 255, which is also that of a failed ssh"
-                .to_owned()
-                .into()),
+            Self::Exited(255) => {
+                Err(anyhow!("outcome unknown: exit code 255, which is also that of a failed ssh").into())
+            }
             Self::Exited(code) => Ok(code),
-            Self::ConnectionLost(reason) => Err(format!("outcome unknown: {reason}").into()),
+            Self::ConnectionLost(reason) => Err(anyhow!("outcome unknown: {reason}").into()),
         }
     }
 }
@@ -122,10 +124,10 @@ impl RemoteScript<'_> {
                     Some((_, size)) => format!("{size} bytes to /var/tmp"),
                     None => "to /dev/shm or /tmp".to_owned(),
                 };
-                Err(format!("cannot write {place} of {destination}: make room there").into())
+                Err(anyhow!("cannot write {place} of {destination}: make room there").into())
             }
             (Some("short"), None) => {
-                Err(format!("only a part of the file has reached {destination}: try again").into())
+                Err(anyhow!("only a part of the file has reached {destination}: try again").into())
             }
             (Some("left") | None, Some(TaskStop { outcome, reason })) => Err(TaskStop {
                 outcome,
@@ -143,7 +145,7 @@ impl RemoteScript<'_> {
     pub(super) fn error_with_sudo_refusal(&self, reason: &str) -> TaskStop {
         self.sudo_refusal
             .as_ref()
-            .map_or_else(|| reason.to_owned(), |refusal| format!("{reason}; {refusal}"))
+            .map_or_else(|| anyhow!("{reason}"), |refusal| anyhow!("{reason}; {refusal}"))
             .into()
     }
 

@@ -8,6 +8,7 @@
 
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result, bail, ensure};
 use hearsay_control::installer::{self, Failure, Record};
 use hearsay_control::model::patch::RebootRule;
 use hearsay_control::model::release::Release;
@@ -32,14 +33,14 @@ pub(super) fn await_sparing(data: &Path, order: &Path, wait: &MemberWait) -> Res
     let members = run_to_completion(installer::await_sparing(&mut site, wait.limit))?;
 
     let path = order.join(MEMBERS_FILE);
-    Ok(reserved::write(&path, &members).map_err(cannot("write", &path))?)
+    Ok(reserved::write(&path, &members).with_context(cannot("write", &path))?)
 }
 
 /// Waits after a job's reboot until those members are healthy.
 pub(super) fn await_members(data: &Path, order: &Path, wait: &MemberWait) -> Result<(), Failure> {
     let path = order.join(MEMBERS_FILE);
     let members = reserved::read(&path)
-        .map_err(cannot("read", &path))?
+        .with_context(cannot("read", &path))?
         .unwrap_or_default();
 
     let mut site = ComponentSite::for_reboot(data, order)?.with_member_rules(wait.members.clone());
@@ -47,7 +48,7 @@ pub(super) fn await_members(data: &Path, order: &Path, wait: &MemberWait) -> Res
 }
 
 /// Fails if a release asks for a reboot from which this host could not return.
-pub(super) fn ensure_possible(context: &mut StepContext, release: &Release) -> Result<(), String> {
+pub(super) fn ensure_possible(context: &mut StepContext, release: &Release) -> Result<()> {
     match release.reboot() {
         None => return Ok(()),
         // The packages below another root folder never need a reboot of this machine.
@@ -56,9 +57,10 @@ pub(super) fn ensure_possible(context: &mut StepContext, release: &Release) -> R
     }
 
     ensure_own_machine()?;
-    if !is_on_path("reboot") {
-        return Err("this host has no program `reboot`: install it, or leave out --reboot".to_owned());
-    }
+    ensure!(
+        is_on_path("reboot"),
+        "this host has no program `reboot`: install it, or leave out --reboot"
+    );
 
     let agent = Vec::from_iter(own::runs_in_agent_unit().then(|| own::AGENT_UNIT.to_owned()));
     if let Some(unit) = services::show(&mut context.shell, &agent)?
@@ -66,22 +68,20 @@ pub(super) fn ensure_possible(context: &mut StepContext, release: &Release) -> R
         .find(|unit| !starts_at_boot(unit))
     {
         let name = &unit.name;
-        return Err(format!(
-            "the agent would not start after a reboot: run `systemctl enable {name}`"
-        ));
+        bail!("the agent would not start after a reboot: run `systemctl enable {name}`");
     }
     Ok(())
 }
 
-fn ensure_own_machine() -> Result<(), String> {
+fn ensure_own_machine() -> Result<()> {
     if uses_dpkg_root() {
-        return Err("this agent manages only the packages below DPKG_ROOT, and reboots no machine".to_owned());
+        bail!("this agent manages only the packages below DPKG_ROOT, and reboots no machine");
     }
     Ok(())
 }
 
 /// Saves the names of the running daemons that start at boot, and warns of the others.
-pub(super) fn save_daemons(context: &mut StepContext, record: &Record) -> Result<(), String> {
+pub(super) fn save_daemons(context: &mut StepContext, record: &Record) -> Result<()> {
     ensure_own_machine()?;
     // A failure here rolls the whole patch back, so a busy systemd gets more time than for a routine check.
     context.shell.set_time_limit(record.release.ready.max(CHECK_TIMEOUT));
@@ -100,17 +100,17 @@ pub(super) fn save_daemons(context: &mut StepContext, record: &Record) -> Result
 
     let names = Vec::from_iter(enabled.into_iter().map(|unit| unit.name));
     let path = daemons_file(context);
-    reserved::write(&path, &(&record.ticket, names)).map_err(cannot("write", &path))
+    reserved::write(&path, &(&record.ticket, names)).with_context(cannot("write", &path))
 }
 
 /// Fails unless the daemons that were saved before the reboot run again. If they do, it starts the neighbours that are
 /// not enabled, and reports anew which processes are stale.
-pub(super) fn check_daemons(context: &mut StepContext, record: &Record) -> Result<(), String> {
+pub(super) fn check_daemons(context: &mut StepContext, record: &Record) -> Result<()> {
     let path = daemons_file(context);
-    let saved: Option<(String, Vec<String>)> = reserved::read(&path).map_err(cannot("read", &path))?;
+    let saved: Option<(String, Vec<String>)> = reserved::read(&path).with_context(cannot("read", &path))?;
     let (_, names) = saved
         .filter(|(ticket, _)| ticket == record.ticket.as_str())
-        .ok_or("the list of the units that ran before is lost")?;
+        .context("the list of the units that ran before is lost")?;
 
     context.shell.set_time_limit(CHECK_TIMEOUT);
     let units = services::show(&mut context.shell, &names)?;
@@ -120,12 +120,15 @@ pub(super) fn check_daemons(context: &mut StepContext, record: &Record) -> Resul
             unit.has_exited_daemon()
                 .then(|| format!("the daemon of {} has exited", unit.name))
         };
-        unit.check_health(has_restarted).err().or_else(exited)
+        unit.check_health(has_restarted)
+            .err()
+            .map(|error| format!("{error:#}"))
+            .or_else(exited)
     };
     // The patch may have removed a unit that was still running.
     let problems = Vec::from_iter(units.iter().filter(|unit| unit.exists()).filter_map(problem));
     if !problems.is_empty() {
-        return Err(problems.join(", and "));
+        bail!(problems.join(", and "));
     }
 
     context.shell.log(&format!("{} daemons run again", names.len()));

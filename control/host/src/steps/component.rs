@@ -35,6 +35,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result, anyhow, bail};
 use hearsay_base::atomic::sync_folder;
 use hearsay_control::installer::{FORMAT, Record, Verdict};
 use hearsay_control::model::release::check_folder_name;
@@ -111,7 +112,7 @@ impl ComponentFolder {
 
     /// Creates the component's folders, lock files and health file in advance, so that later steps need no disk space
     /// for them.
-    pub(super) fn create(&self) -> Result<(), String> {
+    pub(super) fn create(&self) -> Result<()> {
         for folder in [
             self.data_folder().join("components"),
             self.path.clone(),
@@ -132,25 +133,25 @@ impl ComponentFolder {
         }
     }
 
-    pub(super) fn records(&self) -> Result<Vec<Record>, String> {
+    pub(super) fn records(&self) -> Result<Vec<Record>> {
         let folder = self.path.join("state");
-        let names = list_names(&folder).map_err(cannot("read", &folder))?;
+        let names = list_names(&folder).with_context(cannot("read", &folder))?;
         let files = names.iter().filter(|name| name.ends_with(".json"));
         files
             .filter_map(|name| read_record(&folder.join(name)).transpose())
             .collect()
     }
 
-    pub(super) fn write_record(&self, record: &Record) -> Result<(), String> {
+    pub(super) fn write_record(&self, record: &Record) -> Result<()> {
         let path = self.record_file(record);
-        reserved::write(&path, record).map_err(cannot("write", &path))
+        reserved::write(&path, record).with_context(cannot("write", &path))
     }
 
     /// Deletes the record of an update, and its list of neighbours.
-    pub(super) fn remove_record(&self, record: &Record) -> Result<(), String> {
+    pub(super) fn remove_record(&self, record: &Record) -> Result<()> {
         let path = self.record_file(record);
         let _ = reserved::remove(&self.neighbours_file(record));
-        reserved::remove(&path).map_err(cannot("delete", &path))
+        reserved::remove(&path).with_context(cannot("delete", &path))
     }
 
     /// Returns the path of the file that lists the neighbours before an update.
@@ -171,25 +172,25 @@ impl ComponentFolder {
             .unwrap_or_default()
     }
 
-    pub(super) fn write_verdict(&self, verdict: &Verdict) -> Result<(), String> {
+    pub(super) fn write_verdict(&self, verdict: &Verdict) -> Result<()> {
         let path = self.state_file("health");
-        reserved::write(&path, verdict).map_err(cannot("write", &path))
+        reserved::write(&path, verdict).with_context(cannot("write", &path))
     }
 }
 
 /// Reads the record of an update, or returns `None` if the file is missing. Fails if its format is too new.
-fn read_record(path: &Path) -> Result<Option<Record>, String> {
-    let unreadable = |error: String| format!("cannot read {}: {error}. Repair it, or move it away", path.display());
+fn read_record(path: &Path) -> Result<Option<Record>> {
+    let unreadable = |error: String| anyhow!("cannot read {}: {error}. Repair it, or move it away", path.display());
     let Some(json) = reserved::read::<Value>(path).map_err(|error| unreadable(error.to_string()))? else {
         return Ok(None);
     };
 
     let format = json["format"].as_u64();
     if format.is_some_and(|format| format > FORMAT.into()) {
-        return Err(format!(
+        bail!(
             "a newer version of Hearsay wrote {}: upgrade this agent",
             path.display()
-        ));
+        );
     }
     serde_json::from_value(json).map_err(|error| unreadable(error.to_string()))
 }
@@ -208,22 +209,22 @@ pub(super) fn list_names(folder: &Path) -> io::Result<Vec<String>> {
 }
 
 /// Creates a folder durably, with this mode regardless of the umask. An existing folder stays as it is.
-pub(super) fn create_folder(path: &Path, mode: u32) -> Result<(), String> {
+pub(super) fn create_folder(path: &Path, mode: u32) -> Result<()> {
     let created = match DirBuilder::new().mode(mode).create(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
         created => created.and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode))),
     };
     created
         .and_then(|()| sync_folder(path.parent().unwrap_or(path)))
-        .map_err(cannot("create", path))
+        .with_context(cannot("create", path))
 }
 
 /// Deletes a file, or a folder with all its content. A missing path is no error.
-pub(super) fn delete(path: &Path) -> Result<(), String> {
+pub(super) fn delete(path: &Path) -> Result<()> {
     let deleted = match fs::symlink_metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         Ok(found) if found.is_dir() => fs::remove_dir_all(path),
         _ => fs::remove_file(path),
     };
-    deleted.map_err(cannot("delete", path))
+    deleted.with_context(cannot("delete", path))
 }

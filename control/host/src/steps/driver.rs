@@ -11,6 +11,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use hearsay_base::atomic::AtomicFile;
 use hearsay_control::installer::{Findings, Phase, Record, Side};
 use hearsay_control::model::release::Release;
@@ -72,7 +73,7 @@ impl ModuleFiles {
 
     /// Renames the file at `target` if it is neither the old nor the new module, because somebody else has put it there
     /// since the update was prepared.
-    fn set_aside_foreign(&self, log: &mut dyn FnMut(&str)) -> Result<(), String> {
+    fn set_aside_foreign(&self, log: &mut dyn FnMut(&str)) -> Result<()> {
         let Self { new, old, target, .. } = self;
         if !target.exists() || has_same_content(new, target) || has_same_content(old, target) {
             return Ok(());
@@ -80,7 +81,7 @@ impl ModuleFiles {
 
         let mut names = (1..u32::MAX).map(|number| target.with_extension(format!("set-aside-{number}")));
         let kept = names.find(|name| !name.exists()).unwrap_or_default();
-        fs::rename(target, &kept).map_err(cannot("set aside", target))?;
+        fs::rename(target, &kept).with_context(cannot("set aside", target))?;
         log(&format!(
             "warning: another module was at {}, and is kept as {}",
             target.display(),
@@ -89,7 +90,7 @@ impl ModuleFiles {
         Ok(())
     }
 
-    fn from_record(context: &StepContext, record: &Record) -> Result<(Self, DriverDetails), String> {
+    fn from_record(context: &StepContext, record: &Record) -> Result<(Self, DriverDetails)> {
         let details: DriverDetails = read_details(record)?;
         Ok((
             Self::new(context, &record.ticket, &record.release, &details.kernel),
@@ -105,15 +106,15 @@ impl UpdateKind for Driver {
         ticket: &Ticket,
         new: &Release,
         current: Option<&Record>,
-    ) -> Result<Findings, String> {
+    ) -> Result<Findings> {
         let kernel = running_kernel();
         let files = ModuleFiles::new(context, ticket, new, &kernel);
         // This fails if the host cannot replace the module, and returns the identity of the loaded one, if any.
         let old = module::prepare(new, &files.name)?;
 
-        let download = context.download(new.artifact.as_ref().ok_or("the release has no module")?)?;
+        let download = context.download(new.artifact.as_ref().context("the release has no module")?)?;
         create_folder(&context.component.releases().join(ticket.as_str()), 0o700)?;
-        fs::rename(&download, &files.new).map_err(cannot("move", &download))?;
+        fs::rename(&download, &files.new).with_context(cannot("move", &download))?;
         validate_module_file(context, &files, &kernel)?;
 
         let identity = ModuleIdentity::from_file(&mut context.shell, files.new.as_ref())?;
@@ -131,17 +132,17 @@ impl UpdateKind for Driver {
         let is_restorable = old.is_none() || on_disk.is_some_and(|file| is_loaded(&file));
         if !is_restorable && !new.no_rollback {
             let name = &files.name;
-            return Err(format!(
+            bail!(
                 "the loaded {name} is not the one that modprobe finds, so it could not be restored: reboot, or use \
                  --no-rollback"
-            ));
+            );
         }
 
         if !is_identical {
             build_preview(context, &files, &kernel)?;
         }
         if files.target.exists() {
-            fs::copy(&files.target, &files.old).map_err(cannot("copy", &files.target))?;
+            fs::copy(&files.target, &files.old).with_context(cannot("copy", &files.target))?;
         }
 
         // Most modules that come with the kernel have no version of their own.
@@ -162,7 +163,7 @@ impl UpdateKind for Driver {
         ))
     }
 
-    fn confirm_unchanged(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn confirm_unchanged(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let (files, details) = ModuleFiles::from_record(context, record)?;
         let is_unchanged =
             details.kernel == running_kernel() && details.old == ModuleIdentity::from_loaded(&files.name);
@@ -173,7 +174,7 @@ impl UpdateKind for Driver {
         }
     }
 
-    fn install(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn install(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let (files, details) = ModuleFiles::from_record(context, record)?;
         // The preview is missing if an agent of release 0.1.2 has prepared the update.
         if !files.preview.exists() {
@@ -189,7 +190,7 @@ impl UpdateKind for Driver {
         context.shell.run("modprobe", &mut command).map(drop)
     }
 
-    fn commit(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn commit(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let (files, details) = ModuleFiles::from_record(context, record)?;
         files.set_aside_foreign(&mut |line| context.shell.log(line))?;
 
@@ -206,13 +207,13 @@ impl UpdateKind for Driver {
         if has_same_content(Path::new(found.trim()), &target) {
             return Ok(());
         }
-        Err(format!(
+        Err(anyhow!(
             "the next boot would load {}: remove it, or update its package",
             found.trim()
         ))
     }
 
-    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let (files, details) = ModuleFiles::from_record(context, record)?;
         files.set_aside_foreign(&mut |line| context.shell.log(line))?;
         let ModuleFiles { name, old, target, .. } = files;
@@ -244,7 +245,7 @@ impl UpdateKind for Driver {
         }
     }
 
-    fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<(), String> {
+    fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<()> {
         let DriverDetails { old, new, .. } = read_details(record)?;
         let expected = if side == Side::New {
             new
@@ -256,8 +257,7 @@ impl UpdateKind for Driver {
         // A new network driver may cut the host off from the server, so the host itself must decide to restore the old
         // one.
         if side == Side::New && record.phase == Phase::Installing {
-            check_server_reachable(context.component.data_folder())
-                .map_err(|error| format!("the server is not reachable: {error}"))?;
+            check_server_reachable(context.component.data_folder()).context("the server is not reachable")?;
         }
         Ok(())
     }
@@ -269,18 +269,15 @@ fn module_name(release: &Release) -> String {
 }
 
 /// Fails unless a connection to the control server can be opened. `data` is the agent's data folder.
-pub(super) fn check_server_reachable(data: &Path) -> Result<(), String> {
-    let runtime = Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| error.to_string())?;
+pub(super) fn check_server_reachable(data: &Path) -> Result<()> {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
     let connected = runtime.block_on(async { timeout(CONNECT_TIMEOUT, transfer::connect(data)).await });
     // Do not wait for blocking tasks, because a DNS lookup that hangs must not delay the restore.
     runtime.shutdown_background();
     connected
-        .map_err(|_| "no answer".to_owned())?
+        .map_err(|_| anyhow!("no answer"))?
         .map(drop)
-        .map_err(|status| status.message().to_owned())
+        .map_err(|status| anyhow!("{}", status.message()))
 }
 
 /// Fails unless the new file is a kernel module with the expected name, and fits the running kernel.
@@ -288,22 +285,21 @@ fn validate_module_file(
     context: &mut StepContext,
     ModuleFiles { name, new, .. }: &ModuleFiles,
     kernel: &str,
-) -> Result<(), String> {
+) -> Result<()> {
     let mut magic = [0; 4];
     let read = File::open(new).and_then(|mut file| file.read_exact(&mut magic));
     if read.is_err() || magic != *b"\x7fELF" {
-        return Err(
-            "the file is not a kernel module: give a .ko file, and decompress it if it is compressed".to_owned(),
-        );
+        bail!("the file is not a kernel module: give a .ko file, and decompress it if it is compressed");
     }
 
     let vermagic = modinfo_field(&mut context.shell, new.as_ref(), "vermagic")?;
     let built_for = vermagic.split(' ').next().unwrap_or_default();
     if built_for != kernel {
         let difference = format!("the module's vermagic is for Linux {built_for:?}, and this host runs {kernel}");
-        if !has_compatible_symbols(context, name, new, &vermagic) {
-            return Err(format!("{difference}: rebuild it"));
-        }
+        ensure!(
+            has_compatible_symbols(context, name, new, &vermagic),
+            "{difference}: rebuild it"
+        );
         context.warn(&format!(
             "{difference}: the kernel judges it by the versions of its symbols"
         ));
@@ -312,7 +308,7 @@ fn validate_module_file(
     // Modules for old kernels have no field `name`, so an empty name is accepted.
     match canonical_name(&modinfo_field(&mut context.shell, new.as_ref(), "name")?) {
         found if found.is_empty() || found == *name => Ok(()),
-        found => Err(format!(
+        found => Err(anyhow!(
             "the file has the module {found}, not {name}: add --module {found}"
         )),
     }
@@ -368,7 +364,7 @@ fn build_preview(
     context: &mut StepContext,
     ModuleFiles { name, new, preview, .. }: &ModuleFiles,
     kernel: &str,
-) -> Result<(), String> {
+) -> Result<()> {
     let modules = Path::new("/lib/modules").join(kernel);
     let partial = preview.with_extension("partial");
     let mirror = partial.join("lib/modules").join(kernel);
@@ -398,7 +394,7 @@ fn build_preview(
         }
         fs::hard_link(new, mirror.join(format!("updates/{name}.ko")))
     };
-    link_modules().map_err(cannot("create", &mirror))?;
+    link_modules().with_context(cannot("create", &mirror))?;
 
     context.shell.run(
         "depmod",
@@ -410,12 +406,10 @@ fn build_preview(
     )?;
     if !has_same_content(Path::new(found.trim()), new) {
         let other = found.trim().replacen(&*partial.to_string_lossy(), "", 1);
-        return Err(format!(
-            "modprobe would prefer {other}: remove it, or update its package"
-        ));
+        bail!("modprobe would prefer {other}: remove it, or update its package");
     }
 
-    fs::rename(&partial, preview).map_err(cannot("create", preview))
+    fs::rename(&partial, preview).with_context(cannot("create", preview))
 }
 
 /// Returns whether both files can be read and have the same content.
@@ -424,7 +418,7 @@ fn has_same_content(one: &Path, other: &Path) -> bool {
 }
 
 /// Copies a module atomically and durably.
-fn copy_atomically(source: &Path, target: &Path) -> Result<(), String> {
+fn copy_atomically(source: &Path, target: &Path) -> Result<()> {
     create_folder(target.parent().unwrap_or(target), 0o755)?;
     let copy = || {
         let draft = AtomicFile::with_temporary_path(target.with_extension("hearsay-new"), target)?;
@@ -432,7 +426,7 @@ fn copy_atomically(source: &Path, target: &Path) -> Result<(), String> {
         draft.file().set_permissions(Permissions::from_mode(0o644))?;
         draft.commit()
     };
-    copy().map_err(cannot("write", target))
+    copy().with_context(cannot("write", target))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result};
 use hearsay_control::installer::{Record, Side, current, unfinished};
 use hearsay_control::model::release::Kind;
 use serde::Deserialize;
@@ -34,7 +35,7 @@ pub(super) struct CommonDetails {
 /// Checks the health of the old or the new version of an update, as `side` selects.
 ///
 /// `is_routine` is true for the regular checks between updates, which ignore units that merely depend on the component.
-pub(super) fn check(context: &mut StepContext, record: &Record, side: Side, is_routine: bool) -> Result<(), String> {
+pub(super) fn check(context: &mut StepContext, record: &Record, side: Side, is_routine: bool) -> Result<()> {
     let release = record.release_of(side);
     let CommonDetails { running, healthy } = read_details(record)?;
 
@@ -56,7 +57,7 @@ pub(super) fn check(context: &mut StepContext, record: &Record, side: Side, is_r
 
     for name in healthy {
         check_other_component(context, ComponentFolder::new(context.component.data_folder(), &name))
-            .map_err(|reason| format!("{name}: {reason}"))?;
+            .with_context(|| name.clone())?;
     }
 
     let Some(check) = &release.check else { return Ok(()) };
@@ -85,7 +86,7 @@ pub(super) fn check(context: &mut StepContext, record: &Record, side: Side, is_r
 
 /// Checks another component in the same way as the agent's regular checks do. A component passes if no update has
 /// installed a version of it, or if an installation or restore of it is unfinished.
-fn check_other_component(context: &mut StepContext, other: ComponentFolder) -> Result<(), String> {
+fn check_other_component(context: &mut StepContext, other: ComponentFolder) -> Result<()> {
     let records = other.records()?;
     let Some(record) = current(&records).filter(|_| unfinished(&records).is_none()) else {
         return Ok(());
@@ -99,18 +100,18 @@ fn check_other_component(context: &mut StepContext, other: ComponentFolder) -> R
 }
 
 /// Returns the names of the other components that are healthy now, and warns about the rest.
-pub(super) fn healthy_components(context: &mut StepContext) -> Result<Vec<String>, String> {
+pub(super) fn healthy_components(context: &mut StepContext) -> Result<Vec<String>> {
     let data = context.component.data_folder().to_owned();
     let own_name = context.component.name();
 
     let mut healthy = Vec::new();
-    let components = ComponentFolder::all(&data).map_err(cannot("read", &data))?;
+    let components = ComponentFolder::all(&data).with_context(cannot("read", &data))?;
     for other in components.into_iter().filter(|component| component.name() != own_name) {
         let name = other.name();
         match check_other_component(context, other) {
             Ok(()) => healthy.push(name),
             Err(reason) => context.warn(&format!(
-                "{name} is unhealthy before the patch, and is not checked: {reason}"
+                "{name} is unhealthy before the patch, and is not checked: {reason:#}"
             )),
         }
     }
@@ -120,7 +121,7 @@ pub(super) fn healthy_components(context: &mut StepContext) -> Result<Vec<String
 
 /// Waits for the neighbours of a restored component to run. Fails if they do not run within the release's `ready` time,
 /// which it allows for becoming healthy.
-pub(super) fn await_neighbours(context: &mut StepContext, record: &Record) -> Result<(), String> {
+pub(super) fn await_neighbours(context: &mut StepContext, record: &Record) -> Result<()> {
     let neighbours = Neighbours::load(context, record);
     let deadline = Instant::now() + record.release.ready;
     loop {

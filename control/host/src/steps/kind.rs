@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result, anyhow};
 use hearsay_control::installer::{Findings, Record, Side};
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::release::{self, Release};
@@ -40,47 +41,47 @@ pub(super) trait UpdateKind {
         ticket: &Ticket,
         new: &Release,
         current: Option<&Record>,
-    ) -> Result<Findings, String>;
+    ) -> Result<Findings>;
 
     /// Waits until installing or restoring may begin, for example for the package manager's lock. It is called before
     /// any service stops.
-    fn acquire_lock(&self, _context: &mut StepContext) -> Result<(), String> {
+    fn acquire_lock(&self, _context: &mut StepContext) -> Result<()> {
         Ok(())
     }
 
     /// Fails if the component has changed since the record was prepared.
-    fn confirm_unchanged(&self, context: &mut StepContext, record: &Record) -> Result<(), String>;
+    fn confirm_unchanged(&self, context: &mut StepContext, record: &Record) -> Result<()>;
 
     /// Returns the installed files that the update or its restore replaces.
-    fn footprint(&self, _context: &mut StepContext, _record: &Record) -> Result<Footprint, String> {
+    fn footprint(&self, _context: &mut StepContext, _record: &Record) -> Result<Footprint> {
         Ok(Footprint::default())
     }
 
     /// Installs the new version from the files that `prepare` has stored.
-    fn install(&self, context: &mut StepContext, record: &Record) -> Result<(), String>;
+    fn install(&self, context: &mut StepContext, record: &Record) -> Result<()>;
 
     /// Takes over a version that was already installed. It is called instead of `install`.
-    fn adopt_installed(&self, _context: &mut StepContext, _record: &Record) -> Result<(), String> {
+    fn adopt_installed(&self, _context: &mut StepContext, _record: &Record) -> Result<()> {
         Ok(())
     }
 
     /// Completes an installation whose health check has passed.
-    fn commit(&self, _context: &mut StepContext, _record: &Record) -> Result<(), String> {
+    fn commit(&self, _context: &mut StepContext, _record: &Record) -> Result<()> {
         Ok(())
     }
 
     /// Fails if something that a restore needs is missing. The new version then keeps running.
-    fn confirm_restorable(&self, _context: &mut StepContext, _record: &Record) -> Result<(), String> {
+    fn confirm_restorable(&self, _context: &mut StepContext, _record: &Record) -> Result<()> {
         Ok(())
     }
 
     /// Fails if a restore would break other software.
-    fn confirm_restore_harmless(&self, _context: &mut StepContext, _record: &Record) -> Result<(), String> {
+    fn confirm_restore_harmless(&self, _context: &mut StepContext, _record: &Record) -> Result<()> {
         Ok(())
     }
 
     /// Returns the installed files that a restore would delete, without putting an older version in their place.
-    fn removed_files(&self, context: &mut StepContext, record: &Record) -> Result<Footprint, String> {
+    fn removed_files(&self, context: &mut StepContext, record: &Record) -> Result<Footprint> {
         if record.findings.previous.is_none() {
             self.footprint(context, record)
         } else {
@@ -89,33 +90,33 @@ pub(super) trait UpdateKind {
     }
 
     /// Returns true if a finished restore has left changes in place that a second restore could now undo.
-    fn has_leftovers(&self, _context: &mut StepContext, _record: &Record) -> Result<bool, String> {
+    fn has_leftovers(&self, _context: &mut StepContext, _record: &Record) -> Result<bool> {
         Ok(false)
     }
 
     /// Brings back the old version, or removes the component if there was none. It must cope with a partial
     /// installation and with a partial earlier restore.
-    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<(), String>;
+    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<()>;
 
     /// Checks the health of the old or the new version, as `side` says, once.
-    fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<(), String>;
+    fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<()>;
 
     /// Deletes an entry of the folder `releases`.
-    fn delete_stored(&self, _context: &mut StepContext, path: &Path) -> Result<(), String> {
+    fn delete_stored(&self, _context: &mut StepContext, path: &Path) -> Result<()> {
         // Rename first, so that an interrupted deletion leaves no incomplete release under a valid name.
         let trash = path.with_file_name(".deleting");
-        fs::rename(path, &trash).map_err(cannot("delete", path))?;
+        fs::rename(path, &trash).with_context(cannot("delete", path))?;
         delete(&trash)
     }
 
     /// Deletes what this kind stores outside the folder `releases`, unless one of the kept records needs it.
-    fn prune(&self, _context: &mut StepContext, _kept: &[&Record]) -> Result<(), String> {
+    fn prune(&self, _context: &mut StepContext, _kept: &[&Record]) -> Result<()> {
         Ok(())
     }
 }
 
 /// Returns the implementation of a release's kind.
-pub(super) fn for_release(release: &Release) -> Result<&'static dyn UpdateKind, String> {
+pub(super) fn for_release(release: &Release) -> Result<&'static dyn UpdateKind> {
     match release.kind {
         // An archive with `into` is only unpacked into that folder. Any other is installed by its own hook scripts.
         release::Kind::Archive if release.into.is_some() => Ok(&archive::PlainArchive),
@@ -161,7 +162,7 @@ pub(super) struct StepContext {
 impl StepContext {
     /// Creates the context of a step. `has_task` is true if standard output is the log of a task. `ticket` identifies
     /// the update that the notes are for, and without it no notes are saved.
-    pub(super) fn new(component: ComponentFolder, has_task: bool, ticket: Option<&Ticket>) -> Result<Self, String> {
+    pub(super) fn new(component: ComponentFolder, has_task: bool, ticket: Option<&Ticket>) -> Result<Self> {
         let shell = Shell::new(
             component.path(),
             StepOutput::new(component.state_file("output.log"), has_task),
@@ -198,7 +199,7 @@ impl StepContext {
 
     /// Downloads and verifies an artifact, and returns the path of its file. Unless the caller moves the file away, the
     /// next download or the end of the prepare step deletes it.
-    pub(super) fn download(&mut self, artifact: &Digest) -> Result<PathBuf, String> {
+    pub(super) fn download(&mut self, artifact: &Digest) -> Result<PathBuf> {
         let folder = self.component.state_file("downloads");
         delete(&folder)?;
         create_folder(&folder, 0o700)?;
@@ -213,13 +214,13 @@ impl StepContext {
 }
 
 /// Fails unless these programs are installed and the agent runs as root.
-pub(super) fn require_programs_and_root(release: &Release, programs: &[&str]) -> Result<(), String> {
+pub(super) fn require_programs_and_root(release: &Release, programs: &[&str]) -> Result<()> {
     let kind = release.kind.name();
     match programs.iter().find(|program| !is_on_path(program)) {
-        Some(program) => Err(format!(
+        Some(program) => Err(anyhow!(
             "this host has no {program}, which the kind {kind} needs: install it"
         )),
-        None if !geteuid().is_root() => Err(format!("the kind {kind} needs an agent that runs as root")),
+        None if !geteuid().is_root() => Err(anyhow!("the kind {kind} needs an agent that runs as root")),
         None => Ok(()),
     }
 }
@@ -244,17 +245,17 @@ pub(super) fn build_findings(previous: Option<String>, is_identical: bool, detai
 }
 
 /// Reads back from a record the details that were given to [`build_findings`].
-pub(super) fn read_details<T: DeserializeOwned>(record: &Record) -> Result<T, String> {
-    T::deserialize(&record.findings.details).map_err(|error| format!("the record of the update is damaged: {error}"))
+pub(super) fn read_details<T: DeserializeOwned>(record: &Record) -> Result<T> {
+    T::deserialize(&record.findings.details).context("the record of the update is damaged")
 }
 
 /// Returns the error with which `confirm_unchanged` reports that the component has changed since the update was
 /// prepared.
-pub(super) fn changed_error(record: &Record) -> String {
+pub(super) fn changed_error(record: &Record) -> anyhow::Error {
     let what = if record.release.is_patch() {
         "a package"
     } else {
         &record.release.name
     };
-    format!("{what} has changed here since the update was prepared: start a new one")
+    anyhow!("{what} has changed here since the update was prepared: start a new one")
 }

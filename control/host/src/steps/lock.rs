@@ -8,6 +8,7 @@ use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use anyhow::{Context, Result};
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
 use rustix::process::{Flock, FlockType, fcntl_getlk};
@@ -15,24 +16,24 @@ use rustix::process::{Flock, FlockType, fcntl_getlk};
 use super::cannot;
 
 /// Opens a lock file, and creates it if it is missing.
-pub(super) fn open(path: &Path) -> Result<File, String> {
+pub(super) fn open(path: &Path) -> Result<File> {
     File::options()
         .write(true)
         .create(true)
         .truncate(false)
         .mode(0o600)
         .open(path)
-        .map_err(cannot("open", path))
+        .with_context(cannot("open", path))
 }
 
 /// Takes a lock without waiting, and holds it until the returned file is dropped. Returns `None` if another process
 /// holds the lock.
-pub(super) fn try_take(path: &Path) -> Result<Option<File>, String> {
+pub(super) fn try_take(path: &Path) -> Result<Option<File>> {
     let file = open(path)?;
     match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(Some(file)),
         Err(Errno::AGAIN | Errno::ACCESS) => Ok(None),
-        Err(error) => Err(cannot("lock", path)(error)),
+        Err(error) => Err(error).with_context(cannot("lock", path)),
     }
 }
 

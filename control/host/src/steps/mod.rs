@@ -51,6 +51,7 @@ use std::pin::pin;
 use std::process::ExitCode;
 use std::task::{Context, Poll, Waker};
 
+use anyhow::{Context as _, anyhow};
 use hearsay_base::log_lines::message_line;
 use hearsay_control::installer::{self, Failure};
 use hearsay_control::model::step::{LATER, Step, Target, Ticket, YIELDED};
@@ -79,7 +80,7 @@ pub fn run_if_requested() -> Option<Result<ExitCode, Error>> {
     let mut arguments = std::env::args_os().skip(1);
     arguments.next().filter(|command| command == "step")?;
 
-    let usage = |problem: &str| Error::Usage(format!("{problem}. Only an agent starts a step"));
+    let usage = |problem: &str| Error::Usage(anyhow!("{problem}. Only an agent starts a step"));
     let Ok([verb, argument]) = <[OsString; 2]>::try_from(arguments.collect::<Vec<_>>()) else {
         return Some(Err(usage("a step has two arguments")));
     };
@@ -102,13 +103,16 @@ pub fn run_if_requested() -> Option<Result<ExitCode, Error>> {
         ) {
             (Ok(step), Some(order)) => run(&step, &PathBuf::from(order)),
             (Ok(_), None) => return Some(Err(usage(&format!("{TASK_MARK} is not set")))),
-            (Err(error), _) => return Some(Err(usage(&format!("this version cannot read the step: {error}")))),
+            (Err(error), _) => return Some(Err(usage(&format!("this version cannot read the step: {error:#}")))),
         },
     };
 
     Some(match outcome {
         Ok(()) => Ok(ExitCode::SUCCESS),
-        Err(Failure::Failed(reason)) => Err(Error::Failed(text::clean(&output::one_line(&reason), REASON_BYTES_MAX))),
+        Err(Failure::Failed(error)) => {
+            let line = output::one_line(&format!("{error:#}"));
+            Err(anyhow!(text::clean(&line, REASON_BYTES_MAX)).into())
+        }
         Err(Failure::Yielded) => Ok(YIELDED.into()),
         Err(_) => {
             let line = message_line("this step cannot run now, and has to be repeated\n");
@@ -126,7 +130,7 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
     let data = order
         .ancestors()
         .nth(2)
-        .ok_or_else(|| format!("{TASK_MARK} is not the folder of an order"))?;
+        .with_context(|| format!("{TASK_MARK} is not the folder of an order"))?;
     let site =
         |name: &str, ticket: &Ticket| ComponentSite::new(ComponentFolder::new(data, name), Some((order, ticket)));
     let site_for =
@@ -158,7 +162,7 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
         // A scan searches for upgrades of packages, and saves the result.
         Step::Scan(scan) => Ok(packages::scan(data, scan)?),
         Step::Service(step) => members::run(step, data, order),
-        Step::Put(_) | Step::Get(_) => Err(format!("only the runner of a task can {step}").into()),
+        Step::Put(_) | Step::Get(_) => Err(anyhow!("only the runner of a task can {step}").into()),
     }
 }
 
@@ -170,7 +174,7 @@ fn run_to_completion<T>(work: impl Future<Output = T>) -> T {
     }
 }
 
-/// Returns a function that turns an error into the message "cannot VERB PATH: ERROR".
-fn cannot<'a, E: std::fmt::Display>(verb: &'a str, path: &'a Path) -> impl Fn(E) -> String + 'a {
-    move |error| format!("cannot {verb} {}: {error}", path.display())
+/// Returns the context "cannot VERB PATH" for an error.
+fn cannot(verb: &str, path: &Path) -> impl Fn() -> String {
+    move || format!("cannot {verb} {}", path.display())
 }

@@ -5,6 +5,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Result, anyhow, bail};
 use hearsay_control::model::release::Release;
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +37,7 @@ impl ModuleIdentity {
     }
 
     /// Returns the identity of a module's file. `module` is either a path, or a name whose file modprobe would load.
-    pub(super) fn from_file(shell: &mut Shell, module: &OsStr) -> Result<Self, String> {
+    pub(super) fn from_file(shell: &mut Shell, module: &OsStr) -> Result<Self> {
         let version = modinfo_field(shell, module, "version")?;
         let source = modinfo_field(shell, module, "srcversion")?;
         Ok(Self { version, source, build: String::new() })
@@ -66,7 +67,7 @@ fn read_attribute(name: &str, file: &str) -> String {
 }
 
 /// Returns a field of a module's file, as `modinfo` prints it.
-pub(super) fn modinfo_field(shell: &mut Shell, module: &OsStr, name: &str) -> Result<String, String> {
+pub(super) fn modinfo_field(shell: &mut Shell, module: &OsStr, name: &str) -> Result<String> {
     Ok(shell
         .capture("modinfo", tool_command("modinfo", &["-F", name]).arg(module))?
         .trim()
@@ -74,17 +75,17 @@ pub(super) fn modinfo_field(shell: &mut Shell, module: &OsStr, name: &str) -> Re
 }
 
 /// Fails if this host cannot replace the module. Returns the identity of the loaded module, if it is loaded.
-pub(super) fn prepare(release: &Release, name: &str) -> Result<Option<ModuleIdentity>, String> {
+pub(super) fn prepare(release: &Release, name: &str) -> Result<Option<ModuleIdentity>> {
     require_programs_and_root(release, &["modinfo", "modprobe", "insmod", "rmmod", "depmod"])?;
     if sysfs_folder(name).exists() && !sysfs_folder(name).join("initstate").exists() {
-        return Err(format!("{name} is built into the kernel, so it cannot be replaced"));
+        bail!("{name} is built into the kernel, so it cannot be replaced");
     }
     Ok(ModuleIdentity::from_loaded(name))
 }
 
 /// Fails if a module is in use. Use by processes is accepted if the release names services, because stopping them may
 /// free the module. Use by other modules is never accepted.
-pub(super) fn ensure_unused(name: &str, services: &[String]) -> Result<(), String> {
+pub(super) fn ensure_unused(name: &str, services: &[String]) -> Result<()> {
     let holders = list_names(&sysfs_folder(name).join("holders")).unwrap_or_default();
     let is_used = read_attribute(name, "refcnt").parse().is_ok_and(|users: u64| users > 0);
     let may_become_free = !is_used || !services.is_empty();
@@ -97,13 +98,13 @@ pub(super) fn ensure_unused(name: &str, services: &[String]) -> Result<(), Strin
     } else {
         format!(" by {}", holders.join(", "))
     };
-    Err(format!(
+    Err(anyhow!(
         "the module {name} is in use{by}: name its users with --service, or update its package without --module and \
          use `hearsay reboot`"
     ))
 }
 
-pub(super) fn unload(shell: &mut Shell, name: &str) -> Result<(), String> {
+pub(super) fn unload(shell: &mut Shell, name: &str) -> Result<()> {
     if !sysfs_folder(name).exists() {
         return Ok(());
     }
@@ -114,7 +115,7 @@ pub(super) fn unload(shell: &mut Shell, name: &str) -> Result<(), String> {
 }
 
 /// Replaces the loaded module by the installed one.
-pub(super) fn reload(shell: &mut Shell, name: &str) -> Result<(), String> {
+pub(super) fn reload(shell: &mut Shell, name: &str) -> Result<()> {
     unload(shell, name)?;
     shell.log(&format!("loading {name}"));
     shell.run("modprobe", &mut tool_command("modprobe", &[name])).map(drop)
@@ -122,7 +123,7 @@ pub(super) fn reload(shell: &mut Shell, name: &str) -> Result<(), String> {
 
 /// Reloads the module that was loaded before the update, or unloads it if `old` is `None`. The old module's file must
 /// be installed.
-pub(super) fn restore(shell: &mut Shell, name: &str, old: Option<&ModuleIdentity>) -> Result<(), String> {
+pub(super) fn restore(shell: &mut Shell, name: &str, old: Option<&ModuleIdentity>) -> Result<()> {
     match old {
         None => unload(shell, name),
         // The old build is still loaded. An empty identity cannot prove that, because it fits any unmarked build.
@@ -134,12 +135,12 @@ pub(super) fn restore(shell: &mut Shell, name: &str, old: Option<&ModuleIdentity
 }
 
 /// Fails unless the wanted build of a module is loaded.
-pub(super) fn ensure_loaded(name: &str, wanted: &ModuleIdentity) -> Result<(), String> {
+pub(super) fn ensure_loaded(name: &str, wanted: &ModuleIdentity) -> Result<()> {
     match ModuleIdentity::from_loaded(name) {
-        None => Err(format!("the module {name} is not loaded")),
+        None => Err(anyhow!("the module {name} is not loaded")),
         Some(loaded) if loaded.matches(wanted) => Ok(()),
         Some(ModuleIdentity { version, source, .. }) => {
-            Err(format!("another build of {name} is loaded: {version} {source}"))
+            Err(anyhow!("another build of {name} is loaded: {version} {source}"))
         }
     }
 }

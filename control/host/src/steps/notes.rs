@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result};
 use hearsay_control::model::report::Report;
 use hearsay_control::model::step::Ticket;
 
@@ -32,7 +33,7 @@ impl ReportWriter {
     }
 
     /// Changes the report, and saves it if it differs.
-    pub(super) fn update(&mut self, change: impl FnOnce(&mut Report)) -> Result<(), String> {
+    pub(super) fn update(&mut self, change: impl FnOnce(&mut Report)) -> Result<()> {
         let Some(report) = &mut self.report else { return Ok(()) };
 
         let before = report.clone();
@@ -44,7 +45,7 @@ impl ReportWriter {
         let mut saved = report.clone();
         // This truncates each list and each line of the notes to its size limit.
         saved.notes = saved.notes.cleaned();
-        reserved::write(&self.path, &saved).map_err(cannot("write", &self.path))
+        reserved::write(&self.path, &saved).with_context(cannot("write", &self.path))
     }
 }
 

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use anyhow::{Result, anyhow};
 use hearsay_control::model::release::Release;
 
 use super::driver::check_server_reachable;
@@ -48,7 +49,7 @@ pub(super) fn with_agent_unit(release: &Release, cgroups: &str) -> Release {
 
 /// Fails unless the agent is connected to the server within `timeout`. It keeps trying until then, because the server
 /// may be restarting for an update of its own.
-pub(super) fn await_connection(data_folder: &Path, timeout: Duration) -> Result<(), String> {
+pub(super) fn await_connection(data_folder: &Path, timeout: Duration) -> Result<()> {
     // This is the token with which the host has enrolled. It has the server's address.
     let (token, _) = identity::credentials(data_folder)?;
     let port = token
@@ -71,8 +72,8 @@ pub(super) fn await_connection(data_folder: &Path, timeout: Duration) -> Result<
         std::thread::sleep(CONNECTION_AGE_MIN);
         let connected = match check_server_reachable(data_folder) {
             Ok(()) if agent_sockets().iter().any(|socket| before.contains(socket)) => Ok(()),
-            Ok(()) => Err("the new agent does not connect to the server".to_owned()),
-            Err(error) => Err(format!("the server is not reachable: {error}")),
+            Ok(()) => Err(anyhow!("the new agent does not connect to the server")),
+            Err(error) => Err(anyhow!("the server is not reachable: {error:#}")),
         };
 
         if connected.is_ok() || Instant::now() >= deadline {

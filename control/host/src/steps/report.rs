@@ -65,7 +65,12 @@ pub(super) fn read_component(component: &ComponentFolder) -> (Vec<Record>, Optio
         }
         Err(error) => {
             let version = "unknown".to_owned();
-            let described = component::Component::new(component.name(), version, Health::Inconsistent, Some(error));
+            let described = component::Component::new(
+                component.name(),
+                version,
+                Health::Inconsistent,
+                Some(format!("{error:#}")),
+            );
             (Vec::new(), Some(described))
         }
     };

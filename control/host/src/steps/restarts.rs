@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+use anyhow::Result;
 use hearsay_control::installer::{Phase, Record};
 use hearsay_control::model::patch::{Choice, RebootRule};
 use hearsay_control::model::release::Kind;
@@ -35,7 +36,7 @@ pub(super) fn restart_and_report(
     record: &Record,
     mut neighbours: Neighbours,
     member_units: &[String],
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>> {
     let release = &record.release;
     let has_changed_packages = !record.findings.is_identical && matches!(release.kind, Kind::Apt | Kind::Dnf);
     if !(release.is_patch() || has_changed_packages) {
@@ -55,12 +56,13 @@ pub(super) fn restart_and_report(
     neighbours.require(&units);
     neighbours
         .save(context, record)
-        .unwrap_or_else(|error| context.shell.log(&format!("warning: {error}")));
+        .unwrap_or_else(|error| context.shell.log(&format!("warning: {error:#}")));
 
     let names = units.into_iter().map(|unit| unit.name);
     let (postponed, restarted): (Vec<String>, Vec<String>) = names.partition(|name| member_units.contains(name));
     if !restarted.is_empty() {
-        services::restart(&mut context.shell, &restarted).unwrap_or_else(|error| context.shell.log(&error));
+        services::restart(&mut context.shell, &restarted)
+            .unwrap_or_else(|error| context.shell.log(&format!("{error:#}")));
         neighbours.start_stopped(context);
         stale = stale_after_restart(&restarted);
     }
@@ -100,7 +102,7 @@ pub(super) fn report_staleness(context: &mut StepContext, staleness: Staleness) 
 }
 
 /// Returns whether a patch that changes no package still restarts a unit.
-pub(super) fn has_restarts(context: &mut StepContext, record: &Record) -> Result<bool, String> {
+pub(super) fn has_restarts(context: &mut StepContext, record: &Record) -> Result<bool> {
     let asks_for_restarts = |choice: &Choice| choice.restart_stale || !choice.restart.is_empty();
     if uses_dpkg_root() || !record.release.patch.as_ref().is_some_and(asks_for_restarts) {
         return Ok(false);
@@ -133,7 +135,7 @@ fn stale_after_restart(restarted: &[String]) -> StaleProcesses {
 
 /// Returns the running units that a patch restarts: those that it names, and with `restart_stale` the stale ones that
 /// are safe to restart. If the patch changes no package, a named unit is restarted only if it is stale.
-fn units_to_restart(context: &mut StepContext, record: &Record, stale: &StaleProcesses) -> Result<Vec<Unit>, String> {
+fn units_to_restart(context: &mut StepContext, record: &Record, stale: &StaleProcesses) -> Result<Vec<Unit>> {
     let Some(choice) = record.release.patch.as_ref().filter(|_| services::has_systemd()) else {
         return Ok(Vec::new());
     };

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Result, anyhow, bail};
+
 use super::component::ComponentFolder;
 use super::shell::{Shell, is_on_path, tool_command};
 
@@ -115,17 +117,17 @@ impl Unit {
     }
 
     /// Fails if the unit is not active, or if `has_restarted` says that systemd has restarted it since the last check.
-    pub(super) fn check_health(&self, has_restarted: bool) -> Result<(), String> {
+    pub(super) fn check_health(&self, has_restarted: bool) -> Result<()> {
         let Self { name, state, .. } = self;
         if !self.is_active() {
             return Err(if self.exists() {
-                format!("{name} is {state}")
+                anyhow!("{name} is {state}")
             } else {
-                format!("there is no unit {name}")
+                anyhow!("there is no unit {name}")
             });
         }
         if has_restarted {
-            return Err(format!("{name} ended, and systemd restarted it"));
+            bail!("{name} ended, and systemd restarted it");
         }
         Ok(())
     }
@@ -138,9 +140,9 @@ pub(super) fn has_systemd() -> bool {
 
 /// Sorts the named units into two lists: those that are running or starting, and those that exist but are stopped.
 /// Units that do not exist are only logged.
-pub(super) fn partition_running(shell: &mut Shell, names: &[String]) -> Result<[Vec<String>; 2], String> {
+pub(super) fn partition_running(shell: &mut Shell, names: &[String]) -> Result<[Vec<String>; 2]> {
     if !names.is_empty() && !is_on_path("systemctl") {
-        return Err("this host has no systemd: leave out --service".to_owned());
+        bail!("this host has no systemd: leave out --service");
     }
 
     let mut running = Vec::new();
@@ -158,7 +160,7 @@ pub(super) fn partition_running(shell: &mut Shell, names: &[String]) -> Result<[
 }
 
 /// Stops those of the named units that are not stopped already.
-pub(super) fn stop(shell: &mut Shell, names: &[String]) -> Result<(), String> {
+pub(super) fn stop(shell: &mut Shell, names: &[String]) -> Result<()> {
     let to_stop: Vec<String> = show(shell, names)?
         .into_iter()
         .filter(|unit| !matches!(&*unit.state, "inactive" | "failed"))
@@ -168,7 +170,7 @@ pub(super) fn stop(shell: &mut Shell, names: &[String]) -> Result<(), String> {
 }
 
 /// Starts units, after reloading systemd's configuration, because their files may have changed.
-pub(super) fn start(shell: &mut Shell, names: &[String]) -> Result<(), String> {
+pub(super) fn start(shell: &mut Shell, names: &[String]) -> Result<()> {
     if !names.is_empty() {
         shell.run(
             "systemctl daemon-reload",
@@ -185,7 +187,7 @@ pub(super) fn start(shell: &mut Shell, names: &[String]) -> Result<(), String> {
 }
 
 /// Runs `systemctl VERB` for the units. `doing` is the word for it in the log, such as "stopping".
-fn run_verb(shell: &mut Shell, verb: &str, doing: &str, names: &[String]) -> Result<(), String> {
+fn run_verb(shell: &mut Shell, verb: &str, doing: &str, names: &[String]) -> Result<()> {
     if names.is_empty() {
         return Ok(());
     }
@@ -201,19 +203,19 @@ fn run_verb(shell: &mut Shell, verb: &str, doing: &str, names: &[String]) -> Res
 }
 
 /// Starts those of the named units that exist and are not running.
-pub(super) fn start_stopped(shell: &mut Shell, names: &[String]) -> Result<(), String> {
+pub(super) fn start_stopped(shell: &mut Shell, names: &[String]) -> Result<()> {
     let stopped = show(shell, names)?
         .into_iter()
         .filter(|unit| unit.exists() && !unit.is_active_or_starting());
     start(shell, &stopped.map(|unit| unit.name).collect::<Vec<_>>())
 }
 
-pub(super) fn restart(shell: &mut Shell, names: &[String]) -> Result<(), String> {
+pub(super) fn restart(shell: &mut Shell, names: &[String]) -> Result<()> {
     run_verb(shell, "restart", "restarting", names)
 }
 
 /// Fails unless all units are active, and systemd has restarted none of them since the last check.
-pub(super) fn check(shell: &mut Shell, names: &[String], restarts: &RestartCounters) -> Result<(), String> {
+pub(super) fn check(shell: &mut Shell, names: &[String], restarts: &RestartCounters) -> Result<()> {
     // All verdicts are collected first, so that the counter of every unit is saved even if an earlier unit fails.
     let verdicts: Vec<_> = show(shell, names)?
         .iter()
@@ -259,7 +261,7 @@ impl RestartCounters {
 }
 
 /// Returns the states of the units with these names, in the same order.
-pub(super) fn show(shell: &mut Shell, names: &[String]) -> Result<Vec<Unit>, String> {
+pub(super) fn show(shell: &mut Shell, names: &[String]) -> Result<Vec<Unit>> {
     if names.is_empty() {
         return Ok(Vec::new());
     }
@@ -272,7 +274,7 @@ pub(super) fn show(shell: &mut Shell, names: &[String]) -> Result<Vec<Unit>, Str
 }
 
 /// Returns all loaded units of the types to which systemd can pass on a stop.
-pub(super) fn show_all(shell: &mut Shell) -> Result<Vec<Unit>, String> {
+pub(super) fn show_all(shell: &mut Shell) -> Result<Vec<Unit>> {
     let types = ["*.service", "*.socket", "*.target", "*.timer", "*.path", "*.mount"];
     let text = shell.capture(
         "systemctl show",
@@ -282,9 +284,9 @@ pub(super) fn show_all(shell: &mut Shell) -> Result<Vec<Unit>, String> {
 }
 
 /// Parses the output of `systemctl show`, which has one paragraph for each of the names.
-fn parse_units(names: &[String], text: &str) -> Result<Vec<Unit>, String> {
+fn parse_units(names: &[String], text: &str) -> Result<Vec<Unit>> {
     let mut paragraphs = text.split("\n\n");
-    let missing_error = |name| format!("systemd says nothing about {name}: is it running?");
+    let missing_error = |name| anyhow!("systemd says nothing about {name}: is it running?");
     names
         .iter()
         .map(|name| {
@@ -310,18 +312,24 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let restarts = RestartCounters(folder.path().join("restarts"));
 
-        assert_eq!(units[0].check_health(restarts.observe_unit(&units[0])), Ok(()));
+        units[0].check_health(restarts.observe_unit(&units[0])).unwrap();
         assert_eq!(
             [2, 3, 3, 0, 1].map(|count| restarts.observe_count("a", count)),
             [false, true, false, false, true]
         );
         assert_eq!(
-            units[0].check_health(true).unwrap_err(),
+            format!("{:#}", units[0].check_health(true).unwrap_err()),
             "a ended, and systemd restarted it"
         );
-        assert_eq!(units[1].check_health(false).unwrap_err(), "there is no unit b");
-        assert_eq!(units[2].check_health(false).unwrap_err(), "c is failed");
-        assert!(parse_units(&names, text).unwrap_err().contains("nothing about d"));
+        assert_eq!(
+            format!("{:#}", units[1].check_health(false).unwrap_err()),
+            "there is no unit b"
+        );
+        assert_eq!(
+            format!("{:#}", units[2].check_health(false).unwrap_err()),
+            "c is failed"
+        );
+        assert!(format!("{:#}", parse_units(&names, text).unwrap_err()).contains("nothing about d"));
     }
 
     #[test]

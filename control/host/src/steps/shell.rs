@@ -11,6 +11,7 @@ use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, anyhow, bail};
 use hearsay_control::model::{duration, text};
 use rand::TryRng as _;
 use rand::rngs::SysRng;
@@ -77,13 +78,11 @@ struct OutputStream {
 
 impl Shell {
     /// Creates a shell whose mark begins with the path of this folder. Call `set_time_limit` before running a command.
-    pub(super) fn new(folder: &Path, output: StepOutput) -> Result<Self, String> {
+    pub(super) fn new(folder: &Path, output: StepOutput) -> Result<Self> {
         // As a subreaper, this process becomes the parent of its commands' orphans, so it can find and kill them.
-        set_child_subreaper(Some(getpid())).map_err(|error| format!("cannot watch over processes: {error}"))?;
+        set_child_subreaper(Some(getpid())).context("cannot watch over processes")?;
 
-        let random = SysRng
-            .try_next_u64()
-            .map_err(|error| format!("cannot draw a random number: {error}"))?;
+        let random = SysRng.try_next_u64().context("cannot draw a random number")?;
         let mark = format!("{}/{random:016x}/", folder.display());
         Ok(Self {
             output,
@@ -121,11 +120,7 @@ impl Shell {
 
     /// Calls `try_lock` until it gets the lock of another program, for at most half of the remaining time. `try_lock`
     /// returns `None` while the lock is held.
-    pub(super) fn await_lock<T>(
-        &mut self,
-        program: &str,
-        try_lock: impl Fn() -> Result<Option<T>, String>,
-    ) -> Result<T, String> {
+    pub(super) fn await_lock<T>(&mut self, program: &str, try_lock: impl Fn() -> Result<Option<T>>) -> Result<T> {
         let give_up_at = Instant::now() + self.time_left() / 2;
         let mut has_logged = false;
 
@@ -134,9 +129,7 @@ impl Shell {
                 return Ok(taken);
             }
             if Instant::now() >= give_up_at {
-                return Err(format!(
-                    "another program keeps the lock of {program}: wait for it, or raise --timeout"
-                ));
+                bail!("another program keeps the lock of {program}: wait for it, or raise --timeout");
             }
 
             if !has_logged {
@@ -148,17 +141,17 @@ impl Shell {
     }
 
     /// Runs a command that must succeed, writes its output to the log, and returns that output.
-    pub(super) fn run(&mut self, name: &str, command: &mut Command) -> Result<String, String> {
+    pub(super) fn run(&mut self, name: &str, command: &mut Command) -> Result<String> {
         self.execute(name, command, OutputMode::Logged)?.into_result(name)
     }
 
     /// Runs a command that must succeed, and returns its standard output.
-    pub(super) fn capture(&mut self, name: &str, command: &mut Command) -> Result<String, String> {
+    pub(super) fn capture(&mut self, name: &str, command: &mut Command) -> Result<String> {
         self.execute(name, command, OutputMode::Captured)?.into_result(name)
     }
 
     /// Runs a health check that must succeed. Its output is not logged.
-    pub(super) fn probe(&mut self, name: &str, command: &mut Command) -> Result<(), String> {
+    pub(super) fn probe(&mut self, name: &str, command: &mut Command) -> Result<()> {
         self.execute(name, command, OutputMode::Quiet)?
             .into_result(name)
             .map(drop)
@@ -166,12 +159,7 @@ impl Shell {
 
     /// Runs a command until it exits, whatever its exit code. At the time limit, the command and all that it started
     /// are killed, and the result is an error. `name` stands for the command in messages.
-    pub(super) fn execute(
-        &mut self,
-        name: &str,
-        command: &mut Command,
-        mode: OutputMode,
-    ) -> Result<CommandOutput, String> {
+    pub(super) fn execute(&mut self, name: &str, command: &mut Command, mode: OutputMode) -> Result<CommandOutput> {
         self.command_count += 1;
         let mark = format!("{}{}/", self.mark, self.command_count);
 
@@ -184,7 +172,7 @@ impl Shell {
         }
         command.stdin(self.input.take().map_or_else(Stdio::null, Stdio::from));
         let (pid, mut streams) =
-            spawn(command.env(STEP_MARK, &mark), mode).map_err(|error| format!("cannot run {name}: {error}"))?;
+            spawn(command.env(STEP_MARK, &mark), mode).with_context(|| format!("cannot run {name}"))?;
 
         let status = self.read_until_exit(pid, &mut streams, mode);
         let open_pipes = streams.each_mut().map(|stream| stream.finish(self, mode));
@@ -205,13 +193,13 @@ impl Shell {
         } else {
             for pipe in open_pipes.into_iter().flatten() {
                 let drainer = self.output.drain_command(pipe).env(STEP_MARK, &mark).spawn();
-                drainer.map_err(|error| format!("cannot keep the output of the daemons of {name}: {error}"))?;
+                drainer.with_context(|| format!("cannot keep the output of the daemons of {name}"))?;
             }
         }
 
         let [out, error] = streams.map(|stream| String::from_utf8_lossy(&stream.bytes).into_owned());
         let timeout_error = || {
-            format!(
+            anyhow!(
                 "{name} did not end within {}{}",
                 duration::format(self.time_limit),
                 quote_last_line(&out)
@@ -302,12 +290,12 @@ impl OutputStream {
 
 impl CommandOutput {
     /// Returns the output if the command succeeded. Otherwise it returns an error that quotes the command's last line.
-    pub(super) fn into_result(self, name: &str) -> Result<String, String> {
+    pub(super) fn into_result(self, name: &str) -> Result<String> {
         let last_line = quote_last_line(self.diagnostic_output());
         match (self.status.code(), self.status.signal()) {
             (Some(0), _) => Ok(self.stdout),
-            (Some(code), _) => Err(format!("{name} exited with code {code}{last_line}")),
-            (_, signal) => Err(format!(
+            (Some(code), _) => Err(anyhow!("{name} exited with code {code}{last_line}")),
+            (_, signal) => Err(anyhow!(
                 "{name} was ended by signal {}{last_line}",
                 signal.unwrap_or_default()
             )),
@@ -351,10 +339,10 @@ fn reap(command: Option<Pid>) -> Option<ExitStatus> {
 
 /// Kills the processes in `survivors` and all that `find` returns, and repeats that until they are gone. Fails if one
 /// lives for too long.
-pub(super) fn kill(mut survivors: Vec<Process>, find: impl Fn() -> io::Result<Vec<Process>>) -> Result<(), String> {
+pub(super) fn kill(mut survivors: Vec<Process>, find: impl Fn() -> io::Result<Vec<Process>>) -> Result<()> {
     let deadline = Instant::now() + KILL_TIMEOUT;
     loop {
-        survivors.extend(find().map_err(|error| format!("cannot list the processes: {error}"))?);
+        survivors.extend(find().context("cannot list the processes")?);
         survivors.sort();
         survivors.dedup();
         survivors.retain(|process| process.is_alive());
@@ -362,7 +350,7 @@ pub(super) fn kill(mut survivors: Vec<Process>, find: impl Fn() -> io::Result<Ve
 
         let Some(first) = survivors.first() else { return Ok(()) };
         if Instant::now() >= deadline {
-            return Err(format!("process {} does not end although it was killed", first.pid()));
+            bail!("process {} does not end although it was killed", first.pid());
         }
 
         survivors.iter().for_each(|process| process.signal(Signal::KILL));

@@ -15,6 +15,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, anyhow, bail};
 use hearsay_control::installer::{Findings, HostMember, MemberCheck, Record, Side, Sparing, Surroundings, unfinished};
 use hearsay_control::model::component::COMPONENTS_MAX;
 use hearsay_control::model::patch;
@@ -61,13 +62,13 @@ pub(super) struct ComponentSite {
 impl ComponentSite {
     /// Creates the site for a step. `order` has the folder of the step's order and the ticket (the identifier) of its
     /// update, unless the agent started the step by itself.
-    pub(super) fn new(component: ComponentFolder, order: Option<(&Path, &Ticket)>) -> Result<Self, String> {
+    pub(super) fn new(component: ComponentFolder, order: Option<(&Path, &Ticket)>) -> Result<Self> {
         let context = StepContext::new(component, order.is_some(), order.map(|(_, ticket)| ticket))?;
         Ok(Self::from_context(context, order.map(|(folder, _)| folder)))
     }
 
     /// Creates the site for a step around a job's reboot. It concerns no component, and leaves no report.
-    pub(super) fn for_reboot(data: &Path, order: &Path) -> Result<Self, String> {
+    pub(super) fn for_reboot(data: &Path, order: &Path) -> Result<Self> {
         let has_task = true;
         let context = StepContext::new(ComponentFolder::new(data, patch::NAME), has_task, None)?;
         Ok(Self::from_context(context, Some(order)))
@@ -89,7 +90,7 @@ impl ComponentSite {
     }
 
     /// Returns the members of services that this step has to respect.
-    fn started_members(&self) -> Result<Vec<HostMember>, String> {
+    fn started_members(&self) -> Result<Vec<HostMember>> {
         if self.member_rules.ignore {
             return Ok(Vec::new());
         }
@@ -99,7 +100,7 @@ impl ComponentSite {
             self.context.component.data_folder(),
             indispensable.map_or(&[], Vec::as_slice),
         )
-        .map_err(|error| format!("{error}. Repair that, or use --ignore-services"))
+        .map_err(|error| anyhow!("{error:#}. Repair that, or use --ignore-services"))
     }
 
     /// Gives an installation its whole time limit again after it has waited for members, for which the server has
@@ -111,12 +112,12 @@ impl ComponentSite {
         }
     }
 
-    fn open_member(&self, member: &HostMember) -> Result<StartedMember, String> {
+    fn open_member(&self, member: &HostMember) -> Result<StartedMember> {
         StartedMember::open(self.context.component.data_folder(), member)
     }
 
     /// Restarts the units that a patch asks for, except those of members, which are left to the installer.
-    fn restart_units(&mut self, record: &Record, neighbours: Neighbours) -> Result<(), String> {
+    fn restart_units(&mut self, record: &Record, neighbours: Neighbours) -> Result<()> {
         let data = self.context.component.data_folder().to_owned();
         let mut members = if record.release.is_patch() {
             self.started_members()?
@@ -138,7 +139,7 @@ impl ComponentSite {
 
     /// Takes the lock that allows one installation or restore at a time on this host. Returns `None` if another process
     /// holds it. If the server ordered this step, it first waits a limited time for a running recovery to end.
-    fn take_agent_lock(&self) -> Result<Option<File>, String> {
+    fn take_agent_lock(&self) -> Result<Option<File>> {
         let component = &self.context.component;
         let deadline = Instant::now() + RECOVERY_WAIT_MAX;
         while self.order_folder.is_some() && lock::is_held(&component.recovery_lock()) && Instant::now() < deadline {
@@ -150,7 +151,7 @@ impl ComponentSite {
 
     /// Stops the release's services, installs the new version, and starts the services again. It also restarts the
     /// neighbours, the units and containers that the change has stopped as a side effect.
-    fn install_and_restart(&mut self, record: &Record) -> Result<(), String> {
+    fn install_and_restart(&mut self, record: &Record) -> Result<()> {
         services::stop(&mut self.context.shell, &record.release.services)?;
         let installed = kind::for_release(&record.release)?.install(&mut self.context, record);
         if installed.is_err() && record.release.no_rollback {
@@ -170,14 +171,14 @@ impl ComponentSite {
     }
 
     /// Finds the running units and containers that the change may stop as a side effect.
-    fn find_neighbours(&mut self, record: &Record) -> Result<Neighbours, String> {
+    fn find_neighbours(&mut self, record: &Record) -> Result<Neighbours> {
         // The footprint lists the installed files that the update or its restore replaces.
         let footprint = kind::for_release(&record.release)?.footprint(&mut self.context, record)?;
         Neighbours::find(&mut self.context, record, &footprint)
     }
 
     /// Brings back the units that ran before the update, and stops the others.
-    fn restore_units(&mut self, record: &Record) -> Result<(), String> {
+    fn restore_units(&mut self, record: &Record) -> Result<()> {
         let CommonDetails { running, .. } = read_details(record)?;
         let neighbours = Neighbours::load(&self.context, record);
 
@@ -189,7 +190,7 @@ impl ComponentSite {
         neighbours.stop_idle(&mut self.context)?;
 
         match services::start(&mut self.context.shell, &running) {
-            Err(error) if !record.was_healthy => self.context.warn(&error),
+            Err(error) if !record.was_healthy => self.context.warn(&format!("{error:#}")),
             started => started?,
         }
 
@@ -216,12 +217,12 @@ impl ComponentSite {
         if record.release.services.iter().any(|name| own::is_agent_unit(name))
             && let Err(error) = services::start(&mut self.context.shell, &[own::AGENT_UNIT.to_owned()])
         {
-            self.say(&format!("warning: {error}"));
+            self.say(&format!("warning: {error:#}"));
         }
     }
 
     /// Makes the changes of the step's commands durable, by syncing each relevant file system once.
-    fn sync_file_systems(&self) -> Result<(), String> {
+    fn sync_file_systems(&self) -> Result<()> {
         let mut devices = BTreeSet::new();
         for path in [self.context.component.path()]
             .into_iter()
@@ -230,7 +231,7 @@ impl ComponentSite {
             if let Ok(folder) = File::open(path)
                 && folder.metadata().is_ok_and(|folder| devices.insert(folder.dev()))
             {
-                retry_on_intr(|| syncfs(&folder)).map_err(cannot("sync the file system of", path))?;
+                retry_on_intr(|| syncfs(&folder)).with_context(cannot("sync the file system of", path))?;
             }
         }
         Ok(())
@@ -265,7 +266,7 @@ impl Surroundings for ComponentSite {
             .is_some_and(|order| OrderFolder::new(&Machine, order.clone()).is_cancelled())
     }
 
-    async fn lock(&mut self) -> Result<bool, String> {
+    async fn lock(&mut self) -> Result<bool> {
         let component = &self.context.component;
         // Without a record no lock is needed, because the step fails before it changes anything.
         if component.records()?.is_empty() {
@@ -285,32 +286,30 @@ impl Surroundings for ComponentSite {
         Ok(true)
     }
 
-    async fn records(&mut self) -> Result<Vec<Record>, String> {
+    async fn records(&mut self) -> Result<Vec<Record>> {
         self.context.component.records()
     }
 
-    async fn write(&mut self, record: &Record) -> Result<(), String> {
+    async fn write(&mut self, record: &Record) -> Result<()> {
         self.context.component.write_record(record)
     }
 
-    async fn remove(&mut self, record: &Record) -> Result<(), String> {
+    async fn remove(&mut self, record: &Record) -> Result<()> {
         self.context.component.remove_record(record)
     }
 
-    async fn kill(&mut self, mark: &str) -> Result<(), String> {
+    async fn kill(&mut self, mark: &str) -> Result<()> {
         // The empty list means that no processes are known in advance, so all come from the search.
         shell::kill(Vec::new(), || processes::with_step_mark(mark))
     }
 
-    async fn prepare(&mut self, ticket: &Ticket, new: &Release, current: Option<&Record>) -> Result<Findings, String> {
+    async fn prepare(&mut self, ticket: &Ticket, new: &Release, current: Option<&Record>) -> Result<Findings> {
         let kind = kind::for_release(new)?;
         let others = report::read_facts(self.context.component.data_folder())
             .components
             .unwrap_or_default();
         if !new.is_patch() && others.iter().filter(|other| other.name != new.name).count() >= COMPONENTS_MAX {
-            return Err(format!(
-                "this host has {COMPONENTS_MAX} components, which is the limit: combine some"
-            ));
+            bail!("this host has {COMPONENTS_MAX} components, which is the limit: combine some");
         }
 
         self.context.component.create()?;
@@ -350,7 +349,7 @@ impl Surroundings for ComponentSite {
         Ok(findings)
     }
 
-    async fn prune(&mut self, kept: &[&Record]) -> Result<(), String> {
+    async fn prune(&mut self, kept: &[&Record]) -> Result<()> {
         let versions = kept
             .iter()
             .flat_map(|record| record.old_release.iter().chain([&record.release]));
@@ -366,7 +365,7 @@ impl Surroundings for ComponentSite {
         self.context.shell.set_time_limit(newest.release.timeout);
 
         let releases = self.context.component.releases();
-        for name in list_names(&releases).map_err(cannot("read", &releases))? {
+        for name in list_names(&releases).with_context(cannot("read", &releases))? {
             if !needed.contains(&*name) {
                 kind.delete_stored(&mut self.context, &releases.join(name))?;
             }
@@ -375,7 +374,7 @@ impl Surroundings for ComponentSite {
     }
 
     /// Checks that the host has not changed since the prepare step, and saves the neighbours that run now.
-    async fn confirm(&mut self, record: &Record) -> Result<(), String> {
+    async fn confirm(&mut self, record: &Record) -> Result<()> {
         self.context.shell.set_time_limit(record.release.timeout);
         let kind = kind::for_release(&record.release)?;
         if !record.findings.is_identical {
@@ -392,7 +391,7 @@ impl Surroundings for ComponentSite {
     }
 
     /// Takes the place of an installation if the version is installed already.
-    async fn keep(&mut self, record: &Record) -> Result<(), String> {
+    async fn keep(&mut self, record: &Record) -> Result<()> {
         self.renew_time_limit(record);
         kind::for_release(&record.release)?.adopt_installed(&mut self.context, record)?;
         let neighbours = Neighbours::load(&self.context, record);
@@ -400,19 +399,19 @@ impl Surroundings for ComponentSite {
         self.restart_units(record, neighbours)
     }
 
-    async fn install(&mut self, record: &Record) -> Result<(), String> {
+    async fn install(&mut self, record: &Record) -> Result<()> {
         self.renew_time_limit(record);
         let changed = self.install_and_restart(record);
         if changed.is_ok() {
             self.context.package_lock = None;
             self.say("checking health");
         } else if let Err(error) = shell::kill(Vec::new(), || processes::descendants(getpid())) {
-            self.say(&format!("warning: {error}"));
+            self.say(&format!("warning: {error:#}"));
         }
         changed
     }
 
-    async fn commit(&mut self, record: &Record) -> Result<(), String> {
+    async fn commit(&mut self, record: &Record) -> Result<()> {
         // An update that replaces the agent's own program succeeds only if the agent can reach the server afterwards.
         if packages::changes_hearsay(record) {
             own::await_connection(self.context.component.data_folder(), record.release.ready)?;
@@ -425,7 +424,7 @@ impl Surroundings for ComponentSite {
     }
 
     /// Checks that a restore would break nothing, and saves the neighbours that it has to keep running.
-    async fn confirm_harmless(&mut self, record: &Record) -> Result<(), String> {
+    async fn confirm_harmless(&mut self, record: &Record) -> Result<()> {
         self.context.shell.set_time_limit(record.release.timeout);
         kind::for_release(&record.release)?.confirm_restore_harmless(&mut self.context, record)?;
         self.confirm_members_keep_programs(record).await?;
@@ -435,16 +434,16 @@ impl Surroundings for ComponentSite {
         // If the disk is full, the neighbours that were saved before the update are used instead.
         neighbours
             .save(&self.context, record)
-            .unwrap_or_else(|error| self.say(&format!("warning: {error}")));
+            .unwrap_or_else(|error| self.say(&format!("warning: {error:#}")));
         Ok(())
     }
 
-    async fn has_leftovers(&mut self, record: &Record) -> Result<bool, String> {
+    async fn has_leftovers(&mut self, record: &Record) -> Result<bool> {
         self.context.shell.set_time_limit(record.release.timeout);
         kind::for_release(&record.release)?.has_leftovers(&mut self.context, record)
     }
 
-    async fn restore(&mut self, record: &Record) -> Result<(), String> {
+    async fn restore(&mut self, record: &Record) -> Result<()> {
         self.context.shell.output.log_daemon_tail();
         self.note(|notes| notes.unrestored.clear());
         self.context.shell.set_time_limit(record.release.timeout);
@@ -454,7 +453,7 @@ impl Surroundings for ComponentSite {
         kind.acquire_lock(&mut self.context)?;
 
         if let Err(error) = services::stop(&mut self.context.shell, &record.release.services) {
-            self.say(&format!("warning: {error}"));
+            self.say(&format!("warning: {error:#}"));
         }
         kind.restore(&mut self.context, record)
             .inspect_err(|_| self.restart_agent(record))?;
@@ -465,7 +464,7 @@ impl Surroundings for ComponentSite {
     }
 
     /// Checks the health of the update's old or new version, as `side` selects.
-    async fn check(&mut self, record: &Record, side: Side) -> Result<(), String> {
+    async fn check(&mut self, record: &Record, side: Side) -> Result<()> {
         let is_routine = self.order_folder.is_none() && !record.is_unfinished();
         health::check(&mut self.context, record, side, is_routine)
     }
@@ -475,13 +474,13 @@ impl Surroundings for ComponentSite {
         let _ = self.context.notes.update(|report| change(&mut report.notes));
     }
 
-    async fn members(&mut self) -> Result<Vec<HostMember>, String> {
+    async fn members(&mut self) -> Result<Vec<HostMember>> {
         self.started_members()
     }
 
     async fn check_member(&mut self, member: &HostMember) -> MemberCheck {
         self.open_member(member)
-            .map_or_else(MemberCheck::Failed, StartedMember::check)
+            .map_or_else(|error| MemberCheck::Failed(format!("{error:#}")), StartedMember::check)
     }
 
     async fn is_leader(&mut self, member: &HostMember) -> bool {
@@ -493,11 +492,13 @@ impl Surroundings for ComponentSite {
     }
 
     async fn ask_to_spare(&mut self, member: &HostMember) -> Sparing {
-        self.open_member(member)
-            .map_or_else(Sparing::NotNow, StartedMember::ask_to_spare)
+        self.open_member(member).map_or_else(
+            |error| Sparing::NotNow(format!("{error:#}")),
+            StartedMember::ask_to_spare,
+        )
     }
 
-    async fn has_restarts(&mut self, record: &Record) -> Result<bool, String> {
+    async fn has_restarts(&mut self, record: &Record) -> Result<bool> {
         restarts::has_restarts(&mut self.context, record)
     }
 
@@ -505,7 +506,7 @@ impl Surroundings for ComponentSite {
         std::mem::take(&mut self.stale_members)
     }
 
-    async fn restart_member(&mut self, member: &HostMember) -> Result<(), String> {
+    async fn restart_member(&mut self, member: &HostMember) -> Result<()> {
         self.open_member(member)?.restart(&mut self.context.shell)?;
 
         if services::has_systemd() && !packages::uses_dpkg_root() {
@@ -517,7 +518,7 @@ impl Surroundings for ComponentSite {
 
     /// A member that ran before an upgrade can do without the dependencies that the upgrade has added, because it will
     /// get the old version again.
-    async fn confirm_members_keep_programs(&mut self, record: &Record) -> Result<(), String> {
+    async fn confirm_members_keep_programs(&mut self, record: &Record) -> Result<()> {
         let is_upgrade = record.findings.previous.is_some();
         let mut members = self.started_members()?;
         members.retain(|member| !is_upgrade || member.find_in(&record.members).is_none());
@@ -530,20 +531,20 @@ impl Surroundings for ComponentSite {
         for member in members {
             let used = maintenance::files_in_use(self.context.component.data_folder(), &member);
             if let Some(file) = used.iter().find(|file| removed.contains(file)) {
-                return Err(format!(
+                bail!(
                     "{member} runs {file}, which the rollback would remove: remove the service from this host, or \
                      repeat the rollback with --ignore-services"
-                ));
+                );
             }
         }
         Ok(())
     }
 
-    async fn save_boot_state(&mut self, record: &Record) -> Result<(), String> {
+    async fn save_boot_state(&mut self, record: &Record) -> Result<()> {
         boot::save_daemons(&mut self.context, record)
     }
 
-    async fn check_boot(&mut self, record: &Record) -> Result<(), String> {
+    async fn check_boot(&mut self, record: &Record) -> Result<()> {
         boot::check_daemons(&mut self.context, record)
     }
 }

@@ -14,6 +14,7 @@ use std::process::Stdio;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use anyhow::anyhow;
 use hearsay_control::host::FACTS as FACTS_INTERVAL;
 use hearsay_control::installer::{self, Duty, Failure, Side, Surroundings as _, Tracker, current, unfinished};
 use hearsay_control::model::component;
@@ -232,7 +233,8 @@ pub(super) fn check_health(component: &ComponentFolder) -> Result<(), Failure> {
         let Some(record) = current(&records).filter(|_| unfinished(&records).is_none()) else {
             return Ok(());
         };
-        let result = run_to_completion(site.check(record, Side::New)).map_err(|reason| one_line(&reason));
+        let result =
+            run_to_completion(site.check(record, Side::New)).map_err(|error| anyhow!(one_line(&format!("{error:#}"))));
 
         // The result is discarded if a step began during the check, because that step may have caused the failure.
         if lock::is_held(&component.agent_lock()) || component.records()? != records {
@@ -271,7 +273,7 @@ fn run_in_own_session(
     let mut site = ComponentSite::new(component.clone(), None)?;
     let ended = work(&mut site, component);
     if let Err(Failure::Failed(reason)) = &ended {
-        site.say(reason);
+        site.say(&format!("{reason:#}"));
     }
     ended
 }

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 
+use anyhow::{Context, Result, anyhow, bail};
 use hearsay_control::model::digest::Digest;
 use hearsay_control::session::grpc::transfer::{FetchReply, FetchRequest};
 use sha2::{Digest as _, Sha256};
@@ -42,9 +43,9 @@ pub(super) async fn download(
     data: &Path,
     artifact: &Digest,
     writer: impl Write,
-    admit: impl FnOnce(u64) -> Result<Admission, String>,
+    admit: impl FnOnce(u64) -> Result<Admission>,
     log: &mut dyn FnMut(&str),
-) -> Result<(), String> {
+) -> Result<()> {
     let mut download = Download {
         artifact,
         writer,
@@ -53,7 +54,7 @@ pub(super) async fn download(
         hash: Sha256::new(),
         retry: RetryState::new(),
     };
-    let failed = |reason| format!("cannot fetch the artifact {}: {reason}", &artifact.as_str()[..12]);
+    let failed = |reason| anyhow!("cannot fetch the artifact {}: {reason:#}", &artifact.as_str()[..12]);
 
     loop {
         match download.attempt(data, log).await {
@@ -65,13 +66,13 @@ pub(super) async fn download(
 
     if Digest::from(<[u8; 32]>::from(download.hash.finalize())) != *artifact {
         let remedy = format!("run `hearsay artifact rm {artifact}`, and upload the file again");
-        return Err(failed(format!("the server's copy is damaged: {remedy}")));
+        return Err(failed(anyhow!("the server's copy is damaged: {remedy}")));
     }
     Ok(())
 }
 
 /// Fails unless the file system of `file` has room for `bytes` more bytes. `path` is only for the message.
-pub(super) fn check_disk_space(file: &File, bytes: u64, path: &Path) -> Result<(), String> {
+pub(super) fn check_disk_space(file: &File, bytes: u64, path: &Path) -> Result<()> {
     // Some file systems report no sizes. There, a full disk is only noticed when writing fails.
     let Some(disk) = rustix::fs::fstatvfs(file).ok().filter(|disk| disk.f_blocks > 0) else {
         return Ok(());
@@ -89,14 +90,12 @@ pub(super) fn check_disk_space(file: &File, bytes: u64, path: &Path) -> Result<(
         let path = path.display();
         let needed = needed.div_ceil(1 << 20);
         let free = free >> 20;
-        return Err(format!(
-            "{path} needs {needed} MiB, and its disk has {free} MiB free: make room"
-        ));
+        bail!("{path} needs {needed} MiB, and its disk has {free} MiB free: make room");
     }
     Ok(())
 }
 
-impl<W: Write, A: FnOnce(u64) -> Result<Admission, String>> Download<'_, W, A> {
+impl<W: Write, A: FnOnce(u64) -> Result<Admission>> Download<'_, W, A> {
     /// Downloads the rest of the artifact over one connection. The server sends one section for each call, so the call
     /// is repeated.
     async fn attempt(&mut self, data: &Path, log: &mut dyn FnMut(&str)) -> Result<Admission, TransferError> {
@@ -127,18 +126,16 @@ impl<W: Write, A: FnOnce(u64) -> Result<Admission, String>> Download<'_, W, A> {
             }
 
             if self.received == offset {
-                return Err(TransferError::Permanent(
-                    "the server ends it early: see the server's log".to_owned(),
-                ));
+                return Err(TransferError::Permanent(anyhow!(
+                    "the server ends it early: see the server's log"
+                )));
             }
         }
     }
 
     /// Writes and hashes a received piece.
-    fn write_chunk(&mut self, data: &[u8]) -> Result<(), String> {
-        self.writer
-            .write_all(data)
-            .map_err(|error| format!("cannot write it: {error}"))?;
+    fn write_chunk(&mut self, data: &[u8]) -> Result<()> {
+        self.writer.write_all(data).context("cannot write it")?;
         self.hash.update(data);
         self.received += data.len() as u64;
         Ok(())

@@ -16,6 +16,7 @@ use std::path::Path;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, anyhow, bail};
 use hearsay_base::atomic::AtomicFile;
 use hearsay_control::model::digest::Digest;
 use hearsay_control::session::grpc::KEY;
@@ -57,7 +58,8 @@ impl Interceptor for HostKeyInterceptor {
 /// Connects to the server with the credentials in the agent's data folder.
 pub(super) async fn connect(data: &Path) -> Result<Client, Status> {
     // The host's join token names the server, and the key identifies the host.
-    let (token, key) = identity::credentials(data).map_err(Status::failed_precondition)?;
+    let (token, key) =
+        identity::credentials(data).map_err(|error| Status::failed_precondition(format!("{error:#}")))?;
     let key = key
         .parse()
         .map_err(|_| Status::failed_precondition("the agent's key is damaged"))?;
@@ -70,8 +72,8 @@ pub(super) async fn connect(data: &Path) -> Result<Client, Status> {
 /// and durable. `log` receives lines for the log.
 ///
 /// This function blocks, and must not be called on an async runtime.
-pub(super) fn fetch(data: &Path, artifact: &Digest, to: &Path, log: &mut dyn FnMut(&str)) -> Result<(), String> {
-    let cannot_write = |error: io::Error| format!("cannot write {}: {error}", to.display());
+pub(super) fn fetch(data: &Path, artifact: &Digest, to: &Path, log: &mut dyn FnMut(&str)) -> Result<()> {
+    let cannot_write = |error: io::Error| anyhow!("cannot write {}: {error}", to.display());
     let draft = AtomicFile::with_temporary_path(to.with_added_extension("part"), to).map_err(cannot_write)?;
 
     let admit = |size| check_disk_space(draft.file(), size, to).map(|()| Admission::Accepted);
@@ -115,7 +117,7 @@ pub(super) fn fetch_if_small(
 /// function that writes a line to the task's log.
 fn run_cancellable<T>(
     task: &mut Task<'_>,
-    work: impl AsyncFnOnce(&Path, &mut dyn FnMut(&str)) -> Result<T, String>,
+    work: impl AsyncFnOnce(&Path, &mut dyn FnMut(&str)) -> Result<T>,
 ) -> Result<T, TaskStop> {
     // The task's folder is `orders/N` in the agent's data folder. N is the number of the order, the server's message
     // that told this host to run the task.
@@ -124,7 +126,7 @@ fn run_cancellable<T>(
         .path()
         .ancestors()
         .nth(2)
-        .ok_or_else(|| "the order is in no agent's folder".to_owned())?;
+        .context("the order is in no agent's folder")?;
     let (sender, lines) = std::sync::mpsc::channel();
     let mut log = |line: &str| drop(sender.send(line.to_owned()));
 
@@ -144,31 +146,31 @@ fn run_cancellable<T>(
     })
 }
 
-fn new_runtime() -> Result<tokio::runtime::Runtime, String> {
+fn new_runtime() -> Result<tokio::runtime::Runtime> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|error| format!("cannot start a runtime: {error}"))
+    runtime.context("cannot start a runtime")
 }
 
 /// The reason why an attempt has failed.
 enum TransferError {
     /// A temporary failure, from which the server or the network may recover.
-    Transient(String),
+    Transient(anyhow::Error),
     /// A failure that another attempt would not mend.
-    Permanent(String),
+    Permanent(anyhow::Error),
 }
 
 impl From<Status> for TransferError {
     fn from(status: Status) -> Self {
         match status.code() {
-            Code::Unimplemented => Self::Permanent("the server is too old to transfer files: upgrade it".to_owned()),
+            Code::Unimplemented => Self::Permanent(anyhow!("the server is too old to transfer files: upgrade it")),
             Code::InvalidArgument
             | Code::NotFound
             | Code::PermissionDenied
             | Code::Unauthenticated
             | Code::FailedPrecondition
             | Code::OutOfRange
-            | Code::DataLoss => Self::Permanent(status.message().to_owned()),
-            _ => Self::Transient(status.message().to_owned()),
+            | Code::DataLoss => Self::Permanent(anyhow!("{}", status.message())),
+            _ => Self::Transient(anyhow!("{}", status.message())),
         }
     }
 }
@@ -195,24 +197,24 @@ impl RetryState {
 
     /// Awaits one operation of a transfer, for at most the remaining time that is allowed without progress.
     async fn with_timeout<T>(&self, operation: impl Future<Output = Result<T, Status>>) -> Result<T, TransferError> {
-        let timed_out = |_| TransferError::Transient("the server does not answer".to_owned());
+        let timed_out = |_| TransferError::Transient(anyhow!("the server does not answer"));
         Ok(tokio::time::timeout(self.time_left(), operation)
             .await
             .map_err(timed_out)??)
     }
 
     /// Pauses before the next attempt, or returns the reason for giving up as an error.
-    async fn pause_or_give_up(&mut self, error: TransferError, log: &mut dyn FnMut(&str)) -> Result<(), String> {
+    async fn pause_or_give_up(&mut self, error: TransferError, log: &mut dyn FnMut(&str)) -> Result<()> {
         let seconds = STALL_TIMEOUT.as_secs();
         match error {
             TransferError::Permanent(reason) => return Err(reason),
             TransferError::Transient(reason) if self.time_left() <= RETRY_DELAY * 2 => {
-                return Err(format!("no progress for {seconds} s: {reason}"));
+                bail!("no progress for {seconds} s: {reason:#}");
             }
             TransferError::Transient(_) if self.has_logged_interruption => {}
             TransferError::Transient(reason) => {
                 log(&format!(
-                    "the transfer is interrupted, and retried for {seconds} s: {reason}"
+                    "the transfer is interrupted, and retried for {seconds} s: {reason:#}"
                 ));
             }
         }

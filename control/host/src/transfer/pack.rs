@@ -9,6 +9,7 @@ use std::io::{self, BufReader, BufWriter, ErrorKind, Read};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, anyhow};
 use hearsay_control::model::step::patterns::{Exclusions, Selection};
 use hearsay_control::model::step::transfer::{ENTRIES_MAX, FOLDER_BYTES_MAX, Get};
 use rustix::fs::{Mode, OFlags};
@@ -68,7 +69,7 @@ pub(super) fn pack(get: &Get, task: &mut Task<'_>) -> Result<File, TaskStop> {
 }
 
 fn read_error(path: &Path, error: &io::Error) -> TaskStop {
-    format!("cannot read {}: {error}", path.display()).into()
+    anyhow!("cannot read {}: {error}", path.display()).into()
 }
 
 /// Returns whether an error says that the path does not exist, or no longer does.
@@ -110,7 +111,7 @@ impl Packer<'_> {
     fn check_entry_count(&self, count: usize) -> Result<(), TaskStop> {
         if count > ENTRIES_MAX {
             let path = &self.request.path;
-            return Err(format!("{path} has more than {ENTRIES_MAX} entries: get a part, or exclude some").into());
+            return Err(anyhow!("{path} has more than {ENTRIES_MAX} entries: get a part, or exclude some").into());
         }
         Ok(())
     }
@@ -176,7 +177,7 @@ impl Packer<'_> {
             } else {
                 ". Folders need --recursive"
             };
-            return Err(format!("no file matches {}{remedy}", self.request.path).into());
+            return Err(anyhow!("no file matches {}{remedy}", self.request.path).into());
         }
 
         entries.sort_by(|one, other| one.path.cmp(&other.path));
@@ -190,11 +191,11 @@ impl Packer<'_> {
         if bytes > FOLDER_BYTES_MAX {
             let path = &self.request.path;
             let max = FOLDER_BYTES_MAX >> 30;
-            return Err(format!("{path} has more than {max} GiB: get a part, or exclude some").into());
+            return Err(anyhow!("{path} has more than {max} GiB: get a part, or exclude some").into());
         }
 
         let path = task.folder.path().join("archive");
-        let cannot_write = |error: io::Error| format!("cannot write {}: {error}", path.display());
+        let cannot_write = |error: io::Error| anyhow!("cannot write {}: {error}", path.display());
         let file = File::options()
             .read(true)
             .write(true)
@@ -214,7 +215,7 @@ impl Packer<'_> {
             task.check_stop()?;
             match appended {
                 Err(error) if is_gone(&error) => self.skip(&entry.path, "it has vanished"),
-                appended => appended.map_err(|error| format!("cannot pack {}: {error}", full_path.display()))?,
+                appended => appended.with_context(|| format!("cannot pack {}", full_path.display()))?,
             }
         }
 

@@ -6,6 +6,7 @@ use std::io::{self, Read as _, Seek as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures_util::stream::poll_fn;
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::step::patterns::has_wildcard;
@@ -58,12 +59,12 @@ pub(crate) fn get(get: &Get, task: &mut Task<'_>) -> Result<(), TaskStop> {
 /// folder.
 ///
 /// This function blocks, and must not be called on an async runtime.
-pub(crate) fn send(data: &Path, order: &Path, archive: File, log: &mut dyn FnMut(&str)) -> Result<Digest, String> {
+pub(crate) fn send(data: &Path, order: &Path, archive: File, log: &mut dyn FnMut(&str)) -> Result<Digest> {
     let number = order.file_name().and_then(|name| name.to_str()?.parse().ok());
     let mut upload = Upload {
         path: "the archive",
         archive: Some(archive),
-        order: number.ok_or("the order is in no agent's folder")?,
+        order: number.context("the order is in no agent's folder")?,
         furthest_offset: 0,
         retry: RetryState::new(),
         digest: None,
@@ -75,7 +76,7 @@ pub(crate) fn send(data: &Path, order: &Path, archive: File, log: &mut dyn FnMut
 
 impl Upload<'_> {
     /// Sends the whole file, and returns its size. It retries after temporary failures.
-    async fn run(&mut self, data: &Path, log: &mut dyn FnMut(&str)) -> Result<u64, String> {
+    async fn run(&mut self, data: &Path, log: &mut dyn FnMut(&str)) -> Result<u64> {
         loop {
             match self.attempt(data).await {
                 Ok(size) => return Ok(size),
@@ -90,7 +91,7 @@ impl Upload<'_> {
         let archive = self
             .archive
             .as_ref()
-            .map(|archive_file| rewound(archive_file).map_err(|error| format!("cannot read the archive: {error}")));
+            .map(|archive_file| rewound(archive_file).context("cannot read the archive"));
         let file = archive
             .unwrap_or_else(|| open_regular_file(self.path))
             .map_err(TransferError::Permanent)?;
@@ -115,7 +116,7 @@ impl Upload<'_> {
     /// Returns the number of bytes sent, or `None` if the call ended first.
     async fn send_chunks(&mut self, file: &File, sender: Sender<UploadRequest>) -> Result<Option<u64>, TransferError> {
         let path = self.path;
-        let unreadable = |error: io::Error| TransferError::Permanent(format!("cannot read {path}: {error}"));
+        let unreadable = |error: io::Error| TransferError::Permanent(anyhow!("cannot read {path}: {error}"));
         let before = file.metadata().map_err(unreadable)?;
         // Stop at the initial length, because a log may grow faster than it is sent. The files of /proc report a length
         // of 0, so such files are read to their end.
@@ -141,7 +142,7 @@ impl Upload<'_> {
             if length == 0 {
                 let digest = hash.clone().finalize().into();
                 if size > 0 && is_rewritten(file, &before, digest, &sender).await.map_err(unreadable)? {
-                    return Err(TransferError::Permanent(format!(
+                    return Err(TransferError::Permanent(anyhow!(
                         "{path} changed while it was read: get a copy of it"
                     )));
                 }
@@ -198,25 +199,23 @@ async fn is_rewritten(
 }
 
 fn ended_early() -> TransferError {
-    TransferError::Transient("the server has ended the call early".to_owned())
+    TransferError::Transient(anyhow!("the server has ended the call early"))
 }
 
 /// Opens a regular file for reading. Any other kind of file is refused before it is opened, because opening a device
 /// may have side effects.
-fn open_regular_file(path: &str) -> Result<File, String> {
-    let unreadable = |error: io::Error| format!("cannot read {path}: {error}");
+fn open_regular_file(path: &str) -> Result<File> {
+    let unreadable = |error: io::Error| anyhow!("cannot read {path}: {error}");
     let hint = if has_wildcard(path) {
         ". For a pattern, add --glob"
     } else {
         ""
     };
-    let metadata = fs::metadata(path).map_err(|error| unreadable(error) + hint)?;
+    let metadata = fs::metadata(path).map_err(|error| anyhow!("cannot read {path}: {error}{hint}"))?;
     if metadata.is_dir() {
-        return Err(format!("{path} is a folder: add --recursive"));
+        bail!("{path} is a folder: add --recursive");
     }
-    if !metadata.is_file() {
-        return Err(format!("{path} is no regular file"));
-    }
+    ensure!(metadata.is_file(), "{path} is no regular file");
 
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     rustix::fs::open(path, flags, Mode::empty())

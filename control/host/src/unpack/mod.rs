@@ -13,6 +13,7 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read, Seek};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result, anyhow};
 use flate2::bufread::MultiGzDecoder;
 use lzma_rust2::XzReader;
 use rustix::fs::{statvfs, syncfs};
@@ -46,10 +47,10 @@ pub(super) struct Unpacked {
 
 /// Unpacks an archive into an empty folder, and syncs the result to disk. After an error, the caller must delete the
 /// folder. `links` says where symbolic links may lead.
-pub(super) fn unpack(archive: &Path, folder: &Path, links: LinkPolicy) -> Result<Unpacked, String> {
+pub(super) fn unpack(archive: &Path, folder: &Path, links: LinkPolicy) -> Result<Unpacked> {
     let disk = retry_on_intr(|| statvfs(folder));
-    let disk = disk.map_err(|error| format!("cannot examine {}: {error}", folder.display()))?;
-    let file = File::open(archive).map_err(|error| format!("cannot read {}: {error}", archive.display()))?;
+    let disk = disk.with_context(|| format!("cannot examine {}", folder.display()))?;
+    let file = File::open(archive).with_context(|| format!("cannot read {}", archive.display()))?;
 
     // Leave a tenth of the free space, because other programs need the disk as well.
     let room = UnpackBudget {
@@ -61,24 +62,22 @@ pub(super) fn unpack(archive: &Path, folder: &Path, links: LinkPolicy) -> Result
     extract(file, &mut tree)?;
 
     let synced = File::open(folder).and_then(|folder| Ok(retry_on_intr(|| syncfs(&folder))?));
-    synced.map_err(|error| format!("cannot write {}: {error}", folder.display()))?;
+    synced.with_context(|| format!("cannot write {}", folder.display()))?;
     Ok(Unpacked { link_to_top: tree.link_to_top, owners: tree.owners })
 }
 
 /// Detects the archive's format from its first bytes, and extracts it into `tree`.
-fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), String> {
+fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<()> {
     let mut source = BufReader::with_capacity(BUFFER_BYTES, source);
-    let head = source
-        .fill_buf()
-        .map_err(|error| format!("cannot read the archive: {error}"))?;
+    let head = source.fill_buf().context("cannot read the archive")?;
     let unsupported = UNSUPPORTED_FORMATS.iter().find(|(magic, _)| head.starts_with(magic));
 
     // The last argument of `tar::extract` is true if the decoder reports padding after the data as an error to ignore.
     match (head, unsupported) {
         // An uncompressed tar file has its magic bytes within its first header.
         _ if head.get(257..262) == Some(b"ustar") => tar::extract(source, tree, false),
-        ([], _) => Err(format!("the archive is an empty file: {REPACK_ADVICE}")),
-        (_, Some((_, format))) => Err(format!(
+        ([], _) => Err(anyhow!("the archive is an empty file: {REPACK_ADVICE}")),
+        (_, Some((_, format))) => Err(anyhow!(
             "the archive is {format}, and must be a zip file, or a tar with gzip, xz or zstd: {REPACK_ADVICE}"
         )),
         // A zip file begins with the header of an entry, or with the end record if it is empty.
@@ -93,7 +92,7 @@ fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), String> 
         ),
         // This is zstd. A parallel compressor begins with a skippable frame, which has its own magic bytes.
         ([0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..], _) => tar::extract(
-            zstd::Decoder::with_buffer(source).map_err(|error| decoder_error_message(&error))?,
+            zstd::Decoder::with_buffer(source).map_err(|error| decoder_error(&error))?,
             tree,
             false,
         ),
@@ -126,11 +125,11 @@ impl DecoderFault {
 }
 
 /// Turns a decoder's error into a message for the user.
-fn decoder_error_message(error: &dyn std::fmt::Display) -> String {
+fn decoder_error(error: &dyn std::fmt::Display) -> anyhow::Error {
     if DecoderFault::from_error(error) == DecoderFault::MemoryLimit {
-        format!("unpacking needs too much memory ({error}): use a lower level")
+        anyhow!("unpacking needs too much memory ({error}): use a lower level")
     } else {
-        format!("the archive is damaged or incomplete ({error}): pack it again")
+        anyhow!("the archive is damaged or incomplete ({error}): pack it again")
     }
 }
 

@@ -4,10 +4,11 @@
 use std::cell::Cell;
 use std::io::{self, BufReader, ErrorKind, Read};
 
+use anyhow::{Result, bail};
 use tar::{Archive, Entry, EntryType, Header};
 
-use super::tree::{BUFFER_BYTES, FileLayout, Tree, entry_error_message, special_file_error};
-use super::{DecoderFault, REPACK_ADVICE, decoder_error_message, sparse};
+use super::tree::{BUFFER_BYTES, FileLayout, Tree, entry_error, special_file_error};
+use super::{DecoderFault, REPACK_ADVICE, decoder_error, sparse};
 
 /// The most bytes of headers between the contents of two entries, because headers are held in memory.
 const HEADER_BYTES_MAX: u64 = 1 << 20;
@@ -38,7 +39,7 @@ impl Read for LimitedReader<'_> {
 ///
 /// `is_padded` says that the compressed data may be followed by padding, which its decoder reports as an error. That
 /// error is then ignored.
-pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -> Result<(), String> {
+pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -> Result<()> {
     let allowance = Cell::new(HEADER_BYTES_MAX);
     let reader = Box::new(BufReader::with_capacity(BUFFER_BYTES, source));
     let mut archive = Archive::new(LimitedReader {
@@ -50,7 +51,7 @@ pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -
 
     let mut is_first = true;
     let mut read_error = None;
-    for entry in archive.entries().map_err(|error| decoder_error_message(&error))? {
+    for entry in archive.entries().map_err(|error| decoder_error(&error))? {
         let mut entry = match entry {
             Ok(entry) => entry,
             Err(error) => {
@@ -61,17 +62,17 @@ pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -
 
         is_first = false;
         allowance.set(entry.size());
-        extract_entry(&mut entry, tree).map_err(|error| entry_error_message(&entry.path_bytes(), &error))?;
+        extract_entry(&mut entry, tree).map_err(|error| entry_error(&entry.path_bytes(), &error))?;
         allowance.set(HEADER_BYTES_MAX);
     }
 
     let mut rest = archive.into_inner();
     match read_error {
         Some(_) if is_first && !rest.has_failed => {
-            return Err(format!("the file is not a tar archive: {REPACK_ADVICE}"));
+            bail!("the file is not a tar archive: {REPACK_ADVICE}");
         }
-        Some(error) => return Err(decoder_error_message(&error)),
-        None if rest.has_ended => return Err(decoder_error_message(&"it lacks the blocks that end a tar file")),
+        Some(error) => return Err(decoder_error(&error)),
+        None if rest.has_ended => return Err(decoder_error(&"it lacks the blocks that end a tar file")),
         None => {}
     }
 
@@ -80,7 +81,7 @@ pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -
         error.kind() == ErrorKind::UnexpectedEof || DecoderFault::from_error(error) == DecoderFault::Checksum
     };
     match io::copy(&mut rest, &mut io::sink()) {
-        Err(error) if rest.has_failed && (!is_padded || is_damage(&error)) => Err(decoder_error_message(&error)),
+        Err(error) if rest.has_failed && (!is_padded || is_damage(&error)) => Err(decoder_error(&error)),
         _ => Ok(()),
     }
 }

@@ -9,6 +9,7 @@ use std::process::Command;
 use ::tar::{Builder, EntryType, Header};
 use ::zip::ZipWriter;
 use ::zip::write::SimpleFileOptions;
+use anyhow::Result;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use tempfile::TempDir;
@@ -81,7 +82,7 @@ fn shell_output(folder: &Path, line: &str) -> Option<Vec<u8>> {
     (ended.status.code() != Some(127)).then_some(ended.stdout)
 }
 
-fn extract_into(archive: &[u8], folder: &Path, budget: UnpackBudget, links: LinkPolicy) -> Result<(), String> {
+fn extract_into(archive: &[u8], folder: &Path, budget: UnpackBudget, links: LinkPolicy) -> Result<()> {
     extract(Cursor::new(archive), &mut Tree::new(folder, budget, links))
 }
 
@@ -93,7 +94,7 @@ fn unpack_error(archive: &[u8], budget: UnpackBudget) -> String {
 
     let error = extract_into(archive, &outer.path().join("in"), budget, LinkPolicy::Inside).unwrap_err();
     assert_eq!(fs::read_dir(outer.path()).unwrap().count(), 1, "{error}");
-    error
+    format!("{error:#}")
 }
 
 #[test]

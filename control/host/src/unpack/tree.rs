@@ -7,6 +7,8 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, symlink};
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
+use anyhow::anyhow;
+
 use super::REPACK_ADVICE;
 
 /// The most bytes that all files of an archive may have together, including the holes of sparse files.
@@ -142,7 +144,7 @@ impl<'a> Tree<'a> {
                 let piece = &mut self.buffer[..length.min(piece_max) as usize];
                 source.read_exact(piece).map_err(|error| match error.kind() {
                     ErrorKind::UnexpectedEof => io::Error::other("the archive ends within this file: pack it again"),
-                    _ => io::Error::other(super::decoder_error_message(&error)),
+                    _ => io::Error::other(super::decoder_error(&error)),
                 })?;
 
                 length -= piece.len() as u64;
@@ -259,8 +261,8 @@ fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
 }
 
 /// Returns the message for an error in one entry, with the entry's name shortened to 200 characters.
-pub(super) fn entry_error_message(name: &[u8], error: &io::Error) -> String {
-    format!(
+pub(super) fn entry_error(name: &[u8], error: &io::Error) -> anyhow::Error {
+    anyhow!(
         "cannot unpack {:?}: {error}",
         String::from_utf8_lossy(name).chars().take(200).collect::<String>()
     )

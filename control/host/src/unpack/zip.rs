@@ -7,12 +7,13 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
+use anyhow::{Result, anyhow, bail};
 use zip::read::ZipFile;
 use zip::result::ZipError;
 use zip::{ExtraField, System, ZipArchive};
 
-use super::tree::{ENTRIES_MAX, FileLayout, Tree, entry_error_message, special_file_error};
-use super::{REPACK_ADVICE, decoder_error_message};
+use super::tree::{ENTRIES_MAX, FileLayout, Tree, entry_error, special_file_error};
+use super::{REPACK_ADVICE, decoder_error};
 
 /// The most bytes that are read to list the entries, because the list is held in memory.
 const DIRECTORY_BYTES_MAX: u64 = 64 << 20;
@@ -55,26 +56,24 @@ impl<R: Seek> Seek for LimitedReader<'_, R> {
 }
 
 /// Extracts all entries of a zip file into `tree`.
-pub(super) fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), String> {
+pub(super) fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<()> {
     let allowance = Cell::new(DIRECTORY_BYTES_MAX);
     let archive = ZipArchive::new(LimitedReader { reader: source, allowance: &allowance });
     // The allowance applies only to the list of entries, so it is lifted here.
     let is_list_too_long = allowance.replace(u64::MAX) == 0;
     if is_list_too_long || archive.as_ref().is_ok_and(|archive| archive.len() as u64 > ENTRIES_MAX) {
-        return Err(format!(
-            "the archive has more than {ENTRIES_MAX} entries, or 64 MiB of names: split it"
-        ));
+        bail!("the archive has more than {ENTRIES_MAX} entries, or 64 MiB of names: split it");
     }
-    let mut archive = archive.map_err(|error| decoder_error_message(&error))?;
+    let mut archive = archive.map_err(|error| decoder_error(&error))?;
 
     for index in 0..archive.len() {
         let mut entry = archive.by_index(index).map_err(|error| match error {
-            ZipError::Io(_) | ZipError::InvalidArchive(_) => decoder_error_message(&error),
+            ZipError::Io(_) | ZipError::InvalidArchive(_) => decoder_error(&error),
             error => {
-                format!("a zip file must be without a password, and stored or deflated ({error}): {REPACK_ADVICE}")
+                anyhow!("a zip file must be without a password, and stored or deflated ({error}): {REPACK_ADVICE}")
             }
         })?;
-        extract_entry(&mut entry, tree).map_err(|error| entry_error_message(entry.name_raw(), &error))?;
+        extract_entry(&mut entry, tree).map_err(|error| entry_error(entry.name_raw(), &error))?;
     }
 
     Ok(())
@@ -119,10 +118,8 @@ fn extract_entry(entry: &mut ZipFile<'_, impl Read>, tree: &mut Tree<'_>) -> io:
     // The `zip` crate verifies the checksum when a read reaches the end of the entry.
     match entry.read(&mut [0]) {
         Ok(0) => Ok(()),
-        Ok(_) => Err(io::Error::other(decoder_error_message(
-            &"an entry is longer than it says",
-        ))),
-        Err(error) => Err(io::Error::other(decoder_error_message(&error))),
+        Ok(_) => Err(io::Error::other(decoder_error(&"an entry is longer than it says"))),
+        Err(error) => Err(io::Error::other(decoder_error(&error))),
     }
 }
 

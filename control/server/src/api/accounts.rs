@@ -96,7 +96,7 @@ async fn hash_new_password(password: Option<String>) -> Result<Option<String>, P
             "the password is too short: take {PASSWORD_BYTES_MIN} characters or more"
         )));
     }
-    text::check("the password", &password, PASSWORD_BYTES_MAX).map_err(invalid)?;
+    text::check("the password", &password, PASSWORD_BYTES_MAX).map_err(|error| invalid(format!("{error:#}")))?;
 
     spawn_blocking(move || secret::hash_password(&password))
         .await
@@ -116,7 +116,7 @@ pub(super) fn check_clusters<'a>(mut clusters: impl Iterator<Item = &'a String>)
     };
     clusters
         .try_for_each(check)
-        .map_err(|detail| Problem::new(400, "not valid", detail).at("roles"))
+        .map_err(|detail| Problem::new(400, "not valid", format_args!("{detail:#}")).at("roles"))
 }
 
 /// The query parameters that select a page of accounts.
@@ -161,7 +161,7 @@ pub(super) async fn add(
     account.require_role(Role::Admin, ALL)?;
 
     let NewAccount { name, password, roles } = new;
-    let invalid_name = |detail| Problem::new(400, "not valid", detail).at("name");
+    let invalid_name = |detail| Problem::new(400, "not valid", format_args!("{detail:#}")).at("name");
     text::check_name("the account", &name).map_err(invalid_name)?;
     let Roles(roles_by_cluster) = &roles;
     check_clusters(roles_by_cluster.keys())?;

@@ -42,7 +42,7 @@ pub(super) struct ArtifactListQuery {
 pub(super) fn parse_artifact_name(account: &Account, text: &str) -> Result<Digest, Problem> {
     account.require_role_somewhere(Role::Operator)?;
     text.parse()
-        .map_err(|detail| Problem::new(400, "not valid", detail).at("sha256"))
+        .map_err(|detail| Problem::new(400, "not valid", format_args!("{detail:#}")).at("sha256"))
 }
 
 /// Returns the name of the uploader whose artifacts an account may use, which is its own name. Returns `None` for an

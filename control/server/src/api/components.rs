@@ -54,7 +54,7 @@ pub(crate) fn choose_visible_hosts(
     };
     let chosen = on
         .choose(visible)
-        .map_err(|detail| Problem::new(404, "no such host", detail).at("on"))?;
+        .map_err(|detail| Problem::new(404, "no such host", format_args!("{detail:#}")).at("on"))?;
     Ok(chosen.into_iter().collect())
 }
 

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use anyhow::anyhow;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
@@ -70,7 +71,7 @@ pub(super) async fn list(
     if let Some(on) = on {
         let chosen = on
             .choose(hosts.iter())
-            .map_err(|detail| Problem::new(404, "no such host", detail).at("on"))?;
+            .map_err(|detail| Problem::new(404, "no such host", format_args!("{detail:#}")).at("on"))?;
         let chosen = BTreeSet::from_iter(chosen);
         hosts.retain(|host| chosen.contains(&host.name));
     }
@@ -140,7 +141,8 @@ pub(super) async fn move_to_cluster(
     Body(MoveRequest { cluster }): Body<MoveRequest>,
 ) -> Result<Json<HostView>, Problem> {
     let host = app.check_host(&account, &name, Role::Admin).await?;
-    text::check_name("the cluster", &cluster).map_err(|detail| Problem::new(400, "not valid", detail).at("cluster"))?;
+    text::check_name("the cluster", &cluster)
+        .map_err(|detail| Problem::new(400, "not valid", format_args!("{detail:#}")).at("cluster"))?;
     account.require_role(Role::Admin, &cluster)?;
 
     if host.cluster != cluster
@@ -230,17 +232,19 @@ pub(super) async fn add_join_token(
     account.require_login()?;
 
     let NewJoinToken { cluster, uses, valid, host } = new;
-    let invalid = |field: &'static str| move |detail: String| Problem::new(400, "not valid", detail).at(field);
+    let invalid = |field: &'static str| {
+        move |error: anyhow::Error| Problem::new(400, "not valid", format_args!("{error:#}")).at(field)
+    };
     if let Some(host) = &host {
         text::check_name("the host", host).map_err(invalid("host"))?;
     }
     if host.as_deref() == Some("all") {
-        return Err(invalid("host")("`all` means all hosts: choose another name".to_owned()));
+        return Err(invalid("host")(anyhow!("`all` means all hosts: choose another name")));
     }
     if uses == 0 {
-        return Err(invalid("uses")(
-            "no machine could use the token: allow at least one".to_owned(),
-        ));
+        return Err(invalid("uses")(anyhow!(
+            "no machine could use the token: allow at least one"
+        )));
     }
 
     let existing = app

@@ -227,5 +227,5 @@ fn normalise_clusters(mut clusters: BTreeSet<String>) -> Result<BTreeSet<String>
 }
 
 fn invalid(field: &str, detail: impl Display) -> Problem {
-    Problem::new(400, "not valid", detail).at(field)
+    Problem::new(400, "not valid", format_args!("{detail:#}")).at(field)
 }

@@ -56,7 +56,7 @@ impl App {
             }
         };
 
-        choice.tested = tested.map_err(conflict)?;
+        choice.tested = tested.map_err(|error| conflict(format!("{error:#}")))?;
         Ok(())
     }
 }

@@ -111,7 +111,7 @@ fn check_end(end: u64, size: Option<u64>) -> Result<(), Problem> {
 
 /// Returns a 400 error that points to a field of the request.
 fn invalid(field: &str, detail: impl std::fmt::Display) -> Problem {
-    Problem::new(400, "not valid", detail).at(field)
+    Problem::new(400, "not valid", format_args!("{detail:#}")).at(field)
 }
 
 impl App {

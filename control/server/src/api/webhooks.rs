@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use anyhow::{Result, anyhow};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -50,10 +51,10 @@ impl App {
         self.ask_driver(message).await.map(drop)
     }
 
-    fn record_single_attempt(&self, name: &str, sent: &Result<(), String>) {
+    fn record_single_attempt(&self, name: &str, sent: &Result<()>) {
         self.webhook_health.update(name, |health| match sent {
             Ok(()) => health.on_success(LAST_MESSAGE_PART),
-            Err(detail) => health.on_failure(wall_time(), LAST_MESSAGE_PART, detail),
+            Err(detail) => health.on_failure(wall_time(), LAST_MESSAGE_PART, &format!("{detail:#}")),
         });
     }
 
@@ -116,8 +117,8 @@ impl App {
     }
 }
 
-fn invalid(detail: String) -> Problem {
-    Problem::new(400, "not valid", detail)
+fn invalid(detail: impl std::fmt::Display) -> Problem {
+    Problem::new(400, "not valid", format_args!("{detail:#}"))
 }
 
 /// `GET /api/webhooks`
@@ -230,14 +231,15 @@ async fn test(
 }
 
 /// Sends a message immediately, without retrying.
-async fn send_once(webhook: &Webhook, id: &str, notice: &WebhookNotice) -> Result<(), String> {
+async fn send_once(webhook: &Webhook, id: &str, notice: &WebhookNotice) -> Result<()> {
     let receiver = WebhookReceiver::new(webhook)?;
     let sent = receiver.send(id, &notice.body(webhook.text_only)).await;
-    sent.map_err(|failure| failure.detail)
+    sent.map_err(|failure| anyhow!(failure.detail))
 }
 
-fn outcome_view(sent: &Result<(), String>) -> Json<Value> {
-    Json(json!({ "delivered": sent.is_ok(), "detail": sent.as_ref().err() }))
+fn outcome_view(sent: &Result<()>) -> Json<Value> {
+    let detail = sent.as_ref().err().map(|error| format!("{error:#}"));
+    Json(json!({ "delivered": sent.is_ok(), "detail": detail }))
 }
 
 #[derive(Deserialize)]

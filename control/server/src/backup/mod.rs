@@ -10,11 +10,11 @@ mod write;
 use std::fs;
 use std::path::Path;
 
+use anyhow::{Result, bail};
 use hearsay_control::model::time::Time;
 use hearsay_service::folder::write_secret;
 use tracing::warn;
 
-use crate::error::Error;
 use crate::files::last_backup::BackupManifest;
 use crate::store::DatabaseLocation;
 pub use restore::{RestoredAccess, restore};
@@ -74,7 +74,7 @@ fn last_database(place: &DatabaseLocation) -> Option<String> {
 
 /// Records which database a starting server uses, so that a backup cannot copy an outdated database by mistake. Warns
 /// if the database has changed.
-pub(crate) fn record_database(place: &DatabaseLocation) -> Result<(), Error> {
+pub(crate) fn record_database(place: &DatabaseLocation) -> Result<()> {
     let label = database_label(place);
     if let Some(last) = last_database(place).filter(|last| *last != label) {
         warn!(
@@ -92,12 +92,12 @@ pub(crate) fn record_database(place: &DatabaseLocation) -> Result<(), Error> {
 }
 
 /// Fails if a restore into this data folder was interrupted.
-pub(crate) fn check_restore_complete(data: &Path) -> Result<(), Error> {
+pub(crate) fn check_restore_complete(data: &Path) -> Result<()> {
     if data.join(UNFINISHED_MARKER).exists() {
-        return Err(Error(format!(
+        bail!(
             "a restore into {} did not finish: repeat `hearsay server restore`",
             data.display()
-        )));
+        );
     }
     Ok(())
 }

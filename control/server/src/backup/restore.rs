@@ -6,6 +6,7 @@ use std::io::{self, BufReader, Read};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, lchown};
 use std::path::{Component, Path, PathBuf};
 
+use anyhow::{Result, anyhow, bail};
 use flate2::bufread::GzDecoder;
 use hearsay_base::atomic::sync_folder;
 use hearsay_control::model::job::JobId;
@@ -14,7 +15,6 @@ use tar::{Archive, Entries};
 
 use super::{Backup, BackupManifest, FORMAT_VERSION, MANIFEST_FILE, SQLITE_FILE, UNFINISHED_MARKER, record_database};
 use crate::clock::wall_time;
-use crate::error::Error;
 use crate::secret::IDENTITY_FILE;
 use crate::store::{DatabaseLocation, Store, preflight};
 use crate::{files, opening};
@@ -41,34 +41,30 @@ pub enum RestoredAccess {
 ///
 /// # Errors
 /// The backup is damaged or of a newer version, or a target is in use or cannot be written.
-pub fn restore(file: &Path, data: &Path, database: Option<String>, access: RestoredAccess) -> Result<Backup, Error> {
+pub fn restore(file: &Path, data: &Path, database: Option<String>, access: RestoredAccess) -> Result<Backup> {
     let place = DatabaseLocation::new(database, data)?;
-    let unreadable = |error| Error(format!("cannot restore {}: {error}", file.display()));
+    let unreadable = |error| anyhow!("cannot restore {}: {error}", file.display());
     let mut archive = open_archive(file).map_err(unreadable)?;
     let mut entries = archive.entries().map_err(unreadable)?;
     let manifest = read_manifest(&mut entries).map_err(unreadable)?;
     if manifest.format != FORMAT_VERSION {
         let file = file.display();
         let format = manifest.format;
-        return Err(Error(format!(
-            "{file} has the format {format} of a newer release: install that release"
-        )));
+        bail!("{file} has the format {format} of a newer release: install that release");
     }
 
     let _lock = lock_folder(data)?;
-    let unusable = |error| Error(format!("cannot restore into {}: {error}", data.display()));
+    let unusable = |error| anyhow!("cannot restore into {}: {error}", data.display());
     // Hand over the lock file at once. If root runs the restore and it is refused below, the folder's owner could
     // otherwise not open that file.
     give_to_owner(data, &data.join("lock")).map_err(unusable)?;
 
     if !data.join(UNFINISHED_MARKER).exists() && !folder_contents(data).map_err(unusable)?.is_empty() {
         let data = data.display();
-        return Err(Error(format!(
-            "{data} is not empty: move it away, and delete it once the restore has worked"
-        )));
+        bail!("{data} is not empty: move it away, and delete it once the restore has worked");
     }
 
-    let refused = |error| Error(format!("cannot restore into the database {place}: {error}"));
+    let refused = |error| anyhow!("cannot restore into the database {place}: {error}");
     let target = (!place.is_sqlite())
         .then(|| Store::open_empty(&place))
         .transpose()
@@ -79,12 +75,12 @@ pub fn restore(file: &Path, data: &Path, database: Option<String>, access: Resto
     let restored = unpacked
         .and_then(|files| verify_checksum(archive).map(|()| files))
         .map_err(|error| {
-            Error(format!(
+            anyhow!(
                 "cannot restore {} into {}: {}",
                 file.display(),
                 data.display(),
                 describe_unpack_error(&error)
-            ))
+            )
         });
     let restored = restored.and_then(|files| restore_database(&place, target.as_ref(), &manifest, files, access));
 
@@ -195,10 +191,10 @@ fn restore_database(
     manifest: &BackupManifest,
     files: u64,
     access: RestoredAccess,
-) -> Result<Backup, Error> {
+) -> Result<Backup> {
     let data = &place.data;
     let sqlite_place = DatabaseLocation::sqlite(&place.data);
-    let failed = |error: &dyn std::fmt::Display| Error(format!("cannot restore into {place}: {error}"));
+    let failed = |error: &dyn std::fmt::Display| anyhow!("cannot restore into {place}: {error}");
 
     // The backup had a complete database, so an empty file counts as damage.
     let was_used = true;

@@ -8,6 +8,7 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Seek as _, Write};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Result, anyhow, bail};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use hearsay_base::atomic::{AtomicFile, folder_of};
@@ -18,7 +19,6 @@ use super::{
     database_label, last_database, restore,
 };
 use crate::clock::wall_time;
-use crate::error::Error;
 use crate::files;
 use crate::files::last_backup::LAST_BACKUP_FILE;
 use crate::secret::IDENTITY_FILE;
@@ -30,34 +30,31 @@ use crate::store::{DatabaseLocation, Store};
 ///
 /// # Errors
 /// Something cannot be read or written, or the database is not the one that the data folder was last used with.
-pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Backup, Error> {
+pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Backup> {
     let location = DatabaseLocation::new(database, data)?;
     check_source(&location)?;
     let (file, earlier) = &check_target(data, file)?;
-    let write_error = |error| Error(format!("cannot write the backup {}: {error}", file.display()));
+    let write_error = |error| anyhow!("cannot write the backup {}: {error}", file.display());
     let scratch = ScratchFolder::beside(file).map_err(write_error)?;
 
     let created_at = wall_time();
-    let copy_error = |error| Error(format!("cannot copy the database {location}: {error}"));
+    let copy_error = |error| anyhow!("cannot copy the database {location}: {error}");
     let source = Store::open_source(&location).map_err(copy_error)?;
     // Rows are unreadable if the key that decrypts them is missing.
     if let Some(lost) = source.find_unreadable().map_err(copy_error)? {
-        return Err(Error(format!(
-            "a backup would be incomplete, so none is written: {}",
-            lost.describe()
-        )));
+        bail!("a backup would be incomplete, so none is written: {}", lost.describe());
     }
 
     let mut snapshot = source.snapshot(&location, &scratch.folder).map_err(copy_error)?;
     let contents = snapshot.summary().map_err(copy_error)?;
     let earlier_last_job = earlier.as_ref().map(|manifest| manifest.last_job);
     if let Some(newer) = earlier_last_job.filter(|&last_job| last_job > contents.last_job) {
-        return Err(Error(format!(
+        bail!(
             "{} has jobs up to {newer}, but the database {location} only up to {}. If that is the right one, move the \
              file away",
             file.display(),
             contents.last_job
-        )));
+        );
     }
 
     let draft = AtomicFile::with_temporary_path(scratch.folder.join("archive"), file).map_err(write_error)?;
@@ -118,44 +115,40 @@ fn leave_manifest(data: &Path, manifest: &str) -> io::Result<()> {
 }
 
 /// Checks that the data folder belongs to a server, is completely restored, and was last used with this database.
-fn check_source(place: &DatabaseLocation) -> Result<(), Error> {
+fn check_source(place: &DatabaseLocation) -> Result<()> {
     let data = place.data.display();
     match File::open(place.data.join(IDENTITY_FILE)) {
         Ok(_) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(Error(format!(
-                "{data} has no {IDENTITY_FILE}: name the server's data folder with --data"
-            )));
+            bail!("{data} has no {IDENTITY_FILE}: name the server's data folder with --data");
         }
         Err(error) => {
-            return Err(Error(format!(
-                "cannot read {data}: {error}. Run this as the server's user or root"
-            )));
+            bail!("cannot read {data}: {error}. Run this as the server's user or root");
         }
     }
 
     check_restore_complete(&place.data)?;
     match last_database(place).filter(|last| *last != database_label(place)) {
         None => Ok(()),
-        Some(last) if last == SQLITE_FILE => Err(Error(format!(
+        Some(last) if last == SQLITE_FILE => Err(anyhow!(
             "the server of {data} was last started with SQLite, not {place}: start it with that database, or leave \
              out --database and HEARSAY_DATABASE"
-        ))),
-        Some(last) => Err(Error(format!(
+        )),
+        Some(last) => Err(anyhow!(
             "the server of {data} uses the database {last}, not {place}: give its URL in HEARSAY_DATABASE or with \
              --database"
-        ))),
+        )),
     }
 }
 
 /// Checks that `file` may be written. Returns its path with symbolic links resolved, and the manifest of the backup
 /// that it currently holds, if any.
-fn check_target(data: &Path, file: &Path) -> Result<(PathBuf, Option<BackupManifest>), Error> {
+fn check_target(data: &Path, file: &Path) -> Result<(PathBuf, Option<BackupManifest>)> {
     let refuse = |problem| {
-        Err(Error(format!(
+        Err(anyhow!(
             "{} {problem}: name another file for the backup",
             file.display()
-        )))
+        ))
     };
     if file == Path::new("-") || fs::metadata(file).is_ok_and(|target| !target.is_file()) {
         return refuse("is not a regular file");

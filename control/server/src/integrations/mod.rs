@@ -32,10 +32,10 @@ pub(crate) mod webhooks;
 
 use std::sync::Arc;
 
+use anyhow::{Result, bail};
 use tokio::task::JoinSet;
 
 use crate::api::App;
-use crate::error::Error;
 use crate::settings::Config;
 
 /// The configured job sources, each with its validated settings and the name of the account as which it acts.
@@ -52,7 +52,7 @@ pub(crate) struct JobSources {
 
 impl JobSources {
     /// Validates the settings. It contacts no service, because a service may be down when the server starts.
-    pub(crate) fn new(config: &Config) -> Result<Self, Error> {
+    pub(crate) fn new(config: &Config) -> Result<Self> {
         let Config {
             drop, kafka, redis, llm, inbox_max_age: max_age, ..
         } = config;
@@ -63,16 +63,12 @@ impl JobSources {
             ("--llm", "advice", llm.is_some(), cfg!(feature = "advice")),
         ] {
             if is_wanted && !is_built {
-                return Err(Error(format!(
-                    "this program cannot use {flag}: build it with the feature `{feature}`"
-                )));
+                bail!("this program cannot use {flag}: build it with the feature `{feature}`");
             }
         }
 
         if max_age.is_some_and(|age| age.is_zero()) {
-            return Err(Error(
-                "--inbox-max-age is 0, which refuses every message: give a time such as 10m".to_owned(),
-            ));
+            bail!("--inbox-max-age is 0, which refuses every message: give a time such as 10m");
         }
 
         Ok(Self {
@@ -97,7 +93,7 @@ impl JobSources {
 
     /// Starts a task for each source. These tasks never end. A source skips the messages from before it was first
     /// configured, but none that is sent after this call.
-    pub(crate) async fn start(self, app: &Arc<App>, tasks: &mut JoinSet<()>) -> Result<(), Error> {
+    pub(crate) async fn start(self, app: &Arc<App>, tasks: &mut JoinSet<()>) -> Result<()> {
         #[cfg(feature = "ftp")]
         if let Some((folder, account)) = self.ftp {
             let inbox = inbox::Inbox::open(app, "drop", account, self.max_age).await?;

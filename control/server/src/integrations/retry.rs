@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use hearsay_web::Problem;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
@@ -22,26 +23,32 @@ const RECOVERY_PERIOD: Duration = Duration::from_secs(45);
 /// The minimum interval between two warnings about the same part.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A failure that may be temporary, with its message for the log.
+/// A failure that may be temporary, so that the work is worth repeating.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(super) struct TransientError(pub(super) String);
+#[error("{0:#}")]
+pub(super) struct TransientError(pub(super) anyhow::Error);
+
+impl From<anyhow::Error> for TransientError {
+    fn from(error: anyhow::Error) -> Self {
+        Self(error)
+    }
+}
 
 impl From<Problem> for TransientError {
     fn from(problem: Problem) -> Self {
-        Self(problem.detail)
+        Self(anyhow!(problem.detail))
     }
 }
 
 impl From<std::io::Error> for TransientError {
     fn from(error: std::io::Error) -> Self {
-        Self(error.to_string())
+        Self(error.into())
     }
 }
 
 impl From<tokio::task::JoinError> for TransientError {
     fn from(error: tokio::task::JoinError) -> Self {
-        Self(error.to_string())
+        Self(error.into())
     }
 }
 

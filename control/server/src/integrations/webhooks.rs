@@ -112,7 +112,8 @@ impl WebhookSender {
     /// Delivers the events after the saved position. Fails only because of a problem within the server, since failed
     /// deliveries are retried.
     async fn deliver_events(&mut self) -> Result<!, Problem> {
-        let receiver = WebhookReceiver::new(&self.webhook).map_err(|detail| Problem::new(400, "not valid", detail))?;
+        let receiver = WebhookReceiver::new(&self.webhook)
+            .map_err(|detail| Problem::new(400, "not valid", format_args!("{detail:#}")))?;
         // The positions of all webhooks are saved under one source name, each with its webhook's id as the key.
         let positions = self.app.read(|store| store.source_positions(WEBHOOK_SOURCE)).await?;
         let mut saved = positions

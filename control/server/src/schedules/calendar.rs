@@ -1,5 +1,6 @@
 //! Computes the due times of a schedule from a cron expression and a time zone, following the rules of Debian's cron.
 
+use anyhow::{Result, anyhow};
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use hearsay_control::model::text;
@@ -23,7 +24,7 @@ pub(crate) struct CronCalendar {
 
 impl CronCalendar {
     pub(crate) fn new(cron: &str, zone: &str) -> Result<Self, Problem> {
-        let invalid = |field, detail| Problem::new(400, "not valid", detail).at(field);
+        let invalid = |field, detail| Problem::new(400, "not valid", format_args!("{detail:#}")).at(field);
         let cron = parse_cron(cron).map_err(|detail| invalid("cron", detail))?;
         Ok(Self {
             cron,
@@ -63,10 +64,10 @@ impl Calendar for CronCalendar {
 }
 
 /// Parses a cron expression of five fields, of six with seconds first, or a word such as `@daily`.
-fn parse_cron(expression: &str) -> Result<Cron, String> {
+fn parse_cron(expression: &str) -> Result<Cron> {
     text::check("`cron`", expression, CRON_BYTES_MAX)?;
     let invalid =
-        |reason: &dyn std::fmt::Display| format!("the cron expression {expression:?} {reason}: {CRON_SYNTAX_HINT}");
+        |reason: &dyn std::fmt::Display| anyhow!("the cron expression {expression:?} {reason}: {CRON_SYNTAX_HINT}");
 
     let fields = Vec::from_iter(expression.split_whitespace());
     // As in Debian's cron, a time is fixed if neither minute nor hour starts with `*`. A fixed time runs once when the
@@ -116,7 +117,7 @@ fn parse_cron(expression: &str) -> Result<Cron, String> {
 
 /// Finds a time zone by name. It must be in the bundled database, so that it still exists if the server moves to
 /// another machine. The system's rules for the zone are preferred, because they receive updates.
-fn find_zone(name: &str) -> Result<TimeZone, String> {
+fn find_zone(name: &str) -> Result<TimeZone> {
     let bundled = TimeZoneDatabase::bundled();
     if let Some(zone) = bundled.get(name).ok().filter(|zone| !zone.is_unknown()) {
         return Ok(TimeZone::get(name).unwrap_or(zone));
@@ -128,7 +129,7 @@ fn find_zone(name: &str) -> Result<TimeZone, String> {
         zone_city.is_some_and(|zone_city| zone_city.eq_ignore_ascii_case(&city))
     });
     let example = similar.as_ref().map_or("Europe/Berlin or UTC", |it| it.as_str());
-    Err(format!(
+    Err(anyhow!(
         "there is no time zone {:?}: write a name such as {example}",
         text::clean(name, text::NAME_MAX)
     ))
@@ -225,6 +226,9 @@ mod tests {
 
     #[test]
     fn a_step_beyond_its_field_is_refused() {
-        assert!(parse_cron("*/90 * * * *").unwrap_err().contains("step 90") && parse_cron("0 */36 * * *").is_err());
+        assert!(
+            format!("{:#}", parse_cron("*/90 * * * *").unwrap_err()).contains("step 90")
+                && parse_cron("0 */36 * * *").is_err()
+        );
     }
 }

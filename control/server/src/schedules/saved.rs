@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use anyhow::{Context, Result, anyhow};
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::job::NewJob;
 use hearsay_control::template::withheld::{self, Fingerprint, Withhold};
@@ -42,11 +43,11 @@ struct StoredTemplate {
 }
 
 impl TryFrom<StoredTemplate> for SavedTemplate {
-    type Error = String;
+    type Error = anyhow::Error;
 
-    fn try_from(StoredTemplate { job, values }: StoredTemplate) -> Result<Self, String> {
-        let template = JobTemplate::parse(&job).map_err(|error| error.message)?;
-        let template = template.ok_or("the job has no parameters")?;
+    fn try_from(StoredTemplate { job, values }: StoredTemplate) -> Result<Self> {
+        let template = JobTemplate::parse(&job).map_err(|error| anyhow!(error.message))?;
+        let template = template.context("the job has no parameters")?;
         Ok(Self { job, template, values })
     }
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read};
 use std::path::Component;
 
+use anyhow::{Context, Result, anyhow, bail};
 use flate2::bufread::MultiGzDecoder;
 use hearsay_control::services::Script;
 use hearsay_control::services::stack::{CLIENT_TEMPLATES, Manifest, Role, SHARED_SCRIPTS};
@@ -42,8 +43,8 @@ pub(super) struct Template<'a> {
 
 impl StackFolder {
     /// Reads a plain or gzipped archive, and validates everything except the content of the templates.
-    pub(crate) fn read(archive: impl BufRead) -> Result<Self, String> {
-        let files = unpack(archive).map_err(|error| format!("cannot read the stack's archive: {error}"))?;
+    pub(crate) fn read(archive: impl BufRead) -> Result<Self> {
+        let files = unpack(archive).context("cannot read the stack's archive")?;
         if !files.contains_key(MANIFEST_FILE) {
             return Err(missing_file_error(&files, MANIFEST_FILE));
         }
@@ -53,7 +54,7 @@ impl StackFolder {
             let line = error
                 .span()
                 .map_or(1, |span| source[..span.start].matches('\n').count() + 1);
-            format!("{MANIFEST_FILE}:{line}: {}", error.message())
+            anyhow!("{MANIFEST_FILE}:{line}: {}", error.message())
         })?;
 
         let mut optional = Script::ALL.to_vec();
@@ -67,10 +68,10 @@ impl StackFolder {
                 } else {
                     "scripts"
                 };
-                return Err(format!(
+                bail!(
                     "{MANIFEST_FILE}: `{key}` follows from the files of {}: remove it",
                     role.name
-                ));
+                );
             }
 
             role.shared_scripts = shares_scripts;
@@ -81,14 +82,13 @@ impl StackFolder {
                 .collect();
         }
 
-        manifest
-            .check()
-            .map_err(|detail| format!("{MANIFEST_FILE}: {detail}"))?;
+        manifest.check().context(MANIFEST_FILE)?;
         for role in &manifest.roles {
             check_role(&files, role, &optional, manifest.format)?;
         }
         for (path, content) in files.iter().filter(|(path, _)| path.ends_with(".sh")) {
-            hearsay_base::text::check_script(path, content.as_deref().unwrap_or_default())?;
+            hearsay_base::text::check_script(path, content.as_deref().unwrap_or_default())
+                .map_err(|error| anyhow!(error))?;
         }
 
         Ok(Self { manifest, files })
@@ -116,12 +116,12 @@ impl StackFolder {
 
     /// Returns the templates that all roles share, and those of `role`. A role's template replaces a shared one with
     /// the same name.
-    pub(super) fn templates(&self, role: &str) -> Result<Vec<Template<'_>>, String> {
+    pub(super) fn templates(&self, role: &str) -> Result<Vec<Template<'_>>> {
         self.templates_in(&["templates/", &format!("{role}/templates/")])
     }
 
     /// Returns the templates of the clients' settings.
-    pub(super) fn client_templates(&self) -> Result<Vec<Template<'_>>, String> {
+    pub(super) fn client_templates(&self) -> Result<Vec<Template<'_>>> {
         if self.manifest.format < Some(4) {
             return Ok(Vec::new());
         }
@@ -129,7 +129,7 @@ impl StackFolder {
     }
 
     /// Returns the templates in some folders. One in a later folder replaces an earlier one with the same name.
-    fn templates_in(&self, folders: &[&str]) -> Result<Vec<Template<'_>>, String> {
+    fn templates_in(&self, folders: &[&str]) -> Result<Vec<Template<'_>>> {
         let mut templates = BTreeMap::new();
         for folder in folders {
             for (path, content) in &self.files {
@@ -143,7 +143,7 @@ impl StackFolder {
                     .strip_suffix(".j2")
                     .filter(|target| !target.is_empty() && !target.ends_with('/'));
                 let target =
-                    target.ok_or_else(|| format!("{path} is no template: end its name with `.j2`, or move it"))?;
+                    target.with_context(|| format!("{path} is no template: end its name with `.j2`, or move it"))?;
                 let source = decode_text(path, content.as_deref())?;
                 templates.insert(target, Template { path, target, source });
             }
@@ -218,16 +218,16 @@ fn unpack(archive: impl BufRead) -> io::Result<StackFiles> {
 }
 
 /// Decodes a text file, accepting the encodings and line endings of Windows too. Fails for a link.
-fn decode_text(path: &str, content: Option<&[u8]>) -> Result<String, String> {
-    let content = content.ok_or_else(|| format!("{path} is a link: replace it by a copy"))?;
+fn decode_text(path: &str, content: Option<&[u8]>) -> Result<String> {
+    let content = content.with_context(|| format!("{path} is a link: replace it by a copy"))?;
     let text =
-        hearsay_base::text::decode(content).map_err(|error| format!("{path}:{}: {}", error.line, error.reason))?;
+        hearsay_base::text::decode(content).map_err(|error| anyhow!("{path}:{}: {}", error.line, error.reason))?;
     Ok(text.replace('\r', "\n"))
 }
 
 /// Fails if a required script is missing, or if a file looks like a misnamed script or a misplaced template. `format`
 /// is the format of the stack's manifest.
-fn check_role(files: &StackFiles, role: &Role, optional: &[Script], format: Option<u32>) -> Result<(), String> {
+fn check_role(files: &StackFiles, role: &Role, optional: &[Script], format: Option<u32>) -> Result<()> {
     let scripts = BASIC_SCRIPTS
         .into_iter()
         .chain(optional.iter().map(|script| script.file()));
@@ -242,24 +242,24 @@ fn check_role(files: &StackFiles, role: &Role, optional: &[Script], format: Opti
 
         // A misnamed script of the role is a mistake even if a shared script would take its place.
         if let Some(other) = find_misnamed(files, &role.name, script) {
-            return Err(format!("the stack has {other}, but no {path}: rename it"));
+            bail!("the stack has {other}, but no {path}: rename it");
         }
         if has_script(files, role, script) {
             continue;
         }
 
         if files.contains_key(script) {
-            return Err(format!("the stack has {script}, but no {path}: rename it"));
+            bail!("the stack has {script}, but no {path}: rename it");
         }
         if let Some(other) = shared_folder.and_then(|folder| find_misnamed(files, folder, script)) {
-            return Err(format!("the stack has {other}, but no {shared_path}: rename it"));
+            bail!("the stack has {other}, but no {shared_path}: rename it");
         }
 
         // The first two of `BASIC_SCRIPTS` are required.
         if i < 2 && files.contains_key(&shared_path) {
-            return Err(format!(
+            bail!(
                 "the stack has no {path}, and {shared_path} serves all roles only with `format = 3` in {MANIFEST_FILE}"
-            ));
+            );
         } else if i < 2 {
             return Err(missing_file_error(files, &path));
         }
@@ -270,9 +270,7 @@ fn check_role(files: &StackFiles, role: &Role, optional: &[Script], format: Opti
         let has_wrong_case =
             |path: &&String| path.to_lowercase().starts_with(&folder.to_lowercase()) && !path.starts_with(&folder);
         if let Some(path) = files.keys().find(has_wrong_case) {
-            return Err(format!(
-                "the stack has {path}, but templates belong in {folder}: rename the folder"
-            ));
+            bail!("the stack has {path}, but templates belong in {folder}: rename the folder");
         }
     }
 
@@ -297,16 +295,16 @@ fn find_misnamed<'a>(files: &'a StackFiles, folder: &str, script: &str) -> Optio
 
 /// Returns the error for a missing file. It points out the usual mistakes: wrong letter case, or an extra parent
 /// folder.
-fn missing_file_error(files: &StackFiles, path: &str) -> String {
+fn missing_file_error(files: &StackFiles, path: &str) -> anyhow::Error {
     let nested = files.keys().find(|other| other.ends_with(&format!("/{path}")));
     let wrong_case = files.keys().find(|other| other.eq_ignore_ascii_case(path));
     match (wrong_case, nested) {
-        (Some(other), _) => format!("the stack has {other}, but no {path}: rename it"),
+        (Some(other), _) => anyhow!("the stack has {other}, but no {path}: rename it"),
         (None, Some(other)) => {
-            format!("the stack has {other}, but no {path}: name the folder that has {MANIFEST_FILE}")
+            anyhow!("the stack has {other}, but no {path}: name the folder that has {MANIFEST_FILE}")
         }
         (None, None) => {
-            format!("the stack has no {path}: it needs {MANIFEST_FILE}, and run.sh and check.sh for each role")
+            anyhow!("the stack has no {path}: it needs {MANIFEST_FILE}, and run.sh and check.sh for each role")
         }
     }
 }

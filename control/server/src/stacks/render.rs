@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::error::Error as _;
 use std::io;
 
+use anyhow::{Result, anyhow, bail};
 use hearsay_control::services::draft::Draft;
 use hearsay_control::services::member::{Bundle, Rendered};
 use hearsay_control::services::stack::Hazard;
@@ -69,18 +70,18 @@ pub(crate) struct Templates {
 
 impl Templates {
     /// Compiles all templates.
-    pub(crate) fn new(folder: &StackFolder) -> Result<Self, String> {
+    pub(crate) fn new(folder: &StackFolder) -> Result<Self> {
         let mut environment = new_environment();
         for hazard in &folder.manifest.hazards {
             let source = hazard_template(hazard);
             let compiled = environment.template_from_named_str("stack.toml: `unsafe`", &source);
-            compiled.map_err(|error| describe_error(&error))?;
+            compiled.map_err(|error| template_error(&error))?;
         }
 
-        let mut compile = |templates: Vec<Template<'_>>| -> Result<Targets, String> {
+        let mut compile = |templates: Vec<Template<'_>>| -> Result<Targets> {
             let add = |Template { path, target, source }| {
                 let added = environment.add_template_owned(path.to_owned(), source);
-                added.map_err(|error| describe_error(&error))?;
+                added.map_err(|error| template_error(&error))?;
                 Ok((path.to_owned(), target.to_owned()))
             };
             templates.into_iter().map(add).collect()
@@ -95,7 +96,7 @@ impl Templates {
     }
 
     /// Renders the files of all members of `draft`, which is the service as it will be after an operation.
-    pub(crate) fn render(mut self, draft: &Draft) -> Result<Bundle, String> {
+    pub(crate) fn render(mut self, draft: &Draft) -> Result<Bundle> {
         let variables = with_service_id(draft.shared_variables(), &draft.cluster, &draft.name);
         for (name, value) in variables.as_object().into_iter().flatten() {
             self.environment.add_global(name.clone(), Value::from(Serde(value)));
@@ -110,10 +111,10 @@ impl Templates {
 
             total_bytes += files.values().map(String::len).sum::<usize>();
             if total_bytes > BUNDLE_BYTES_MAX {
-                return Err(format!(
+                bail!(
                     "all members' files have more than {} MiB: shorten them",
                     BUNDLE_BYTES_MAX >> 20
-                ));
+                );
             }
 
             // The variable `uses` describes the other services that this one uses.
@@ -124,26 +125,26 @@ impl Templates {
     }
 
     /// Renders the files with which clients reach a service. `services` must include those that it uses.
-    pub(crate) fn render_client(&self, service: &Service, services: &[Service]) -> Result<Files, String> {
+    pub(crate) fn render_client(&self, service: &Service, services: &[Service]) -> Result<Files> {
         self.render_files(&self.client, &service_context(service, services), "clients")
     }
 
     /// Renders some templates. `reader` names the user of the files in errors.
-    fn render_files(&self, targets: &[(String, String)], context: &Value, reader: &str) -> Result<Files, String> {
+    fn render_files(&self, targets: &[(String, String)], context: &Value, reader: &str) -> Result<Files> {
         let render = |(path, target): &(String, String)| {
             let mut output = BoundedBuffer::default();
             let template = self
                 .environment
                 .get_template(path)
-                .map_err(|error| describe_error(&error))?;
+                .map_err(|error| template_error(&error))?;
             template
                 .render_captured_to(context.clone(), &mut output)
                 .map_err(|error| match error.source().and_then(|source| source.downcast_ref()) {
-                    Some(Refusal(text)) => text.clone(),
+                    Some(Refusal(text)) => anyhow!("{text}"),
                     None if error.kind() == ErrorKind::WriteFailure => {
-                        format!("{path} renders more than {} MiB: shorten it", FILE_BYTES_MAX >> 20)
+                        anyhow!("{path} renders more than {} MiB: shorten it", FILE_BYTES_MAX >> 20)
                     }
-                    None => format!("{} (for {reader})", describe_error(&error)),
+                    None => anyhow!("{:#} (for {reader})", template_error(&error)),
                 })?;
             Ok((target.clone(), String::from_utf8_lossy(&output.0).into_owned()))
         };
@@ -235,7 +236,7 @@ fn filter_input_text(value: &Value) -> Result<String, minijinja::Error> {
 }
 
 /// Formats a template error with its file, its line and the offending expression.
-fn describe_error(error: &minijinja::Error) -> String {
+fn template_error(error: &minijinja::Error) -> anyhow::Error {
     let place = format!("{}:{}", error.name().unwrap_or("template"), error.line().unwrap_or(1));
     let source = error
         .template_source()
@@ -244,7 +245,7 @@ fn describe_error(error: &minijinja::Error) -> String {
     let source = source.filter(|source| source.len() < 100 && !source.trim().is_empty());
     let detail = error.detail().map_or_default(|detail| format!(": {detail}"));
     let expression = source.map_or_default(|source| format!(", at `{source}`"));
-    format!("{place}: {}{detail}{expression}", error.kind())
+    anyhow!("{place}: {}{detail}{expression}", error.kind())
 }
 
 /// Compares the rendered files of a service before and after a change. Members with the same change share an entry.

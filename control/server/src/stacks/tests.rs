@@ -8,6 +8,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
+use anyhow::Result;
 use hearsay_control::model::host::Host;
 use hearsay_control::model::time::Time;
 use hearsay_control::services::draft::{Draft, Request};
@@ -48,7 +49,7 @@ fn hosts() -> Vec<Host> {
 
 /// Plans a new service of the stack in `archive` on all three hosts, and renders its files. `uses` lists the services
 /// that it depends on.
-fn render(archive: &[u8], settings: serde_json::Value, uses: &[Service]) -> Result<(Draft, Bundle), String> {
+fn render(archive: &[u8], settings: serde_json::Value, uses: &[Service]) -> Result<(Draft, Bundle)> {
     let folder = StackFolder::read(archive)?;
 
     let mut request = Request {
@@ -61,7 +62,7 @@ fn render(archive: &[u8], settings: serde_json::Value, uses: &[Service]) -> Resu
     request.placement.on = Some("all".to_owned().try_into().unwrap());
 
     // The new service is called `s`.
-    let draft = Draft::add("s", &request, &hosts(), uses).map_err(|refusal| refusal.detail)?;
+    let draft = Draft::add("s", &request, &hosts(), uses)?;
     Templates::new(&folder)?.render(&draft).map(|bundle| (draft, bundle))
 }
 
@@ -165,7 +166,7 @@ fn other_settings_pass_through_unless_the_stack_manages_them() {
         ("zookeeper", json!({"conf.server.9": "x"}), "is managed by the stack"),
     ] {
         let error = render(stack, settings).unwrap_err();
-        assert!(error.contains(expected), "{error}");
+        assert!(format!("{error:#}").contains(expected), "{error}");
     }
 }
 
@@ -209,7 +210,7 @@ fn optional_scripts_count_only_in_format_2() {
         ),
     ] {
         let error = read(more, script).unwrap_err();
-        assert!(error.contains(expected), "{error}");
+        assert!(format!("{error:#}").contains(expected), "{error}");
     }
 }
 
@@ -256,7 +257,7 @@ fn shared_scripts_count_only_in_format_3() {
         (5, "", &[], "must be 1 to 4"),
     ] {
         let error = StackFolder::read(archive(format, more, files).as_slice()).unwrap_err();
-        assert!(error.contains(expected), "{expected}: {error}");
+        assert!(format!("{error:#}").contains(expected), "{expected}: {error}");
     }
 }
 
@@ -465,11 +466,7 @@ fn a_setting_stays_text() {
         (1, &json!(["h1", "h2", "h3"]))
     );
 
-    assert!(
-        render(&archive, json!({"word": "a\nb=c"}), &[])
-            .unwrap_err()
-            .contains("line break")
-    );
+    assert!(format!("{:#}", render(&archive, json!({"word": "a\nb=c"}), &[]).unwrap_err()).contains("line break"));
 }
 
 #[test]
@@ -545,12 +542,8 @@ fn each_mistake_is_named_with_its_place() {
         ),
     ] {
         let error = render(&web_stack(files), json!({}), &[]).unwrap_err();
-        assert!(error.contains(expected), "{expected}: {error}");
+        assert!(format!("{error:#}").contains(expected), "{expected}: {error}");
     }
 
-    assert!(
-        StackFolder::read(&[b'x'; 1024][..])
-            .unwrap_err()
-            .contains("no tar archive")
-    );
+    assert!(format!("{:#}", StackFolder::read(&[b'x'; 1024][..]).unwrap_err()).contains("no tar archive"));
 }

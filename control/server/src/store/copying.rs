@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use anyhow::{Context, anyhow};
 use hearsay_control::fleet::batches::Request;
 use hearsay_control::fleet::{self, Input};
 use hearsay_control::model::batch::BatchId;
@@ -37,16 +38,16 @@ pub(crate) struct DatabaseSummary {
 
 /// Returns the schema version without creating any table. Fails if the database is foreign or newer than this program.
 fn read_schema_version(database: &Database) -> Result<usize> {
-    let foreign = |cause: String| StoreError::Other(format!("it is not that of a Hearsay server ({cause})"));
+    let foreign = |cause: String| StoreError::Other(anyhow!("it is not that of a Hearsay server ({cause})"));
     let version = database
         .query_one(VERSION_QUERY, &[], parse_version)
         .map_err(|error| foreign(error.to_string()))?
         .ok_or_else(|| foreign("it has no schema version".to_owned()))?;
 
     if version > MIGRATIONS.len() {
-        return Err(StoreError::Other(
-            "a newer version of this program has written it".into(),
-        ));
+        return Err(StoreError::Other(anyhow!(
+            "a newer version of this program has written it"
+        )));
     }
     Ok(version)
 }
@@ -68,8 +69,7 @@ fn copy_tables(from: &Database, to: &Database, sqlite: &Database) -> Result<()> 
             let column_names = |sql: &str| sqlite.query_all(sql, params![table], |row| row.get::<String>(0));
             let key = column_names("SELECT name FROM pragma_table_info(?1) WHERE pk > 0 ORDER BY pk")?;
             let columns = column_names("SELECT name FROM pragma_table_info(?1) ORDER BY pk = 0, pk, cid")?;
-            copy_table(from, to, &table, &columns, key.len())
-                .map_err(|error| StoreError::Other(format!("{table}: {error}")))?;
+            copy_table(from, to, &table, &columns, key.len()).with_context(|| table.clone())?;
         }
         Ok(())
     })
@@ -119,7 +119,7 @@ impl Store {
         let has_any_key = ids.iter().any(|id| source.keys.has(id));
         if !has_any_key && let Some(newest_id) = ids.last() {
             let key = source.keys.path(newest_id);
-            return Err(StoreError::Other(format!(
+            return Err(StoreError::Other(anyhow!(
                 "its key {} is missing, so it belongs to another data folder",
                 key.display()
             )));
@@ -155,7 +155,7 @@ impl Store {
             })
         };
         self.query_one(sql, &[], read)?
-            .ok_or_else(|| StoreError::Other("it cannot count its rows".to_owned()))
+            .ok_or_else(|| StoreError::Other(anyhow!("it cannot count its rows")))
     }
 
     /// Deletes the rows of the artifacts that have no file, and returns their digests.
@@ -178,9 +178,9 @@ impl Store {
     pub(crate) fn open_empty(place: &DatabaseLocation) -> Result<Self> {
         let store = Self(Database::open(place)?);
         if store.schema_version()? > 0 {
-            return Err(StoreError::Other(
-                "it has the tables of a server: name a new database, or drop and create it".into(),
-            ));
+            return Err(StoreError::Other(anyhow!(
+                "it has the tables of a server: name a new database, or drop and create it"
+            )));
         }
         Ok(store)
     }

@@ -5,11 +5,12 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, anyhow, bail};
+
 use super::keys::DatabaseKeys;
 #[cfg(feature = "postgres")]
 use super::postgres::PostgresConnection;
 use super::sqlite;
-use crate::error::Error;
 
 /// The reason why a database operation failed.
 #[derive(Debug, thiserror::Error)]
@@ -21,8 +22,14 @@ pub(crate) enum StoreError {
         .0.display()
     )]
     MissingKey(PathBuf),
-    #[error("{0}")]
-    Other(String),
+    #[error("{0:#}")]
+    Other(anyhow::Error),
+}
+
+impl From<anyhow::Error> for StoreError {
+    fn from(error: anyhow::Error) -> Self {
+        Self::Other(error)
+    }
 }
 
 impl StoreError {
@@ -122,27 +129,25 @@ impl DatabaseLocation {
 
     /// Returns the location of the PostgreSQL database at `url`, or with `None` that of the data folder's SQLite
     /// database.
-    pub(crate) fn new(url: Option<String>, data: &Path) -> std::result::Result<Self, Error> {
+    pub(crate) fn new(url: Option<String>, data: &Path) -> anyhow::Result<Self> {
         let Some(url) = url else { return Ok(Self::sqlite(data)) };
         if !url.starts_with("postgres://") && !url.starts_with("postgresql://") {
-            return Err(Error(
-                "the database needs a URL such as postgres://USER:PASSWORD@HOST/NAME".to_owned(),
-            ));
+            bail!("the database needs a URL such as postgres://USER:PASSWORD@HOST/NAME");
         }
 
         #[cfg(feature = "postgres")]
         {
             // Only a URL that has been parsed can be named without its password.
             let target = hearsay_service::postgres::PostgresTarget::parse(&url);
-            let target = target.map_err(|error| Error(format!("the URL of the database is wrong: {error}")))?;
+            let target = target.context("the URL of the database is wrong")?;
             Ok(Self {
                 data: data.to_owned(),
                 tables: TableLocation::Url { url, label: target.location() },
             })
         }
         #[cfg(not(feature = "postgres"))]
-        Err(Error(
-            "this program cannot use PostgreSQL: build it with the feature `postgres`".to_owned(),
+        Err(anyhow!(
+            "this program cannot use PostgreSQL: build it with the feature `postgres`"
         ))
     }
 }
@@ -277,7 +282,7 @@ impl SqlRow {
     /// Returns the value of a column.
     pub(super) fn get<T: FromValue>(&self, column: usize) -> Result<T> {
         let value = self.0.get(column).and_then(T::from_value);
-        value.ok_or_else(|| StoreError::Other(format!("column {column} has a value of another type")))
+        value.ok_or_else(|| StoreError::Other(anyhow!("column {column} has a value of another type")))
     }
 }
 

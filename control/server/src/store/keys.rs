@@ -9,6 +9,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, anyhow};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -76,7 +77,7 @@ impl EncryptionKey {
 /// Returns random bytes from the operating system.
 fn random_bytes<T: ring::rand::RandomlyConstructable>() -> Result<T> {
     let drawn =
-        generate(&SystemRandom::new()).map_err(|_| StoreError::Other("the system gives no random bytes".to_owned()));
+        generate(&SystemRandom::new()).map_err(|_| StoreError::Other(anyhow!("the system gives no random bytes")));
     drawn.map(ring::rand::Random::expose)
 }
 
@@ -85,7 +86,7 @@ impl DatabaseKeys {
     pub(super) fn read(data: &Path) -> Result<Self> {
         let folder = data.join(KEYS_FOLDER);
         let unreadable = |path: &Path, error| {
-            StoreError::Other(format!(
+            StoreError::Other(anyhow!(
                 "cannot read {}: {error}. Restore it from a backup, or move it away",
                 path.display()
             ))
@@ -113,7 +114,7 @@ impl DatabaseKeys {
             hearsay_base::atomic::sync_folder(hearsay_base::atomic::folder_of(&self.folder))?;
             hearsay_base::atomic::write(&self.path(&id), format!("{}\n", STANDARD.encode(secret)).as_bytes())
         };
-        save().map_err(|error| StoreError::Other(format!("cannot write {}: {error}", self.path(&id).display())))?;
+        save().with_context(|| format!("cannot write {}", self.path(&id).display()))?;
 
         self.keys.insert(id.clone(), key);
         Ok(id)
@@ -156,15 +157,14 @@ impl DatabaseKeys {
     /// Encrypts `text` with the current key, and with the nonce that `nonce` returns.
     fn seal(&self, text: &str, nonce: impl FnOnce(&EncryptionKey) -> Result<[u8; NONCE_LEN]>) -> Result<String> {
         let current = self.current_id.as_ref().and_then(|id| self.keys.get_key_value(id));
-        let (id, key) =
-            current.ok_or_else(|| StoreError::Other("this connection has no key to encrypt with".to_owned()))?;
+        let (id, key) = current.context("this connection has no key to encrypt with")?;
 
         let nonce = nonce(key)?;
         let mut bytes = text.as_bytes().to_vec();
         let sealed = key
             .cipher
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes);
-        sealed.map_err(|_| StoreError::Other("a value is too long to encrypt".to_owned()))?;
+        sealed.map_err(|_| anyhow!("a value is too long to encrypt"))?;
 
         let encoded = STANDARD.encode([&nonce[..], &bytes].concat());
         Ok(format!("{ENCRYPTED_PREFIX}{id}:{encoded}"))
@@ -188,7 +188,7 @@ impl DatabaseKeys {
                 .ok()?;
             String::from_utf8(text.to_vec()).ok()
         };
-        open().ok_or_else(|| StoreError::Other("an encrypted value is damaged".to_owned()))
+        open().ok_or_else(|| StoreError::Other(anyhow!("an encrypted value is damaged")))
     }
 }
 

@@ -36,6 +36,7 @@ pub(crate) mod statistics;
 pub(crate) mod updates;
 pub(crate) mod webhooks;
 
+use anyhow::anyhow;
 use hearsay_control::engine::{Change, Effect, Engine, Saved};
 use hearsay_control::fleet::{self, Decisions, Fleet};
 use hearsay_control::model::account::{ALL, Role};
@@ -43,7 +44,6 @@ use hearsay_control::model::host::Host;
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::time::{Now, Time};
 
-use crate::error::Error;
 use database::{Database, SqlRow, SqlValue, params};
 pub(crate) use database::{DatabaseLocation, Result, StoreError};
 pub(crate) use events::{BatchEnding, EventFilter, HOST_LOST, JobEnding};
@@ -169,23 +169,19 @@ pub(crate) enum TokenPurpose {
 fn parse_version(row: &SqlRow) -> Result<usize> {
     let text: String = row.get(0)?;
     text.parse()
-        .map_err(|_| StoreError::Other(format!("its schema version {text:?} is not a number")))
+        .map_err(|_| StoreError::Other(anyhow!("its schema version {text:?} is not a number")))
 }
 
 /// Returns the migrations that a database of this version needs. Fails if the database is newer than this program.
-fn pending_migrations(place: &DatabaseLocation, version: usize) -> std::result::Result<&'static [&'static str], Error> {
-    let newer = || {
-        Error(format!(
-            "a newer version of this program has written {place}: install that version"
-        ))
-    };
+fn pending_migrations(place: &DatabaseLocation, version: usize) -> anyhow::Result<&'static [&'static str]> {
+    let newer = || anyhow!("a newer version of this program has written {place}: install that version");
     MIGRATIONS.get(version..).ok_or_else(newer)
 }
 
 impl Store {
     /// Opens the server's database for writing, and migrates it to the current schema version.
-    pub(crate) fn open(place: &DatabaseLocation) -> std::result::Result<Self, Error> {
-        let unusable = |error: StoreError| Error(format!("cannot use the database {place}: {error}"));
+    pub(crate) fn open(place: &DatabaseLocation) -> anyhow::Result<Self> {
+        let unusable = |error: StoreError| anyhow!("cannot use the database {place}: {error}");
         let mut store = Self(Database::open(place).map_err(unusable)?);
         let version = store.schema_version().map_err(unusable)?;
         let migrations = pending_migrations(place, version)?;
@@ -214,7 +210,7 @@ impl Store {
         self.0
             .execute_script("CREATE TABLE IF NOT EXISTS meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)")?;
         let version = self.query_one(VERSION_QUERY, &[], |row| {
-            parse_version(row).map_err(|error| StoreError::Other(format!("{error}. Restore it from a backup")))
+            parse_version(row).map_err(|error| StoreError::Other(anyhow!("{error}. Restore it from a backup")))
         })?;
         Ok(version.unwrap_or(0))
     }

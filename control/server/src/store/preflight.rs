@@ -7,12 +7,12 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _};
 use std::path::Path;
 
+use anyhow::{Context, anyhow};
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
 use super::database::{Connection as _, TableLocation};
 use super::{DatabaseLocation, Result, StoreError, VERSION_QUERY, parse_version, pending_migrations, sqlite};
-use crate::error::Error;
 
 /// The length of the database header, in bytes.
 const HEADER_BYTES: u64 = 100;
@@ -27,17 +27,17 @@ const WAL_MAGIC: [u32; 2] = [0x377f_0682, 0x377f_0683];
 ///
 /// `was_used` says whether the data folder has had a complete database. If it has not, an empty file is accepted as the
 /// leftover of an interrupted first start.
-pub(crate) fn check_database(place: &DatabaseLocation, was_used: bool) -> std::result::Result<(), Error> {
+pub(crate) fn check_database(place: &DatabaseLocation, was_used: bool) -> anyhow::Result<()> {
     let version = match &place.tables {
         TableLocation::File(path) => inspect_files(path, was_used),
         #[cfg(feature = "postgres")]
         TableLocation::Url { .. } => return Ok(()),
     };
     let version = version.map_err(|error| {
-        Error(format!(
+        anyhow!(
             "cannot read the database {place}: {error}. Restore the data folder from a backup, \
              or move the folder away to start without hosts, jobs and accounts"
-        ))
+        )
     })?;
 
     pending_migrations(place, version).map(drop)
@@ -50,19 +50,18 @@ fn inspect_files(path: &Path, was_used: bool) -> Result<usize> {
         .unwrap_or_else(|_| path.to_owned())
         .into_os_string();
     wal.push("-wal");
-    let has_frames =
-        wal_has_frames(wal.as_ref()).map_err(|error| StoreError::Other(format!("{}: {error}", wal.display())))?;
+    let has_frames = wal_has_frames(wal.as_ref()).with_context(|| format!("{}", wal.display()))?;
 
-    match file_length(path).map_err(|error| StoreError::Other(error.to_string()))? {
-        None if has_frames => Err(StoreError::Other(format!(
+    match file_length(path).map_err(|error| StoreError::Other(error.into()))? {
+        None if has_frames => Err(StoreError::Other(anyhow!(
             "it is missing, but {} holds changes to it",
             wal.display()
         ))),
         None => Ok(0),
         Some(0) if !was_used && !has_frames => Ok(0),
-        Some(..HEADER_BYTES) => Err(StoreError::Other("it is empty or truncated".to_owned())),
+        Some(..HEADER_BYTES) => Err(StoreError::Other(anyhow!("it is empty or truncated"))),
         Some(_) => match inspect_tables(path)? {
-            0 if was_used => Err(StoreError::Other(format!(
+            0 if was_used => Err(StoreError::Other(anyhow!(
                 "its tables are gone; {} may have been lost",
                 wal.display()
             ))),
@@ -80,7 +79,7 @@ fn inspect_tables(path: &Path) -> Result<usize> {
 
     let verdict: String = connection.query_row("PRAGMA quick_check(1)", [], |row| row.get(0))?;
     if verdict != "ok" {
-        return Err(StoreError::Other(format!(
+        return Err(StoreError::Other(anyhow!(
             "it is damaged ({})",
             verdict.replace('\n', " ")
         )));
@@ -94,9 +93,9 @@ fn inspect_tables(path: &Path) -> Result<usize> {
 
     let has_other_tables = has_rows("SELECT 1 FROM sqlite_schema WHERE tbl_name <> 'meta'")?;
     if has_other_tables || (has_meta && has_rows("SELECT 1 FROM meta LIMIT 1")?) {
-        return Err(StoreError::Other(
-            "it has tables but no schema version, so it may belong to another program".to_owned(),
-        ));
+        return Err(StoreError::Other(anyhow!(
+            "it has tables but no schema version, so it may belong to another program"
+        )));
     }
 
     Ok(0)

@@ -62,7 +62,7 @@ impl ReaderPool {
             idle().push(store);
             result
         });
-        read.await.map_err(|error| StoreError::Other(error.to_string()))?
+        read.await.map_err(|error| StoreError::Other(error.into()))?
     }
 }
 

@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use anyhow::anyhow;
 use hearsay_control::engine::{Change, SavedJob};
 use hearsay_control::model::event::Event;
 use hearsay_control::model::host::Host;
@@ -360,5 +361,5 @@ pub(super) fn parse_json<T: DeserializeOwned>(json: &str, column: usize) -> Resu
 }
 
 fn unexpected_value(column: usize, error: &serde_json::Error) -> StoreError {
-    StoreError::Other(format!("column {column} has an unexpected value: {error}"))
+    StoreError::Other(anyhow!("column {column} has an unexpected value: {error}"))
 }

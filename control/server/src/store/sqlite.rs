@@ -5,6 +5,7 @@ use std::io::{self, BufReader, Read as _};
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use rusqlite::types::{ToSql, Value as Stored};
 use rusqlite::{Connection, OpenFlags, params_from_iter};
 
@@ -64,7 +65,7 @@ impl database::Connection for Connection {
                 Stored::Text(text) => Ok(SqlValue::Text(Some(text))),
                 Stored::Null => Ok(SqlValue::Number(None)),
                 Stored::Real(_) | Stored::Blob(_) => {
-                    Err(StoreError::Other(format!("column {column} has an unexpected type")))
+                    Err(StoreError::Other(anyhow!("column {column} has an unexpected type")))
                 }
             };
             found.push(SqlRow((0..columns).map(value).collect::<Result<_>>()?));
@@ -79,9 +80,9 @@ impl database::Connection for Connection {
         let rows = self.query(CHECKPOINT_SQL, &[])?;
         let is_blocked = rows.first().map_or(Ok(0), |row| row.get::<i64>(0))? != 0;
         if is_blocked {
-            return Err(StoreError::Other(
-                "another program keeps reading it, so its clear text cannot be erased: end that".into(),
-            ));
+            return Err(StoreError::Other(anyhow!(
+                "another program keeps reading it, so its clear text cannot be erased: end that"
+            )));
         }
         Ok(())
     }
@@ -109,7 +110,7 @@ impl database::Connection for Connection {
             }
             hearsay_base::atomic::rename(Path::new(&temporary), Path::new(&copy))
         };
-        save().map_err(|error| StoreError::Other(format!("cannot save its copy {copy}: {error}")))
+        save().map_err(|error| StoreError::Other(anyhow!("cannot save its copy {copy}: {error}")))
     }
 }
 
@@ -121,6 +122,7 @@ fn have_equal_content(one: &str, other: &str) -> io::Result<bool> {
 
 impl From<rusqlite::Error> for StoreError {
     fn from(error: rusqlite::Error) -> Self {
-        Self::Other(error.to_string())
+        // The source of this error only repeats its message.
+        Self::Other(anyhow!("{error}"))
     }
 }

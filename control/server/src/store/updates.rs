@@ -7,6 +7,7 @@
 //!
 //! A `Store` wraps its `Database` as `self.0`.
 
+use anyhow::anyhow;
 use hearsay_control::engine::SavedJob;
 use hearsay_control::fleet::rolled_back::is_withdrawn;
 use hearsay_control::fleet::{Change, HostComponent};
@@ -116,7 +117,7 @@ impl Store {
             return Ok(None);
         };
 
-        let damaged = |error| StoreError::Other(format!("update {id} has an unexpected value: {error}"));
+        let damaged = |error| StoreError::Other(anyhow!("update {id} has an unexpected value: {error}"));
         let hosts = hosts
             .iter()
             .map(|host| serde_json::from_str(host).map_err(damaged))

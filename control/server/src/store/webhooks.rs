@@ -4,6 +4,7 @@
 //! A webhook's *position* is the number of the last event that it has handled. A message is *set aside* if its receiver
 //! has refused it, and the webhook has gone on without it. A `Store` wraps a `Database`.
 
+use anyhow::anyhow;
 use hearsay_control::engine::{Problem, Refusal};
 use hearsay_control::model::time::Time;
 use serde::{Deserialize, Serialize};
@@ -80,7 +81,7 @@ struct StoredWebhook<T> {
 impl StoredWebhook<Webhook> {
     fn open(self) -> Result<Webhook> {
         match self.format {
-            Some(format) if format > FORMAT_VERSION => Err(StoreError::Other(format!(
+            Some(format) if format > FORMAT_VERSION => Err(StoreError::Other(anyhow!(
                 "a webhook has the format {format}: install the version that wrote it"
             ))),
             Some(FORMAT_VERSION) => Ok(self.webhook),
@@ -264,7 +265,12 @@ impl Store {
         };
         let new = match old.clone().apply_edit(edit, now) {
             Ok(new) => new,
-            Err(detail) => return Ok(Err(Refusal { problem: Problem::Invalid, detail })),
+            Err(detail) => {
+                return Ok(Err(Refusal {
+                    problem: Problem::Invalid,
+                    detail: format!("{detail:#}"),
+                }));
+            }
         };
 
         // A schedule that was removed after it had been named does not prevent other changes.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hearsay_control::model::time::Time;
@@ -41,7 +42,7 @@ pub(crate) struct WebhookReceiver {
 }
 
 /// Splits a URL into its address and its path with the query. The fragment is dropped.
-fn split_url(url: &str) -> Result<(ServiceAddress, &str), String> {
+fn split_url(url: &str) -> Result<(ServiceAddress, &str)> {
     let url = url.split('#').next().unwrap_or(url);
     let server_start = url.find("://").map_or(0, |at| at + "://".len());
     let path_start = url[server_start..]
@@ -51,7 +52,7 @@ fn split_url(url: &str) -> Result<(ServiceAddress, &str), String> {
     let default_ports = [80, 443];
     let allowed_options: &[&str] = &[];
     Ok((
-        ServiceAddress::parse(origin, "http", default_ports, allowed_options)?,
+        ServiceAddress::parse(origin, "http", default_ports, allowed_options).map_err(|error| anyhow!(error))?,
         path,
     ))
 }
@@ -71,13 +72,14 @@ pub(super) fn origin(url: &str) -> String {
     format!("{scheme}://{}", server.strip_suffix(default_port).unwrap_or(server))
 }
 
-fn signing_key(secret: &str) -> Result<hmac::Key, &'static str> {
+fn signing_key(secret: &str) -> Result<hmac::Key> {
     let encoded = secret.strip_prefix(SECRET_PREFIX).unwrap_or(secret);
     let bytes = STANDARD
         .decode(encoded)
         .ok()
         .filter(|key| (24..=64).contains(&key.len()));
-    let bytes = bytes.ok_or("the secret is not `whsec_` and the base64 of 24 to 64 bytes: leave it out to get one")?;
+    let bytes =
+        bytes.context("the secret is not `whsec_` and the base64 of 24 to 64 bytes: leave it out to get one")?;
     Ok(hmac::Key::new(HMAC_SHA256, &bytes))
 }
 
@@ -93,23 +95,27 @@ fn parse_retry_after(value: &str, now: Time) -> Option<Duration> {
 }
 
 impl WebhookReceiver {
-    pub(crate) fn new(webhook: &Webhook) -> Result<Self, String> {
+    pub(crate) fn new(webhook: &Webhook) -> Result<Self> {
         if webhook.url.len() > URL_BYTES_MAX {
-            return Err(format!("the URL has more than {URL_BYTES_MAX} bytes"));
+            bail!("the URL has more than {URL_BYTES_MAX} bytes");
         }
 
         let (address, path) = split_url(&webhook.url)?;
         let [server] = &address.servers[..] else {
-            return Err("the URL names several servers: name one".to_owned());
+            bail!("the URL names several servers: name one");
         };
         let slash = if path.starts_with('/') { "" } else { "/" };
         let path = format!("{slash}{path}").parse().ok().filter(|_| path.is_ascii());
-        let path = path.ok_or("the URL has a space or another character that it cannot have: write it as %XX")?;
+        let path = path.context("the URL has a space or another character that it cannot have: write it as %XX")?;
 
         let tls = match (&webhook.ca, address.is_tls) {
-            (Some(_), false) => return Err("`ca` needs TLS: begin the URL with https://".to_owned()),
-            (Some(pem), true) => Some(tls::config_trusting(pem.as_bytes()).map_err(|error| format!("`ca`: {error}"))?),
-            (None, _) => tls::client_config_with_hint(&address, "--ca FILE")?,
+            (Some(_), false) => bail!("`ca` needs TLS: begin the URL with https://"),
+            (Some(pem), true) => Some(
+                tls::config_trusting(pem.as_bytes())
+                    .map_err(|error| anyhow!(error))
+                    .context("`ca`")?,
+            ),
+            (None, _) => tls::client_config_with_hint(&address, "--ca FILE").map_err(|error| anyhow!(error))?,
         };
 
         let old_signing_key = match &webhook.old_secret {

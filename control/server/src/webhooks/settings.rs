@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hearsay_control::model::time::Time;
@@ -88,12 +89,12 @@ pub(crate) struct WebhookEdit {
 
 impl WebhookEdit {
     /// Turns `new_secret` into a random `secret`, and returns that.
-    pub(crate) fn draw_secret(&mut self) -> Result<Option<String>, String> {
+    pub(crate) fn draw_secret(&mut self) -> Result<Option<String>> {
         if self.new_secret.take() != Some(true) {
             return Ok(None);
         }
         if self.secret.is_some() {
-            return Err("`new_secret` and `secret` exclude each other: send one of them".to_owned());
+            bail!("`new_secret` and `secret` exclude each other: send one of them");
         }
 
         self.secret = Some(random_secret()?);
@@ -104,13 +105,13 @@ impl WebhookEdit {
 impl Webhook {
     /// Creates a webhook from `edit`. By default it has a random secret and subscribes to the events that need
     /// attention.
-    pub(crate) fn new(author: String, now: Time, mut edit: WebhookEdit) -> Result<Self, String> {
+    pub(crate) fn new(author: String, now: Time, mut edit: WebhookEdit) -> Result<Self> {
         let (Some(name), Some(_)) = (edit.name.take(), &edit.url) else {
-            return Err("a new webhook needs `name` and `url`".to_owned());
+            bail!("a new webhook needs `name` and `url`");
         };
         text::check_name("the name", &name)?;
         if edit.new_secret.is_some() || edit.keep_old_secret.is_some() {
-            return Err("a new webhook has no secret to replace: leave out `new_secret` and `keep_old_secret`".into());
+            bail!("a new webhook has no secret to replace: leave out `new_secret` and `keep_old_secret`");
         }
 
         let defaults = Self {
@@ -134,9 +135,9 @@ impl Webhook {
     }
 
     /// Applies `edit`, and validates the result. Another URL also enables a disabled webhook.
-    pub(crate) fn apply_edit(self, edit: WebhookEdit, now: Time) -> Result<Self, String> {
+    pub(crate) fn apply_edit(self, edit: WebhookEdit, now: Time) -> Result<Self> {
         if edit.name.is_some_and(|name| name != self.name) {
-            return Err("a webhook keeps its name: add another one, and remove this one".to_owned());
+            bail!("a webhook keeps its name: add another one, and remove this one");
         }
 
         let url = edit.url.as_deref().map_or(&*self.url, str::trim).to_owned();
@@ -156,7 +157,7 @@ impl Webhook {
         };
 
         if new.events.is_empty() {
-            return Err("`events` is empty: name at least one, or leave it out".to_owned());
+            bail!("`events` is empty: name at least one, or leave it out");
         }
         for schedule in &new.schedules {
             text::check_name("the schedule", schedule)?;
@@ -171,7 +172,7 @@ impl Webhook {
         secret: Option<&str>,
         overlap: Option<Duration>,
         now: Time,
-    ) -> Result<Option<OldSecret>, String> {
+    ) -> Result<Option<OldSecret>> {
         let in_use = self.old_secret.clone().filter(|old| old.until > now);
         let is_replaced = secret.is_some_and(|secret| secret != self.secret);
         let Some(overlap) = overlap else {
@@ -185,14 +186,15 @@ impl Webhook {
         match in_use {
             // Dropping the oldest of three secrets would cut off a receiver that has not changed over yet. A return to
             // the old secret only swaps the two.
-            Some(old) if is_replaced && secret != Some(&old.secret) => Err(format!(
+            Some(old) if is_replaced && secret != Some(&old.secret) => Err(anyhow!(
                 "the former secret still signs until {}: once the receiver has the present one, end that with \
                  `hearsay webhook set {} --keep-old-secret 0s`",
-                old.until, self.name
+                old.until,
+                self.name
             )),
             _ if is_replaced => Ok(Some(OldSecret { secret: self.secret.clone(), until })),
             Some(old) => Ok(Some(OldSecret { until, ..old })),
-            None => Err("there is no old secret to keep: also give a new secret".to_owned()),
+            None => Err(anyhow!("there is no old secret to keep: also give a new secret")),
         }
     }
 
@@ -253,10 +255,9 @@ impl fmt::Display for Webhook {
     }
 }
 
-fn random_secret() -> Result<String, String> {
-    let draw = || secret::generate().map_err(|error| error.to_string());
+fn random_secret() -> Result<String> {
     Ok(format!(
         "{SECRET_PREFIX}{}",
-        STANDARD.encode([draw()?, draw()?].concat())
+        STANDARD.encode([secret::generate()?, secret::generate()?].concat())
     ))
 }

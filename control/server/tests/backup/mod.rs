@@ -9,7 +9,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use hearsay_server::{Backup, Config, Error, Server};
+use anyhow::Result;
+use hearsay_server::{Backup, Config, Server};
 use hearsay_testing::until_seen_async;
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
@@ -18,7 +19,7 @@ use crate::batches::{enrol_host, next_item, upload_artifact};
 use crate::support::{AgentSession, ApiClient, database, sqlite_config, start_server};
 
 /// Backs up the data folder `data` into `file`. `url` names a PostgreSQL database, and `None` means SQLite.
-async fn back_up(data: &Path, url: Option<String>, file: &Path) -> Result<Backup, Error> {
+async fn back_up(data: &Path, url: Option<String>, file: &Path) -> Result<Backup> {
     let data = data.to_owned();
     let file = file.to_owned();
     spawn_blocking(move || hearsay_server::back_up(&data, url, &file))
@@ -26,7 +27,7 @@ async fn back_up(data: &Path, url: Option<String>, file: &Path) -> Result<Backup
         .unwrap()
 }
 
-async fn restore(file: &Path, data: &Path, url: Option<String>) -> Result<Backup, Error> {
+async fn restore(file: &Path, data: &Path, url: Option<String>) -> Result<Backup> {
     let data = data.to_owned();
     let file = file.to_owned();
     spawn_blocking(move || hearsay_server::restore(&file, &data, url, hearsay_server::RestoredAccess::Keep))
@@ -45,7 +46,7 @@ fn entry_names(folder: &Path) -> Vec<String> {
     names
 }
 
-fn assert_refused(result: Result<Backup, Error>, expected: &str) {
+fn assert_refused(result: Result<Backup>, expected: &str) {
     let error = result.expect_err(expected).to_string();
     assert!(error.contains(expected), "{error}");
 }

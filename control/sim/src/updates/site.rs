@@ -12,6 +12,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use anyhow::anyhow;
 use hearsay_control::installer::{self, Failure, RECOVERIES_MAX, Record, current, unfinished};
 use hearsay_control::model::component::{Component, Facts, Health};
 use hearsay_control::model::patch;
@@ -211,7 +212,7 @@ impl UpdateSite {
     pub(in super::super) fn kill_step(&mut self, draw: &mut RandomStream) -> bool {
         let Some(mark) = self.pick_step(draw) else { return false };
         self.running.remove(&mark);
-        self.results.insert(mark, Err(Failure::Failed("killed".to_owned())));
+        self.results.insert(mark, Err(Failure::Failed(anyhow!("killed"))));
         true
     }
 

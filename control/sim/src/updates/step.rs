@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow};
 use hearsay_control::installer::{Findings, HostMember, MemberCheck, Record, Side, Sparing, Surroundings};
 use hearsay_control::model::patch::{RebootRule, Upgrade};
 use hearsay_control::model::release::Release;
@@ -128,14 +129,14 @@ impl StepProcess {
     }
 
     /// Works like [`with_software`](Self::with_software), but fails at random without calling `operation`.
-    async fn try_with_software<T>(&self, what: &str, operation: impl FnOnce(&mut Software) -> T) -> Result<T, String> {
+    async fn try_with_software<T>(&self, what: &str, operation: impl FnOnce(&mut Software) -> T) -> Result<T> {
         let attempt = |software: &mut Software| {
             let fails = software.draw.chance(software.failure_percent);
             (!fails).then(|| operation(software))
         };
         self.with_software(attempt)
             .await
-            .ok_or_else(|| format!("cannot {what}"))
+            .with_context(|| format!("cannot {what}"))
     }
 
     async fn start_service(&self) {
@@ -183,17 +184,17 @@ impl Surroundings for StepProcess {
         self.software.borrow().cancelled.contains(&self.mark)
     }
 
-    async fn lock(&mut self) -> Result<bool, String> {
+    async fn lock(&mut self) -> Result<bool> {
         Ok(self
             .with_software(|software| *software.lock.get_or_insert_with(|| self.mark.clone()) == self.mark)
             .await)
     }
 
-    async fn records(&mut self) -> Result<Vec<Record>, String> {
+    async fn records(&mut self) -> Result<Vec<Record>> {
         Ok(self.with_software(|software| software.records_of(&self.name)).await)
     }
 
-    async fn write(&mut self, record: &Record) -> Result<(), String> {
+    async fn write(&mut self, record: &Record) -> Result<()> {
         self.try_with_software("write the record", |software| {
             software.records.retain(|other| other.ticket != record.ticket);
             software.records.push(record.clone());
@@ -201,19 +202,19 @@ impl Surroundings for StepProcess {
         .await
     }
 
-    async fn remove(&mut self, record: &Record) -> Result<(), String> {
+    async fn remove(&mut self, record: &Record) -> Result<()> {
         self.try_with_software("remove the record", |software| {
             software.records.retain(|other| other.ticket != record.ticket);
         })
         .await
     }
 
-    async fn kill(&mut self, mark: &str) -> Result<(), String> {
+    async fn kill(&mut self, mark: &str) -> Result<()> {
         self.with_software(|software| software.kill(mark)).await;
         Ok(())
     }
 
-    async fn prepare(&mut self, ticket: &Ticket, release: &Release, _: Option<&Record>) -> Result<Findings, String> {
+    async fn prepare(&mut self, ticket: &Ticket, release: &Release, _: Option<&Record>) -> Result<Findings> {
         self.try_with_software("prepare", |software| {
             let mut findings = Findings::default();
             findings.previous.clone_from(&software.files[0]);
@@ -248,27 +249,27 @@ impl Surroundings for StepProcess {
         .await
     }
 
-    async fn prune(&mut self, _: &[&Record]) -> Result<(), String> {
+    async fn prune(&mut self, _: &[&Record]) -> Result<()> {
         Ok(())
     }
 
     /// Fails if the files have changed since the update was prepared.
-    async fn confirm(&mut self, record: &Record) -> Result<(), String> {
+    async fn confirm(&mut self, record: &Record) -> Result<()> {
         let is_same = self.with_software(|software| software.files == old_files(record)).await;
         if is_same {
             Ok(())
         } else {
-            Err("the version has changed".to_owned())
+            Err(anyhow!("the version has changed"))
         }
     }
 
-    async fn keep(&mut self, record: &Record) -> Result<(), String> {
+    async fn keep(&mut self, record: &Record) -> Result<()> {
         let needs_reboot = false;
         self.report_reboot(record, needs_reboot);
         Ok(())
     }
 
-    async fn install(&mut self, record: &Record) -> Result<(), String> {
+    async fn install(&mut self, record: &Record) -> Result<()> {
         let ticket = &record.ticket;
         let version = &new_version(record).unwrap_or_default();
         let mark = &self.mark.clone();
@@ -314,14 +315,14 @@ impl Surroundings for StepProcess {
         Ok(())
     }
 
-    async fn commit(&mut self, _: &Record) -> Result<(), String> {
+    async fn commit(&mut self, _: &Record) -> Result<()> {
         self.try_with_software("sync", |software| software.synced = software.files.clone())
             .await
     }
 
     /// Like a real host, the machine refuses if the restore of an unfinished update of the other name would bring the
     /// record's version back.
-    async fn confirm_harmless(&mut self, record: &Record) -> Result<(), String> {
+    async fn confirm_harmless(&mut self, record: &Record) -> Result<()> {
         let undone_version = new_version(record);
         let brings_it_back = |other: &Record| {
             let awaits_restore = other.is_unfinished() && !other.release.no_rollback;
@@ -329,13 +330,13 @@ impl Surroundings for StepProcess {
         };
 
         if self.software.borrow().records.iter().any(brings_it_back) {
-            Err("another update did not finish here".to_owned())
+            Err(anyhow!("another update did not finish here"))
         } else {
             Ok(())
         }
     }
 
-    async fn restore(&mut self, record: &Record) -> Result<(), String> {
+    async fn restore(&mut self, record: &Record) -> Result<()> {
         self.with_software(|software| {
             software.service = None;
             software
@@ -374,7 +375,7 @@ impl Surroundings for StepProcess {
         self.commit(record).await
     }
 
-    async fn check(&mut self, record: &Record, side: Side) -> Result<(), String> {
+    async fn check(&mut self, record: &Record, side: Side) -> Result<()> {
         let is_healthy = |software: &mut Software| {
             // `side` says whether the update's new version or the old one is checked.
             let wanted = match side {
@@ -394,7 +395,7 @@ impl Surroundings for StepProcess {
         if self.with_software(is_healthy).await {
             Ok(())
         } else {
-            Err("no response".to_owned())
+            Err(anyhow!("no response"))
         }
     }
 
@@ -412,7 +413,7 @@ impl Surroundings for StepProcess {
         }
     }
 
-    async fn members(&mut self) -> Result<Vec<HostMember>, String> {
+    async fn members(&mut self) -> Result<Vec<HostMember>> {
         let software = self.software.borrow();
         let member = software.member.as_ref().filter(|_| !self.rules.ignore);
         Ok(Vec::from_iter(
@@ -439,10 +440,10 @@ impl Surroundings for StepProcess {
         self.ask_member(LocalMember::ask_to_spare).await
     }
 
-    async fn confirm_members_keep_programs(&mut self, _: &Record) -> Result<(), String> {
+    async fn confirm_members_keep_programs(&mut self, _: &Record) -> Result<()> {
         let is_in_use = self.with_software(|software| software.draw.chance(10)).await;
         if is_in_use {
-            Err("the member runs a file of this update".to_owned())
+            Err(anyhow!("the member runs a file of this update"))
         } else {
             Ok(())
         }
@@ -455,7 +456,7 @@ impl Surroundings for StepProcess {
         Vec::from_iter(member.map(|member| member.describe(&self.rules.indispensable)))
     }
 
-    async fn restart_member(&mut self, _: &HostMember) -> Result<(), String> {
+    async fn restart_member(&mut self, _: &HostMember) -> Result<()> {
         self.try_with_software("restart the member", |software| {
             if let Some(member) = &software.member {
                 member.stop(self.stop_cause());

@@ -60,7 +60,7 @@ pub(in crate::admin) fn pack(root: &Path, options: Option<&FolderOptions>) -> Re
 /// Returns the relative path and the metadata of the folder itself and of everything in it, each folder before its
 /// entries. Fails if there is a special file or a forbidden link, or if the folder is too large.
 fn list_entries(root: &Path, options: Option<&FolderOptions>) -> Result<Vec<(PathBuf, Metadata)>, Error> {
-    let exclusions = Exclusions::new(options.map_or(&[], |options| &options.exclude)).map_err(Error::Usage)?;
+    let exclusions = Exclusions::new(options.map_or(&[], |options| &options.exclude)).map_err(Error::usage)?;
     let cannot_read = |path: &Path, error| read_error(&path.display().to_string(), &error);
 
     let root_metadata = fs::metadata(root).map_err(|error| cannot_read(root, error))?;

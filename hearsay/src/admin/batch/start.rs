@@ -109,7 +109,7 @@ impl BatchRunArguments {
         // The first value is a name for a job, which a batch does not need.
         let (_, exec, options) = launch.into_exec(command)?;
         // Each `@FILE` is replaced by the hosts that it lists. The empty path stands for the working directory.
-        let on = Select::try_from(target::expand_host_files(&on, Path::new(""))?).map_err(Error::Usage)?;
+        let on = Select::try_from(target::expand_host_files(&on, Path::new(""))?).map_err(Error::usage)?;
         let mut batch = NewBatch::new(on, exec.command);
         batch.count = count;
         batch.retries = self.retries;
@@ -123,7 +123,7 @@ impl BatchRunArguments {
 
         // The batch is checked with a dummy item, so that a mistake shows before a long list is read and uploaded.
         batch.items = each.is_some().then(|| vec![String::new()]);
-        batch.check().map_err(Error::Usage)?;
+        batch.check().map_err(Error::usage)?;
 
         let uses_item_variable = batch
             .command
@@ -184,7 +184,7 @@ fn read_item_list(path: &Path) -> Result<String, Error> {
         let Some(item) = batch::item_of_line(content) else {
             continue;
         };
-        batch::check_item(item).map_err(|detail| Error::Usage(format!("{}:{line}: {detail}", name.display())))?;
+        batch::check_item(item).map_err(|detail| Error::Usage(format!("{}:{line}: {detail:#}", name.display())))?;
         if first_padded_line.is_none() && item != item.trim() {
             first_padded_line = Some(line);
         }
@@ -198,7 +198,7 @@ fn read_item_list(path: &Path) -> Result<String, Error> {
         ));
     }
 
-    batch::check_count(&name.display().to_string(), count).map_err(Error::Usage)?;
+    batch::check_count(&name.display().to_string(), count).map_err(Error::usage)?;
     Ok(text)
 }
 

@@ -86,7 +86,7 @@ impl GetArguments {
         step.recursive = recursive;
         step.glob = glob;
         step.exclude = exclude;
-        step.check().map_err(Error::Usage)?;
+        step.check().map_err(Error::usage)?;
 
         let mut spec = target.into_job(
             &format!("get {remote}"),

@@ -84,7 +84,7 @@ impl DownloadFolder {
         host: &str,
         bar: &ProgressBar,
     ) -> Result<SavedDownload, Error> {
-        text::check_name("the host", host).map_err(Error::Failed)?;
+        text::check_name("the host", host).map_err(Error::failed)?;
         let route = format!("/api/jobs/{job}/file?host={}", encode(host));
         let is_pattern = self.archive.as_ref().is_some_and(|(get, _)| get.glob);
         let path = self

@@ -62,7 +62,7 @@ impl HostImportArguments {
 
         let is_chosen = |name: &str| chosen.as_ref().is_none_or(|chosen| chosen.contains(name));
         let plan = ImportPlan::new(&inventory, &enrolled, is_chosen, &rules);
-        let mut plan = plan.map_err(|detail| Error::Failed(format!("{detail}. Nothing was changed")))?;
+        let mut plan = plan.map_err(|detail| Error::Failed(format!("{detail:#}. Nothing was changed")))?;
 
         // If no host of the inventory matches, nothing is changed. With a wrong file, or with names in another form,
         // `--prune` would otherwise strip the labels of all hosts. A host's `alias` is its name in the inventory.
@@ -142,7 +142,9 @@ fn read_inventory(sources: &[PathBuf]) -> Result<ResolvedInventory, Error> {
         }
     }
 
-    let resolved = inventory.resolve().map_err(|detail| Error::Usage(escape(&detail)))?;
+    let resolved = inventory
+        .resolve()
+        .map_err(|detail| Error::Usage(escape(&format!("{detail:#}"))))?;
     // Lookalikes are an empty group and a group with hosts whose names differ only in letter case and punctuation.
     for (empty, other) in resolved.lookalikes().take(LISTED_MAX) {
         output::warn(escape(&format!(

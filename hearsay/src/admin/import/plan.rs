@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use anyhow::{Result, anyhow, bail};
 use hearsay_control::model::host::LABELS_MAX;
 use hearsay_control::model::{select, text};
 use serde::{Deserialize, Serialize};
@@ -73,10 +74,11 @@ impl ImportPlan {
         enrolled: &[EnrolledHost],
         is_chosen: impl Fn(&str) -> bool,
         rules: &ImportRules,
-    ) -> Result<Self, String> {
+    ) -> Result<Self> {
         // A letter is appended, because the prefix is only the beginning of a name, and may be empty.
-        text::check_name("--prefix", &format!("{}a", rules.prefix))
-            .map_err(|_| "--prefix may have letters, digits, `-`, `_` and `.`, with a letter or digit first")?;
+        text::check_name("--prefix", &format!("{}a", rules.prefix)).map_err(|_| {
+            anyhow!("--prefix may have letters, digits, `-`, `_` and `.`, with a letter or digit first")
+        })?;
 
         let chosen_groups = rules.choose_groups(&inventory.groups)?;
         let mut plan = Self::default();
@@ -84,7 +86,7 @@ impl ImportPlan {
         for &group in &chosen_groups {
             match rules.group_label(group) {
                 Ok(label) => labels.insert(group, label),
-                Err(reason) => plan.skipped_groups.insert(group.clone(), reason),
+                Err(reason) => plan.skipped_groups.insert(group.clone(), format!("{reason:#}")),
             };
         }
 
@@ -140,7 +142,7 @@ impl LabelChange {
     }
 
     /// Fails if the change would give `host` too many labels.
-    fn check_label_count(&self, host: &EnrolledHost) -> Result<(), String> {
+    fn check_label_count(&self, host: &EnrolledHost) -> Result<()> {
         let count = host.labels.len() + self.added.len() - self.removed.len();
         if count <= LABELS_MAX {
             return Ok(());
@@ -150,7 +152,7 @@ impl LabelChange {
             0 => String::new(),
             kept => format!(", or add --prune, which removes {kept} others"),
         };
-        Err(format!(
+        Err(anyhow!(
             "{} would have {count} labels, and may have {LABELS_MAX}: choose fewer groups with --groups A,B{pruning}",
             host.name
         ))
@@ -160,7 +162,7 @@ impl LabelChange {
 impl ImportRules {
     /// Returns the groups that `--groups` chooses. Fails for a term that fits no group, because with `--prune` a
     /// mistyped name would remove labels.
-    fn choose_groups<'a>(&self, groups: &'a BTreeSet<String>) -> Result<BTreeSet<&'a String>, String> {
+    fn choose_groups<'a>(&self, groups: &'a BTreeSet<String>) -> Result<BTreeSet<&'a String>> {
         let mut included = None::<BTreeSet<&String>>;
         let mut excluded = BTreeSet::new();
 
@@ -181,16 +183,16 @@ impl ImportRules {
 
         let chosen = &included.unwrap_or_else(|| groups.iter().collect()) - &excluded;
         if chosen.is_empty() && !self.groups.is_empty() {
-            return Err("--groups leaves out every group: exclude fewer".to_owned());
+            bail!("--groups leaves out every group: exclude fewer");
         }
         Ok(chosen)
     }
 
     /// Returns the label for a group, or the reason why the group cannot become one.
-    fn group_label(&self, group: &str) -> Result<String, String> {
+    fn group_label(&self, group: &str) -> Result<String> {
         let label = format!("{}{group}", self.prefix);
         if RESERVED_LABELS.contains(&label.as_str()) {
-            return Err(format!("the label `{label}` has a meaning of its own: add --prefix"));
+            bail!("the label `{label}` has a meaning of its own: add --prefix");
         }
         text::check_name("the label", &label).map(|()| label)
     }
@@ -198,14 +200,14 @@ impl ImportRules {
 
 impl EnrolledHost {
     /// Returns the wanted labels that the host does not have yet. Fails if it has one of them with another value.
-    fn missing_labels(&self, wanted: &BTreeSet<&String>) -> Result<Vec<String>, String> {
+    fn missing_labels(&self, wanted: &BTreeSet<&String>) -> Result<Vec<String>> {
         let mut present = wanted.iter().filter_map(|&label| self.labels.get_key_value(label));
         if let Some((label, value)) = present.find(|(_, value)| *value != GROUP_LABEL_VALUE) {
             let name = &self.name;
-            return Err(format!(
+            bail!(
                 "{name} has the label {label}={value}, which its group would replace: add --prefix, or run \
                  `hearsay host label {name} --remove {label}`"
-            ));
+            );
         }
         Ok(wanted
             .iter()
@@ -225,7 +227,7 @@ impl EnrolledHost {
 }
 
 /// Returns the error for a term of `--groups` that fits none of `groups`.
-fn unknown_group(pattern: &str, groups: &BTreeSet<String>) -> String {
+fn unknown_group(pattern: &str, groups: &BTreeSet<String>) -> anyhow::Error {
     let lower_case = pattern.to_lowercase();
     let remedy = match groups
         .iter()
@@ -234,7 +236,7 @@ fn unknown_group(pattern: &str, groups: &BTreeSet<String>) -> String {
         Some(group) => format!("it has {group:?}, and letter case counts"),
         None => "write names of groups, separated by commas".to_owned(),
     };
-    format!("--groups has {pattern:?}, which fits no group of the inventory: {remedy}")
+    anyhow!("--groups has {pattern:?}, which fits no group of the inventory: {remedy}")
 }
 
 /// Matches enrolled hosts with hosts of the inventory, and returns a map from the enrolled name to the inventory's
@@ -323,7 +325,7 @@ mod tests {
     use super::*;
 
     /// Plans the import of an inventory's text. Each enrolled host is given as `NAME ADDRESS LABEL...`.
-    fn plan_import(text: &str, hosts: &[&str], rules: &ImportRules) -> Result<ImportPlan, String> {
+    fn plan_import(text: &str, hosts: &[&str], rules: &ImportRules) -> Result<ImportPlan> {
         let mut inventory = Inventory::default();
         let is_named_yaml = false;
         inventory.read(text, is_named_yaml).unwrap();
@@ -369,15 +371,19 @@ mod tests {
     #[test]
     fn labels_that_would_be_lost_or_too_many_stop_the_import() {
         assert!(
-            plan_import("[web]\nh1", &["h1 - web=eu"], &ImportRules::default())
-                .unwrap_err()
-                .contains("web=eu")
+            format!(
+                "{:#}",
+                plan_import("[web]\nh1", &["h1 - web=eu"], &ImportRules::default()).unwrap_err()
+            )
+            .contains("web=eu")
         );
         let many: String = (0..65).map(|number| format!("[g{number}]\nh1\n")).collect();
         assert!(
-            plan_import(&many, &["h1 -"], &ImportRules::default())
-                .unwrap_err()
-                .contains("65 labels")
+            format!(
+                "{:#}",
+                plan_import(&many, &["h1 -"], &ImportRules::default()).unwrap_err()
+            )
+            .contains("65 labels")
         );
     }
 

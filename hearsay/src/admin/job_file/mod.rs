@@ -207,12 +207,13 @@ fn inline_script_file(exec: &mut DeTable<'_>, folder: &Path) -> Result<(), JobFi
 
 #[cfg(test)]
 mod tests {
+    use anyhow::Result;
     use serde_json::json;
 
     use super::*;
 
     /// Reads a job file from a folder that also has a list of hosts and a script. Returns its first stage as JSON.
-    fn load(text: &str, values: &[&str]) -> Result<Value, String> {
+    fn load(text: &str, values: &[&str]) -> Result<Value> {
         let folder = tempfile::tempdir().unwrap();
         for (name, text) in [
             ("job.toml", text),
@@ -223,8 +224,8 @@ mod tests {
         }
 
         let values: Vec<String> = values.iter().map(|&value| value.to_owned()).collect();
-        let spec = read(&folder.path().join("job.toml"), &values).map_err(|error| error.to_string());
-        spec.map(|(spec, _)| json!(spec)["stage"][0].clone())
+        let (spec, _) = read(&folder.path().join("job.toml"), &values)?;
+        Ok(json!(spec)["stage"][0].clone())
     }
 
     #[test]
@@ -323,7 +324,7 @@ mod tests {
             ("", "script_file = 'none'", &[], "job.toml:4: cannot read"),
         ] {
             let error = load(&format!("{parameters}\n[[stage]]\non = 'h1'\nexec.{exec}\n"), values).unwrap_err();
-            assert!(error.contains(expected), "{exec}: {error}");
+            assert!(format!("{error:#}").contains(expected), "{exec}: {error}");
         }
     }
 }

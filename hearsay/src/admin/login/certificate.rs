@@ -4,6 +4,7 @@
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Result, bail};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use crate::client::{Url, fetch_certificates};
@@ -111,7 +112,7 @@ fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> 
 
 /// Parses a fingerprint in either letter case, with or without colons, or as `openssl x509 -fingerprint` prints it.
 /// Returns it in upper case with colons.
-fn parse_fingerprint(text: &str) -> Result<String, String> {
+fn parse_fingerprint(text: &str) -> Result<String> {
     let digits = text
         .rsplit('=')
         .next()
@@ -120,7 +121,7 @@ fn parse_fingerprint(text: &str) -> Result<String, String> {
         .replace(':', "")
         .to_ascii_uppercase();
     if digits.len() != 64 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return Err("a SHA-256 fingerprint has 64 hexadecimal digits: copy it from the server's log".to_owned());
+        bail!("a SHA-256 fingerprint has 64 hexadecimal digits: copy it from the server's log");
     }
     Ok((0..64)
         .step_by(2)

@@ -15,6 +15,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hearsay_base::stored;
@@ -52,18 +53,19 @@ struct StoredLogin {
 impl Login {
     /// Reads a login, or returns `None` if its file is missing or blank.
     pub(super) fn read_if_present(path: &Path) -> Result<Option<Self>, Error> {
-        let text = stored::read_edited(path).map_err(|error| error.to_string());
+        let text = stored::read_edited(path).map_err(anyhow::Error::from);
         text.and_then(|text| text.as_deref().map(Self::parse).transpose())
             .map_err(|problem| {
                 Error::Failed(format!(
-                    "cannot read {}: {problem}. Move it away and log in again, or name another file with HEARSAY_LOGIN",
+                    "cannot read {}: {problem:#}. Move it away and log in again, or name another file with \
+                     HEARSAY_LOGIN",
                     path.display()
                 ))
             })
     }
 
-    fn parse(text: &str) -> Result<Self, String> {
-        let error_message = |error: toml::de::Error| error.message().to_owned();
+    fn parse(text: &str) -> Result<Self> {
+        let error_message = |error: toml::de::Error| anyhow!("{}", error.message());
         let table: toml::Table = text.parse().map_err(error_message)?;
         // The version is checked first, because a newer file may have keys that `StoredLogin` would refuse.
         if let Some(version) = table
@@ -71,36 +73,33 @@ impl Login {
             .and_then(toml::Value::as_integer)
             .filter(|&version| version > FORMAT_VERSION)
         {
-            return Err(format!(
-                "it has version {version}, which needs a newer release of this program"
-            ));
+            bail!("it has version {version}, which needs a newer release of this program");
         }
 
         let StoredLogin {
             server, certificate, authorities, account, token, ..
         } = table.try_into().map_err(error_message)?;
         let decode = |text: &String| {
-            let bytes = STANDARD
-                .decode(text)
-                .map_err(|error| format!("the certificate of the login: {error}"));
+            let bytes = STANDARD.decode(text).context("the certificate of the login");
             bytes.map(CertificateDer::from)
         };
         let trust = match (&certificate, &authorities) {
             (None, None) => Trust::System,
             (Some(pinned), None) => Trust::Pinned(decode(pinned)?),
             (None, Some(authorities)) => Trust::Authorities(authorities.iter().map(decode).collect::<Result<_, _>>()?),
-            (Some(_), Some(_)) => return Err("it has both a certificate and authorities".to_owned()),
+            (Some(_), Some(_)) => bail!("it has both a certificate and authorities"),
         };
 
         let mut url: Url = server
             .parse()
-            .map_err(|reason| format!("{server:?} is no address of a server: {reason}"))?;
+            .with_context(|| format!("{server:?} is no address of a server"))?;
         // Version 1 has no scheme in `server`, so a certificate implies HTTPS.
         url.is_https |= trust != Trust::System;
 
-        if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err("its token is damaged".to_owned());
-        }
+        ensure!(
+            token.bytes().all(|byte| byte.is_ascii_graphic()),
+            "its token is damaged"
+        );
         Ok(Self { url, trust, account, token })
     }
 
@@ -173,7 +172,7 @@ mod tests {
             let text = login.to_toml().unwrap();
             assert_eq!(!text.starts_with("version = 2\n"), is_version_1, "{text}");
 
-            assert_eq!(Login::parse(&text).as_ref(), Ok(&login));
+            assert_eq!(Login::parse(&text).unwrap(), login);
 
             let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
             for bytes in [
@@ -188,6 +187,6 @@ mod tests {
 
     #[test]
     fn a_newer_version_is_named() {
-        assert!(Login::parse("version = 3\nnew = 1").unwrap_err().contains("version 3"));
+        assert!(format!("{:#}", Login::parse("version = 3\nnew = 1").unwrap_err()).contains("version 3"));
     }
 }

@@ -48,7 +48,7 @@ impl LoginArguments {
         let Self { server, name, plain_http, proof } = self;
         let url: Url = server.parse().map_err(|reason| {
             Error::Usage(format!(
-                "{server} is no address of a server: {reason}. Write http://HOST:PORT or https://HOST[:PORT][/PATH]"
+                "{server} is no address of a server: {reason:#}. Write http://HOST:PORT or https://HOST[:PORT][/PATH]"
             ))
         })?;
 

@@ -132,7 +132,7 @@ impl PatchApplyArguments {
 
         // The request is validated here, so that a mistake is found before any file is uploaded.
         let patch: NewPatch = serde_json::from_value(body.clone()).map_err(|error| Error::Usage(error.to_string()))?;
-        NewUpdate::from(patch).release.check().map_err(Error::Usage)?;
+        NewUpdate::from(patch).release.check().map_err(Error::usage)?;
 
         body["previous"] = json!(artifact::upload_all(client, &self.previous).await?);
         Ok(body)

@@ -80,7 +80,7 @@ pub(crate) struct GranteeArguments {
 
 impl GranteeArguments {
     async fn send(self, client: &Client, method: &str) -> Result<(), Error> {
-        hearsay_control::model::text::check_name("the account", &self.account).map_err(Error::Usage)?;
+        hearsay_control::model::text::check_name("the account", &self.account).map_err(Error::usage)?;
         let path = format!("{}/grants/{}", schedule_path(&self.name)?, self.account);
         client.send(method, &path, "").await.map(drop)
     }
@@ -140,7 +140,7 @@ impl ScheduleCommand {
 
 /// Validates the name of a schedule, and returns the schedule's path in the API.
 fn schedule_path(name: &str) -> Result<String, Error> {
-    hearsay_control::model::text::check_name("the schedule", name).map_err(Error::Usage)?;
+    hearsay_control::model::text::check_name("the schedule", name).map_err(Error::usage)?;
     Ok(format!("{SCHEDULES_PATH}/{}", encode(name)))
 }
 

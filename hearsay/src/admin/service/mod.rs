@@ -215,7 +215,7 @@ impl ServiceSelector {
     async fn resolve_path(&self, client: &Client) -> Result<String, Error> {
         let path = |cluster: &str| format!("/api/services/{}/{}", encode(cluster), encode(&self.name));
         let Self { name, cluster } = self;
-        hearsay_control::model::text::check_name("the service", name).map_err(Error::Usage)?;
+        hearsay_control::model::text::check_name("the service", name).map_err(Error::usage)?;
         if let Some(cluster) = cluster {
             return Ok(path(cluster));
         }

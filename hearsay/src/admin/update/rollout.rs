@@ -85,7 +85,7 @@ impl RolloutFlags {
     pub(super) fn parse_hosts(&self) -> Result<Select, Error> {
         let current_folder = Path::new("");
         let on = target::expand_host_files(self.on.as_deref().unwrap_or_default(), current_folder)?;
-        Select::try_from(on).map_err(Error::Usage)
+        Select::try_from(on).map_err(Error::usage)
     }
 
     /// Adds the choice of hosts and the pace to the JSON body of a request.

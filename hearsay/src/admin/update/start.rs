@@ -214,7 +214,7 @@ impl UpdateStartArguments {
         release.no_rollback = limits.no_rollback;
         release.force = limits.force;
 
-        release.check().map_err(Error::Usage)?;
+        release.check().map_err(Error::usage)?;
 
         let mut update = NewUpdate::new(release, rollout.parse_hosts()?);
         update.canary = rollout.canary.unwrap_or(update.canary);

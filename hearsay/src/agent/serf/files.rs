@@ -6,6 +6,7 @@ use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Result, anyhow};
 use gossip_node::Tags;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -129,14 +130,14 @@ pub(super) fn read_tags(path: &Path) -> Result<Tags, Error> {
     if hearsay_base::stored::is_missing(path) {
         return Ok(Tags::new());
     }
-    to_tags(read_object(path)?).map_err(|reason| Error::Usage(format!("{}: {reason}", path.display())))
+    to_tags(read_object(path)?).map_err(|reason| Error::Usage(format!("{}: {reason:#}", path.display())))
 }
 
 /// Converts a JSON object into tags. Numbers and Booleans become their literal text, and null becomes an empty string.
-fn to_tags(object: RawObject) -> Result<Tags, String> {
+fn to_tags(object: RawObject) -> Result<Tags> {
     let tag = |(key, value): (String, Box<RawValue>)| match serde_json::from_str::<Option<String>>(value.get()) {
         Ok(text) => Ok((key, text.unwrap_or_default())),
-        Err(_) if value.get().starts_with(['[', '{', '"']) => Err(format!("the tag {key:?} must be a string")),
+        Err(_) if value.get().starts_with(['[', '{', '"']) => Err(anyhow!("the tag {key:?} must be a string")),
         Err(_) => Ok((key, value.get().to_owned())),
     };
     object.into_iter().map(tag).collect()

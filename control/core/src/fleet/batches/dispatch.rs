@@ -58,7 +58,7 @@ impl Fleet {
 
             // The batch stops, because all its further items would fail in the same way.
             if let Err(reason) = self.engine.check_secrets([&host], &self.batches.open[&id].row.options) {
-                self.cancel_pending_items(id, &reason);
+                self.cancel_pending_items(id, &format!("{reason:#}"));
                 queue.insert((load, host));
                 continue;
             }

@@ -1,6 +1,8 @@
 //! Handles the requests that start, cancel, retry and remove batches. A batch runs one command once for each of many
 //! items.
 
+use anyhow::anyhow;
+
 use super::{Change, Fleet, Request, SavedBatch, Start};
 use crate::engine::{Answer, Problem, Refusal, refuse};
 use crate::model::batch::{self, Batch, BatchId, NewBatch, Progress};
@@ -62,7 +64,7 @@ impl Fleet {
         let chosen = new
             .on
             .choose(self.engine.host_rows())
-            .map_err(|detail| invalid(format!("`on`: {detail}")))?;
+            .map_err(|detail| invalid(anyhow!("`on`: {detail:#}")))?;
         let rows = chosen.iter().filter_map(|host| self.engine.host_row(host));
         let hosts = rows.map(|row| (row.name.clone(), row.cluster.clone())).collect();
         self.engine

@@ -9,6 +9,8 @@
 //! To *rotate* is to make running members accept the secrets that their hosts have now, and to *reload* is to make them
 //! load the new list of members. `row` is the saved operation, which has *skipped* the absent or removed hosts.
 
+use anyhow::{Context, Result};
+
 use super::Fleet;
 use super::repair::is_fresh;
 use super::stages::{Participants, service_stage};
@@ -101,11 +103,7 @@ fn single_member_stage(row: &Operation, verb: Verb, member: &Member, subject: Op
 
 impl Fleet {
     /// Returns the stages of an operation's own job, and its switch if the operation changes members or roles.
-    pub(super) fn plan_operation(
-        &self,
-        draft: &Draft,
-        row: &Operation,
-    ) -> Result<(Vec<StageHosts>, Option<Switch>), String> {
+    pub(super) fn plan_operation(&self, draft: &Draft, row: &Operation) -> Result<(Vec<StageHosts>, Option<Switch>)> {
         let is_present = |member: &&Member| !row.skipped.contains(&member.host);
         let others = informed_members(draft).filter(is_present).collect();
         let mut participants = Participants::new(row, chosen_members(draft).filter(is_present).collect(), others);
@@ -221,7 +219,7 @@ impl Fleet {
     ///
     /// Unhealthy members whose peers take them out with `leave.sh` leave first, because they burden a quorum. The
     /// others leave after the new members have joined.
-    fn resize_stages(&self, draft: &Draft, participants: &Participants<'_>) -> Result<Vec<StageHosts>, String> {
+    fn resize_stages(&self, draft: &Draft, participants: &Participants<'_>) -> Result<Vec<StageHosts>> {
         let row = participants.operation;
         let manifest = &draft.version.recipe.stack.manifest;
         let has_admission =
@@ -267,7 +265,7 @@ impl Fleet {
         row: &Operation,
         member: &Member,
         staying: &[&Member],
-    ) -> Result<Vec<StageHosts>, String> {
+    ) -> Result<Vec<StageHosts>> {
         let Member { host, role, .. } = member;
         let on_member = |verb| (!row.skipped.contains(host)).then(|| single_member_stage(row, verb, member, None));
         // `Spare` waits until the service can do without the member, and `Dismiss` removes it.
@@ -277,7 +275,7 @@ impl Fleet {
             let peers = staying.iter().filter(|peer| peer.role == remover);
             let peer = peers.min_by_key(|peer| !self.is_member_healthy(draft, peer));
             let other = if remover == role { "other " } else { "" };
-            let peer = peer.ok_or_else(|| format!("no {other}{remover} is connected that could take {host} out"))?;
+            let peer = peer.with_context(|| format!("no {other}{remover} is connected that could take {host} out"))?;
             stages.push(single_member_stage(row, Verb::Leave, peer, Some(member)));
         }
 

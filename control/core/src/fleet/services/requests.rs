@@ -80,7 +80,9 @@ impl Fleet {
             ..new_operation(draft.kind, deployment, ticket)
         };
 
-        let (mut stages, switch) = self.plan_operation(&draft, &row).map_err(|detail| conflict(&detail))?;
+        let (mut stages, switch) = self
+            .plan_operation(&draft, &row)
+            .map_err(|detail| conflict(&format!("{detail:#}")))?;
         row.switch = switch;
         self.engine
             .check_task_limit(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
@@ -91,7 +93,7 @@ impl Fleet {
         for (stage, hosts) in &stages {
             self.engine
                 .check_secrets(hosts, &stage.options)
-                .map_err(|detail| conflict(&detail))?;
+                .map_err(|detail| conflict(&format!("{detail:#}")))?;
         }
 
         // All checks have passed, so a waiting rollback that this operation replaces can now be abandoned. Its

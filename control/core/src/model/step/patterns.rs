@@ -4,6 +4,7 @@
 use std::ffi::OsStr;
 use std::path::{Component, Path};
 
+use anyhow::{Result, anyhow, bail};
 use glob::{MatchOptions, Pattern};
 
 use crate::model::text;
@@ -39,17 +40,15 @@ pub struct Selection<'a> {
 pub struct Level(Pattern);
 
 /// Compiles a pattern in the syntax of a shell. `what` names the pattern in errors.
-fn compile_pattern(what: &str, text: &str) -> Result<Pattern, String> {
+fn compile_pattern(what: &str, text: &str) -> Result<Pattern> {
     // The `glob` crate would read backslashes and named classes as plain characters, and so would not match what rsync
     // and a shell match.
     if text.contains('\\') || text.split_once("[:").is_some_and(|(_, rest)| rest.contains(":]")) {
-        return Err(format!(
-            "{what} has `\\` or a class such as `[:digit:]`: write `[*]` for a plain `*`, and `[0-9]`"
-        ));
+        bail!("{what} has `\\` or a class such as `[:digit:]`: write `[*]` for a plain `*`, and `[0-9]`");
     }
 
     Pattern::new(&text.replace("[^", "[!")).map_err(|error| {
-        format!(
+        anyhow!(
             "{what} has an invalid pattern: {}. For a plain `[`, write `[[]`",
             error.msg
         )
@@ -79,12 +78,9 @@ impl Exclusions {
     ///
     /// # Errors
     /// A pattern is invalid, or there are too many.
-    pub fn new(texts: &[String]) -> Result<Self, String> {
+    pub fn new(texts: &[String]) -> Result<Self> {
         if texts.len() > EXCLUSIONS_MAX {
-            return Err(format!(
-                "`exclude` has {} patterns, and may have {EXCLUSIONS_MAX}",
-                texts.len()
-            ));
+            bail!("`exclude` has {} patterns, and may have {EXCLUSIONS_MAX}", texts.len());
         }
 
         let parse_exclusion = |text: &String| {
@@ -93,9 +89,7 @@ impl Exclusions {
             let path = text.trim_matches('/');
             // Such a pattern would match nothing, and so would not protect the files that the user meant.
             if path.split('/').any(|name| ["", ".", ".."].contains(&name)) {
-                return Err(format!(
-                    "{what} is no path in the folder: write NAME, or /NAME for only the top"
-                ));
+                bail!("{what} is no path in the folder: write NAME, or /NAME for only the top");
             }
 
             let depth_prefix = if text.starts_with('/') { "" } else { "**/" };
@@ -126,19 +120,21 @@ impl Exclusions {
 impl<'a> Selection<'a> {
     /// Splits an absolute path before its first name with a wildcard, or else before its last name. Wildcards count
     /// only if `is_pattern` is true. The path must not end with a slash.
-    pub(super) fn new(path: &'a str, is_pattern: bool) -> Result<Self, String> {
+    pub(super) fn new(path: &'a str, is_pattern: bool) -> Result<Self> {
         let end = path.find(['*', '?', '[']).filter(|_| is_pattern).unwrap_or(path.len());
         let (base, rest) = path.split_at(path[..end].rfind('/').map_or(0, |slash| slash + 1));
 
         let parse_level = |name: &str| match name {
-            "." | ".." => Err(format!(
+            "." | ".." => Err(anyhow!(
                 "`path` has `{name}` at its end or after a wildcard: write the folder's name"
             )),
-            "**" if is_pattern => Err("`path` has `**`: write `*` for each level, or get the whole folder".to_owned()),
+            "**" if is_pattern => Err(anyhow!(
+                "`path` has `**`: write `*` for each level, or get the whole folder"
+            )),
             _ if is_pattern => compile_pattern("`path`", name).map(Level),
             _ => Pattern::new(&Pattern::escape(name))
                 .map(Level)
-                .map_err(|error| error.to_string()),
+                .map_err(anyhow::Error::from),
         };
         let levels = rest
             .split('/')
@@ -193,9 +189,9 @@ mod tests {
     #[test]
     fn an_archive_begins_at_the_first_wildcard_or_the_last_name() {
         let split = |path, is_pattern| Selection::new(path, is_pattern).map(|it| (it.base.to_owned(), it.levels.len()));
-        assert_eq!(split("/var/log/*/a.log", true), Ok(("/var/log".into(), 2)));
-        assert_eq!(split("/var/log/*/a[", false), Ok(("/var/log/*".into(), 1)));
-        assert_eq!(split("/etc", true), Ok(("/".into(), 1)));
+        assert_eq!(split("/var/log/*/a.log", true).unwrap(), ("/var/log".into(), 2));
+        assert_eq!(split("/var/log/*/a[", false).unwrap(), ("/var/log/*".into(), 1));
+        assert_eq!(split("/etc", true).unwrap(), ("/".into(), 1));
         assert!(
             ["/a/*/../b", "/a/..", "/a/**/b", "/a/["]
                 .iter()

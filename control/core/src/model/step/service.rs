@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
 
 use super::Ticket;
@@ -174,14 +175,14 @@ impl Manner {
         self.force || self.accept_loss
     }
 
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<()> {
         for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", self.timeout)] {
             if time > DURATION_MAX {
-                return Err(format!("`{field}` is {}, and may be 1d", duration::format(time)));
+                bail!("`{field}` is {}, and may be 1d", duration::format(time));
             }
         }
         if self.timeout.is_zero() {
-            Err("`timeout` is 0: use 1s or more".to_owned())
+            Err(anyhow!("`timeout` is 0: use 1s or more"))
         } else {
             Ok(())
         }
@@ -258,7 +259,7 @@ impl Verb {
 }
 
 impl ServiceStep {
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<()> {
         text::check_name("the service", &self.service)?;
         self.manner.check()?;
         self.folders.values().try_for_each(|folder| check_role(folder))?;
@@ -340,10 +341,10 @@ impl fmt::Display for ServiceStep {
 }
 
 /// Checks the name of a role, which is also the name of a folder and part of the name of a systemd unit.
-pub(crate) fn check_role(name: &str) -> Result<(), String> {
+pub(crate) fn check_role(name: &str) -> Result<()> {
     text::check_identifier("the role", name)?;
     if name == "templates" {
-        Err("`templates` is the name of a folder: rename the role".to_owned())
+        Err(anyhow!("`templates` is the name of a folder: rename the role"))
     } else {
         Ok(())
     }

@@ -5,6 +5,7 @@
 
 use std::fmt;
 
+use anyhow::{Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
 
 use super::patterns::{Exclusions, Selection};
@@ -94,12 +95,12 @@ impl Put {
     ///
     /// # Errors
     /// The step has `content` or `from` besides its artifact, or has a field that is invalid for the action `file`.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<()> {
         if self.file.content.is_some() || self.file.from.is_some() {
-            return Err("`file` needs exactly one of `content`, `from` and `artifact`".to_owned());
+            bail!("`file` needs exactly one of `content`, `from` and `artifact`");
         }
         if self.has_folder_options() && !self.folder {
-            return Err("`outside_links`, `delete` and `exclude` belong to a folder".to_owned());
+            bail!("`outside_links`, `delete` and `exclude` belong to a folder");
         }
         Exclusions::new(&self.exclude)?;
 
@@ -136,7 +137,7 @@ impl Get {
     ///
     /// # Errors
     /// The path is not a valid pattern, or does not end with a name.
-    pub fn selection(&self) -> Result<Selection<'_>, String> {
+    pub fn selection(&self) -> Result<Selection<'_>> {
         Selection::new(&self.path, self.glob)
     }
 
@@ -144,12 +145,12 @@ impl Get {
     ///
     /// # Errors
     /// The path is not the absolute path of a file, or a pattern is invalid.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<()> {
         check_path("`path`", &self.path)?;
         match self.is_archive() {
             true => self.selection().and(Exclusions::new(&self.exclude)).map(drop),
             false if self.exclude.is_empty() => Ok(()),
-            false => Err("`exclude` belongs to `recursive` or `glob`".to_owned()),
+            false => Err(anyhow!("`exclude` belongs to `recursive` or `glob`")),
         }
     }
 }

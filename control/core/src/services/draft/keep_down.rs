@@ -4,20 +4,22 @@
 //! A *member* is one role of a service on one host. It is *kept down* from `stop --on` until `start --on`, and all other
 //! operations leave it out. An error is a message for the user, and begins with the request's field that is wrong.
 
+use anyhow::{Result, bail};
+
 use super::membership::MembershipEdit;
 use crate::services::{Kind, Member, Wanted};
 
 impl MembershipEdit<'_> {
     /// Chooses the members of `stop --on` or `start --on`. The mark of a member that starts ends at once. A member that
     /// stops gets the mark only later, once the service can spare it.
-    pub(super) fn choose_to_stop_or_start(&mut self, kind: Kind) -> Result<(), String> {
+    pub(super) fn choose_to_stop_or_start(&mut self, kind: Kind) -> Result<()> {
         self.named_ids = self.choose_member_ids()?;
         let name = &self.service.name;
 
         if let Some(Member { host, .. }) = self.named_members().find(|member| member.joining) {
-            return Err(format!(
+            bail!(
                 "`on`: {host} has not joined {name} yet: repeat `hearsay service grow`, or take it out with `shrink`"
-            ));
+            );
         }
         if kind == Kind::Stop {
             return Ok(());
@@ -26,9 +28,7 @@ impl MembershipEdit<'_> {
         // A service that runs has no member that is down without being kept down.
         let is_left_stopped = |member: &Member| !member.kept_down && !self.named_ids.contains(&member.id);
         if self.service.wanted == Wanted::Stopped && self.roster.members.iter().any(is_left_stopped) {
-            return Err(format!(
-                "`on`: all of {name} is stopped: run `hearsay service start {name}` first, or name all its hosts"
-            ));
+            bail!("`on`: all of {name} is stopped: run `hearsay service start {name}` first, or name all its hosts");
         }
 
         for member in &mut self.roster.members {
@@ -39,7 +39,7 @@ impl MembershipEdit<'_> {
 
     /// Leaves the members that are kept down out of a `restart`. Fails if an operation needs such a member to run, or
     /// would start nothing without them.
-    pub(super) fn respect_kept_down(&mut self, kind: Kind) -> Result<(), String> {
+    pub(super) fn respect_kept_down(&mut self, kind: Kind) -> Result<()> {
         let is_down = |member: &Member| member.kept_down;
         let members = &self.roster.members;
 
@@ -57,9 +57,7 @@ impl MembershipEdit<'_> {
         };
         if let Some(Member { host, .. }) = blocking {
             let name = &self.service.name;
-            return Err(format!(
-                "`{field}`: {host} is kept down: start it with `hearsay service start {name} --on {host}`"
-            ));
+            bail!("`{field}`: {host} is kept down: start it with `hearsay service start {name} --on {host}`");
         }
 
         self.named_ids

@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use anyhow::{Context, Result, anyhow, bail};
+
 use crate::model::host::Host;
 use crate::model::select::Select;
 use crate::services::stack::{Manifest, Role};
@@ -30,10 +32,10 @@ pub struct Placement {
 
 impl Placement {
     /// Returns the cluster and the members of a new service.
-    pub(super) fn initial_members(&self, manifest: &Manifest, hosts: &[Host]) -> Result<(String, Vec<Member>), String> {
+    pub(super) fn initial_members(&self, manifest: &Manifest, hosts: &[Host]) -> Result<(String, Vec<Member>)> {
         let mut chosen = self.hosts_by_role(manifest, hosts)?;
         if let Some(on) = &self.on {
-            let mut free_hosts = on.choose(hosts.iter()).map_err(|detail| format!("`on`: {detail}"))?;
+            let mut free_hosts = on.choose(hosts.iter()).context("`on`")?;
             let unfilled_roles: Vec<&Role> = manifest
                 .roles
                 .iter()
@@ -55,10 +57,7 @@ impl Placement {
                 .filter(|role| !chosen.contains_key(&role.name))
                 .collect();
             if remaining_roles.is_empty() && !free_hosts.is_empty() {
-                return Err(format!(
-                    "`on`: no role is left for {}: leave them out",
-                    free_hosts.join(", ")
-                ));
+                bail!("`on`: no role is left for {}: leave them out", free_hosts.join(", "));
             }
             chosen.extend(
                 remaining_roles
@@ -82,8 +81,8 @@ impl Placement {
             .collect();
         match Vec::from_iter(clusters).as_slice() {
             [cluster] => Ok(((*cluster).to_owned(), members)),
-            [] => Err("`on` is missing: name the hosts with --on or --role".to_owned()),
-            several => Err(format!(
+            [] => Err(anyhow!("`on` is missing: name the hosts with --on or --role")),
+            several => Err(anyhow!(
                 "`cluster`: the hosts are in {}: choose one with --cluster",
                 several.join(" and ")
             )),
@@ -92,13 +91,11 @@ impl Placement {
 
     /// Gives a host to each optional role that keeps a copy of another role's data, unless the user has named its hosts
     /// or declined it. The copy goes to the service's first host without that other role, if there is one.
-    fn place_rescuers(&self, manifest: &Manifest, chosen: &mut HostsByRole) -> Result<(), String> {
+    fn place_rescuers(&self, manifest: &Manifest, chosen: &mut HostsByRole) -> Result<()> {
         for name in &self.without {
-            let role = manifest.role(name).map_err(|detail| format!("`without`: {detail}"))?;
+            let role = manifest.role(name).context("`without`")?;
             if !role.optional || chosen.contains_key(name) {
-                return Err(format!(
-                    "`without`: {name} is no optional role, or has hosts: leave it out"
-                ));
+                bail!("`without`: {name} is no optional role, or has hosts: leave it out");
             }
         }
 
@@ -116,12 +113,10 @@ impl Placement {
 
     /// Resolves the choice of each role in `roles` to host names. Fails if the stack has no such role, or if a choice
     /// is not valid for `hosts`.
-    pub(super) fn hosts_by_role(&self, manifest: &Manifest, hosts: &[Host]) -> Result<HostsByRole, String> {
+    pub(super) fn hosts_by_role(&self, manifest: &Manifest, hosts: &[Host]) -> Result<HostsByRole> {
         let choose = |(role, on): (&String, &Select)| {
-            manifest.role(role).map_err(|detail| format!("`roles`: {detail}"))?;
-            let names = on
-                .choose(hosts.iter())
-                .map_err(|detail| format!("`roles`: {role}: {detail}"))?;
+            manifest.role(role).context("`roles`")?;
+            let names = on.choose(hosts.iter()).with_context(|| format!("`roles`: {role}"))?;
             Ok((role.clone(), names))
         };
         self.roles.iter().map(choose).collect()
@@ -167,7 +162,7 @@ impl Roster {
         manifest: &Manifest,
         chosen: &HostsByRole,
         hosts: &[Host],
-    ) -> Result<Vec<u32>, String> {
+    ) -> Result<Vec<u32>> {
         let mut chosen_ids = Vec::new();
         for Role { name: role, .. } in &manifest.roles {
             let Some(names) = chosen.get(role) else { continue };
@@ -183,12 +178,10 @@ impl Roster {
                 if let Some(Member { host, role: present_role, .. }) =
                     members_on_host().find(|member| member.folder() == role)
                 {
-                    return Err(format!(
-                        "`{field}`: the {present_role} on {host} began as {role} there: choose another host"
-                    ));
+                    bail!("`{field}`: the {present_role} on {host} began as {role} there: choose another host");
                 }
                 if self.members.len() == MEMBERS_MAX {
-                    return Err(format!("`{field}`: a service may have {MEMBERS_MAX} members: split it"));
+                    bail!("`{field}`: a service may have {MEMBERS_MAX} members: split it");
                 }
 
                 let address = member_address(host)?;
@@ -254,11 +247,9 @@ impl Roster {
 
 /// Checks that each member's role exists in the stack, and that each role's number of members is within its `min` and
 /// `max`.
-pub(super) fn check_roles(manifest: &Manifest, members: &[Member]) -> Result<(), String> {
+pub(super) fn check_roles(manifest: &Manifest, members: &[Member]) -> Result<()> {
     for member in members {
-        manifest
-            .role(&member.role)
-            .map_err(|detail| format!("`stack`: {detail}"))?;
+        manifest.role(&member.role).context("`stack`")?;
     }
 
     for Role { name, min, max, .. } in &manifest.roles {
@@ -268,16 +259,14 @@ pub(super) fn check_roles(manifest: &Manifest, members: &[Member]) -> Result<(),
             Some(max) if count > *max => format!("at most {max}"),
             _ => continue,
         };
-        return Err(format!(
-            "`roles`: {name} has {count} hosts, and needs {limit}: name them with --role {name}=HOSTS"
-        ));
+        bail!("`roles`: {name} has {count} hosts, and needs {limit}: name them with --role {name}=HOSTS");
     }
 
     Ok(())
 }
 
 /// Returns the address of a host's members: the host's label `address`, or else the IP address with which it gossips.
-fn member_address(host: &Host) -> Result<String, String> {
+fn member_address(host: &Host) -> Result<String> {
     let name = &host.name;
     let remedy = format!("give it an IP address or DNS name with `hearsay host label {name} address=ADDRESS`");
 
@@ -290,7 +279,7 @@ fn member_address(host: &Host) -> Result<String, String> {
         let gossip = gossip.filter(|ip| !ip.is_unspecified());
         return gossip
             .map(|ip| ip.to_string())
-            .ok_or_else(|| format!("the address of {name} is unknown: {remedy}"));
+            .with_context(|| format!("the address of {name} is unknown: {remedy}"));
     };
 
     let is_name = label.starts_with(char::is_alphanumeric)
@@ -301,5 +290,5 @@ fn member_address(host: &Host) -> Result<String, String> {
         return Ok(label.clone());
     }
 
-    Err(format!("the label `address` of {name} is {label:?}: {remedy}"))
+    Err(anyhow!("the label `address` of {name} is {label:?}: {remedy}"))
 }

@@ -8,6 +8,8 @@
 
 use std::collections::BTreeSet;
 
+use anyhow::{Context, Result, anyhow, bail};
+
 use super::Request;
 use super::members::{HostsByRole, Roster};
 use crate::model::host::Host;
@@ -32,7 +34,7 @@ pub(super) struct MembershipEdit<'a> {
 
 impl<'a> MembershipEdit<'a> {
     /// Applies the request as an operation of the given kind. Does nothing for a kind that names no members.
-    pub(super) fn apply(&mut self, kind: Kind) -> Result<(), String> {
+    pub(super) fn apply(&mut self, kind: Kind) -> Result<()> {
         match kind {
             Kind::Grow => self.grow(
                 "roles",
@@ -55,12 +57,12 @@ impl<'a> MembershipEdit<'a> {
 
     /// Returns the error message for a request that this version of the stack does not support. If the stack's
     /// manifest has a format below 2, which runs no optional scripts, the message suggests a later version.
-    fn unsupported_error(&self, field: &str, what: &str) -> String {
+    fn unsupported_error(&self, field: &str, what: &str) -> anyhow::Error {
         let Manifest { name, version, format, .. } = self.manifest();
         let service = &self.service.name;
         let upgrade_hint =
             format!(". A later version may: see `hearsay service set {service} --stack {name} --dry-run`");
-        format!(
+        anyhow!(
             "`{field}`: in {name} {version}, {what}{}",
             if *format < Some(2) { &upgrade_hint } else { "" }
         )
@@ -68,10 +70,10 @@ impl<'a> MembershipEdit<'a> {
 
     /// Adds the chosen members, and marks the new ones as joining. Fails if one of their roles cannot grow. Errors
     /// blame `field`, the field of the request that has chosen the members.
-    fn grow(&mut self, field: &str, chosen: &HostsByRole) -> Result<(), String> {
+    fn grow(&mut self, field: &str, chosen: &HostsByRole) -> Result<()> {
         let manifest = self.manifest();
         if chosen.is_empty() {
-            return Err("`roles` is missing: name the new members with --role ROLE=HOSTS".to_owned());
+            bail!("`roles` is missing: name the new members with --role ROLE=HOSTS");
         }
         if let Some(role) = manifest
             .roles
@@ -91,11 +93,11 @@ impl<'a> MembershipEdit<'a> {
 
     /// Returns the ids of the members that the request's placement (its choice of hosts, by `on` or by role) names. It
     /// also finds members whose hosts have been removed from the server.
-    pub(super) fn choose_member_ids(&self) -> Result<Vec<u32>, String> {
+    pub(super) fn choose_member_ids(&self) -> Result<Vec<u32>> {
         let placement = &self.request.placement;
         let members = &self.roster.members;
         if placement.on.is_none() && placement.roles.is_empty() {
-            return Err("`on` is missing: name the hosts with --on".to_owned());
+            bail!("`on` is missing: name the hosts with --on");
         }
 
         let for_any_role = placement.on.iter().map(|on| ("on", None, on));
@@ -103,9 +105,7 @@ impl<'a> MembershipEdit<'a> {
         let mut ids = BTreeSet::new();
         for (field, role, on) in for_any_role.chain(for_one_role) {
             if let Some(role) = role {
-                self.manifest()
-                    .role(role)
-                    .map_err(|detail| format!("`roles`: {detail}"))?;
+                self.manifest().role(role).context("`roles`")?;
             }
 
             let candidates = || {
@@ -118,7 +118,7 @@ impl<'a> MembershipEdit<'a> {
             let hosts = on.choose(rows.iter()).map_err(|_| {
                 let on = text::clean(&on.to_string(), 200);
                 let name = &self.service.name;
-                format!("`{field}`: `{on}` does not fit the members of {name}: see `hearsay service status {name}`")
+                anyhow!("`{field}`: `{on}` does not fit the members of {name}: see `hearsay service status {name}`")
             })?;
 
             ids.extend(
@@ -156,7 +156,7 @@ impl<'a> MembershipEdit<'a> {
 
     /// Moves the members with these ids from the roster to `leaving`. Fails if one of them may not leave. Errors blame
     /// `field`, the field of the request that has chosen the members.
-    fn shrink(&mut self, field: &str, ids: &[u32]) -> Result<(), String> {
+    fn shrink(&mut self, field: &str, ids: &[u32]) -> Result<()> {
         let manifest = self.manifest();
         let name = &self.service.name;
         self.leaving = self
@@ -171,7 +171,7 @@ impl<'a> MembershipEdit<'a> {
             // A role that names a successor role is that of a primary.
             if let Some(successor) = &role.successor {
                 let remedy = format!("first give its role to a {successor} with `hearsay service promote {name} HOST`");
-                return Err(format!("`{field}`: {host} is the {}: {remedy}", role.name));
+                bail!("`{field}`: {host} is the {}: {remedy}", role.name);
             }
 
             let row = self.hosts.iter().find(|row| row.name == *host);
@@ -188,16 +188,14 @@ impl<'a> MembershipEdit<'a> {
             let arriving = in_role().filter(|other| self.named_ids.contains(&other.id)).count();
             if staying + arriving < role.min || self.roster.members.is_empty() {
                 let least = role.min.max(1);
-                return Err(format!(
+                bail!(
                     "`{field}`: the role {} needs at least {least}: grow it first, or use rm",
                     role.name
-                ));
+                );
             }
 
             if manifest.leave_script_role(&role.name).is_some() && self.service.wanted == Wanted::Stopped {
-                return Err(format!(
-                    "the others must agree that {host} leaves: run `hearsay service start {name}`"
-                ));
+                bail!("the others must agree that {host} leaves: run `hearsay service start {name}`");
             }
         }
 
@@ -206,8 +204,8 @@ impl<'a> MembershipEdit<'a> {
 
     /// Returns the members on `host`, which is the value of the request's field `field`. Fails if the field is missing,
     /// or if the host has no member.
-    fn members_on_host(&self, field: &str, host: Option<&String>) -> Result<Vec<Member>, String> {
-        let host = host.ok_or_else(|| format!("`{field}` is missing"))?;
+    fn members_on_host(&self, field: &str, host: Option<&String>) -> Result<Vec<Member>> {
+        let host = host.with_context(|| format!("`{field}` is missing"))?;
         let name = &self.service.name;
         let members: Vec<Member> = self
             .roster
@@ -218,28 +216,24 @@ impl<'a> MembershipEdit<'a> {
             .collect();
         if members.is_empty() {
             let host = text::clean(host, text::NAME_MAX);
-            return Err(format!(
-                "`{field}`: {name} has no member on {host}: see `hearsay service status {name}`"
-            ));
+            bail!("`{field}`: {name} has no member on {host}: see `hearsay service status {name}`");
         }
         Ok(members)
     }
 
     /// Adds members on the request's new host in the roles of its old host, and takes out the old host's members.
-    fn replace(&mut self) -> Result<(), String> {
+    fn replace(&mut self) -> Result<()> {
         let old_members = self.members_on_host("old", self.request.old.as_ref())?;
         let name = &self.service.name;
-        let new_host = self.request.host.as_ref().ok_or("`new` is missing")?;
+        let new_host = self.request.host.as_ref().context("`new` is missing")?;
         if !self.hosts.iter().any(|host| host.name == *new_host) {
             let new_host = text::clean(new_host, text::NAME_MAX);
             let cluster = &self.service.cluster;
-            return Err(format!(
-                "`new`: {cluster} has no host {new_host}: `hearsay host ls` lists the hosts"
-            ));
+            bail!("`new`: {cluster} has no host {new_host}: `hearsay host ls` lists the hosts");
         }
         if old_members[0].host == *new_host {
             let remedy = format!("for a new machine of the same name, run `hearsay service start {name} --force`");
-            return Err(format!("`new`: {new_host} cannot replace itself: {remedy}"));
+            bail!("`new`: {new_host} cannot replace itself: {remedy}");
         }
 
         // A primary is not added on the new host. `shrink` refuses it below, and tells the user to promote first.
@@ -260,9 +254,7 @@ impl<'a> MembershipEdit<'a> {
         // The new host must not have the role already, because the service would then only shrink.
         let is_known = |member: &&Member| self.named_ids.contains(&member.id) && !member.joining && !member.replacing;
         if let Some(Member { role, .. }) = self.roster.members.iter().find(is_known) {
-            return Err(format!(
-                "`new`: {new_host} is a {role} of {name} already: choose another host, or use shrink"
-            ));
+            bail!("`new`: {new_host} is a {role} of {name} already: choose another host, or use shrink");
         }
 
         for member in &mut self.roster.members {
@@ -277,7 +269,7 @@ impl<'a> MembershipEdit<'a> {
 
     /// Swaps the roles of the member on the request's host and the primary, which is the member whose role names a
     /// `successor`.
-    fn promote(&mut self) -> Result<(), String> {
+    fn promote(&mut self) -> Result<()> {
         let host_members = self.members_on_host("host", self.request.host.as_ref())?;
         let name = &self.service.name;
 
@@ -308,24 +300,20 @@ impl<'a> MembershipEdit<'a> {
             .iter()
             .position(|member| member.role == *successor && member.host == host_members[0].host);
         let Some((old, new)) = old.zip(new) else {
-            return Err(format!("{name} has no {primary}"));
+            bail!("{name} has no {primary}");
         };
 
         // A member that is kept down is refused later, with its own remedy.
         let Member { host, joining, behind, kept_down, id, .. } = members[new].clone();
         if (joining || behind) && !kept_down {
-            return Err(format!(
-                "`host`: {host} has not caught up with {name}: choose another {successor}"
-            ));
+            bail!("`host`: {host} has not caught up with {name}: choose another {successor}");
         }
         if members
             .iter()
             .any(|member| member.role == *successor && member.host == members[old].host)
         {
             let host = &members[old].host;
-            return Err(format!(
-                "`host`: {host} would have two of {successor}: first shrink --role {successor}={host}"
-            ));
+            bail!("`host`: {host} would have two of {successor}: first shrink --role {successor}={host}");
         }
 
         members[old].set_role(successor);

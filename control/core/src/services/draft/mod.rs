@@ -11,7 +11,9 @@ mod membership;
 pub use members::Placement;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::Value;
 
 use super::stack::{CONF, SETTINGS_MAX, Settings, Stack};
@@ -93,7 +95,7 @@ pub struct Draft {
     pub kept: Option<Deployment>,
 }
 
-fn invalid_request(detail: String) -> Refusal {
+fn invalid_request(detail: impl Display) -> Refusal {
     refuse(Problem::Invalid, detail)
 }
 
@@ -110,7 +112,7 @@ impl Draft {
         let stack = request
             .stack
             .clone()
-            .ok_or_else(|| invalid_request("`stack` is missing".to_owned()))?;
+            .ok_or_else(|| invalid_request("`stack` is missing"))?;
         let (cluster, mut members) = request
             .placement
             .initial_members(&stack.manifest, hosts)
@@ -391,7 +393,7 @@ fn edit_recipe(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal>
         text::check("`env_file`", path, PATH_BYTES_MAX).map_err(invalid_request)?;
         if !path.starts_with('/') {
             return Err(invalid_request(
-                "`env_file` is a file on each host: write its absolute path".to_owned(),
+                "`env_file` is a file on each host: write its absolute path",
             ));
         }
     }
@@ -399,7 +401,7 @@ fn edit_recipe(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal>
     edit_secrets(&mut recipe.secrets, &request.secrets).map_err(invalid_request)?;
 
     for (name, value) in &request.settings {
-        let settings_error = |detail| invalid_request(format!("`settings`: {detail}"));
+        let settings_error = |detail| invalid_request(format!("`settings`: {detail:#}"));
         if !value.is_null() {
             let converted = manifest.setting(name, value).map_err(settings_error)?;
             recipe.chosen.insert(name.clone(), converted);
@@ -419,8 +421,11 @@ fn edit_recipe(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal>
 
     // Settings that were chosen earlier must also be valid for the stack's new version.
     for (name, value) in &mut recipe.chosen {
-        let old_value_error =
-            |detail| invalid_request(format!("`settings`: {detail}. Drop the old value with --unset {name}"));
+        let old_value_error = |detail| {
+            invalid_request(format!(
+                "`settings`: {detail:#}. Drop the old value with --unset {name}"
+            ))
+        };
         *value = manifest.setting(name, value).map_err(old_value_error)?;
     }
 
@@ -428,16 +433,11 @@ fn edit_recipe(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal>
 }
 
 /// Applies a request's `changes` to the references to named secrets.
-fn edit_secrets(
-    references: &mut BTreeMap<String, String>,
-    changes: &BTreeMap<String, Option<String>>,
-) -> Result<(), String> {
+fn edit_secrets(references: &mut BTreeMap<String, String>, changes: &BTreeMap<String, Option<String>>) -> Result<()> {
     for (variable, name) in changes {
         text::check_identifier("`secrets`: a variable", variable)?;
         if variable.starts_with("HEARSAY_") {
-            return Err(format!(
-                "`secrets`: {variable} begins like the variables that hosts set: choose another name"
-            ));
+            bail!("`secrets`: {variable} begins like the variables that hosts set: choose another name");
         }
 
         if let Some(name) = name {
@@ -449,7 +449,7 @@ fn edit_secrets(
     }
 
     if references.len() > SECRETS_MAX {
-        return Err(format!("`secrets`: a service may have {SECRETS_MAX}: remove some"));
+        bail!("`secrets`: a service may have {SECRETS_MAX}: remove some");
     }
     Ok(())
 }
@@ -477,7 +477,7 @@ fn find_uses(
     names: &[String],
     cluster: &str,
     services: &[Service],
-) -> Result<BTreeMap<String, Service>, String> {
+) -> Result<BTreeMap<String, Service>> {
     let stack_name = &stack.manifest.name;
     let needs = &stack.manifest.needs;
     let mut uses = BTreeMap::new();
@@ -486,24 +486,21 @@ fn find_uses(
             .iter()
             .find(|service| service.cluster == cluster && service.name == *name && service.established);
         let shown = text::clean(name, text::NAME_MAX);
-        let used = found.ok_or_else(|| format!("`uses`: {cluster} has no complete service {shown:?}: add it first"))?;
+        let used =
+            found.with_context(|| format!("`uses`: {cluster} has no complete service {shown:?}: add it first"))?;
 
-        if !needs.iter().any(|needed| needed == used.stack()) {
-            return Err(format!(
-                "`uses`: {name} has the stack {}, which {stack_name} does not need",
-                used.stack()
-            ));
-        }
+        ensure!(
+            needs.iter().any(|needed| needed == used.stack()),
+            "`uses`: {name} has the stack {}, which {stack_name} does not need",
+            used.stack()
+        );
         if uses.insert(used.stack().to_owned(), used.clone()).is_some() {
-            return Err(format!(
-                "`uses` names two services of the stack {}: choose one",
-                used.stack()
-            ));
+            bail!("`uses` names two services of the stack {}: choose one", used.stack());
         }
     }
 
     match needs.iter().find(|needed| !uses.contains_key(*needed)) {
-        Some(needed) => Err(format!(
+        Some(needed) => Err(anyhow!(
             "`uses`: {stack_name} needs a service of the stack {needed}: name it with --use"
         )),
         None => Ok(uses),

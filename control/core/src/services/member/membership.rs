@@ -7,6 +7,8 @@
 
 use std::time::Duration;
 
+use anyhow::{Context, Result, bail};
+
 use super::record::Hold;
 use super::rolling::MemberHealth;
 use super::{ActiveMember, CHECK_INTERVAL, Release, Site};
@@ -14,7 +16,7 @@ use crate::services::Script;
 
 impl<S: Site> ActiveMember<'_, S> {
     /// Runs an optional script, and returns its last line. Returns an empty string if the release lacks the script.
-    pub(super) fn run_optional_script(&mut self, script: Script, release: &Release) -> Result<String, String> {
+    pub(super) fn run_optional_script(&mut self, script: Script, release: &Release) -> Result<String> {
         let limit = self.step.manner.timeout;
         if release.has_script(script) {
             self.site.script(script, release, limit)
@@ -24,7 +26,7 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Returns the prepared release, but with the secrets of the member's current release, if there is one.
-    pub(super) fn prepared_with_current_secrets(&self) -> Result<Release, String> {
+    pub(super) fn prepared_with_current_secrets(&self) -> Result<Release> {
         let release = self.prepared_release()?;
         let secrets = self.record.current.as_ref().unwrap_or(&release).secrets.clone();
         // A release without a copy can still read its env file, but named secrets are only in the copy.
@@ -47,7 +49,7 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Makes a release the current one without a restart.
-    fn adopt(&mut self, release: Release) -> Result<(), String> {
+    fn adopt(&mut self, release: Release) -> Result<()> {
         self.site.adopt(&release)?;
         self.update_record(|record| {
             let former = record.current.replace(release);
@@ -59,7 +61,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Stops the member, sets its data aside, and prepares its storage as for a new member, with `join.sh` and
     /// `init.sh`.
-    fn reinitialise(&mut self, release: &Release) -> Result<(), String> {
+    fn reinitialise(&mut self, release: &Release) -> Result<()> {
         self.clear_storage()?;
 
         self.run_optional_script(Script::Join, release)?;
@@ -71,7 +73,7 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Prepares a new member for its first start. Does nothing if it has already joined under the same id.
-    pub(super) fn join(&mut self) -> Result<(), String> {
+    pub(super) fn join(&mut self) -> Result<()> {
         let release = self.prepared_release()?;
         // `joined` is the member id with which it has last joined the service.
         if self.record.joined.is_some() && self.record.joined == release.id {
@@ -83,16 +85,16 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Repeats `admit.sh` until it succeeds. Fails if the member exits, or if the operation's `ready` time runs out.
-    pub(super) fn admit(&mut self) -> Result<(), String> {
+    pub(super) fn admit(&mut self) -> Result<()> {
         let release = self.prepared_with_current_secrets()?;
         let deadline = self.site.now() + self.step.manner.ready;
         while let Err(reason) = self.run_optional_script(Script::Admit, &release) {
             // `process` fails if the member has exited, which is then saved as the result of its health check.
             self.site
                 .process()
-                .inspect_err(|reason| self.save_verdict(&Err(reason.clone())))?;
+                .inspect_err(|reason| self.save_verdict(Err(reason)))?;
             if self.site.now() >= deadline {
-                return Err(format!("not admitted: {reason}"));
+                bail!("not admitted: {reason:#}");
             }
             self.cancellable_sleep(CHECK_INTERVAL)?;
         }
@@ -100,7 +102,7 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Waits until the service can spare this member. Returns at once with `--force`, or if the member is unhealthy.
-    pub(super) fn await_spareable(&mut self) -> Result<(), String> {
+    pub(super) fn await_spareable(&mut self) -> Result<()> {
         if self.step.manner.force || self.assess_health() == MemberHealth::Unhealthy {
             Ok(())
         } else {
@@ -110,7 +112,7 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Runs `leave.sh` on this member, which stays, to take another member out of the service.
-    pub(super) fn leave(&mut self) -> Result<(), String> {
+    pub(super) fn leave(&mut self) -> Result<()> {
         // A sleep of no time only checks whether the step has been cancelled.
         self.cancellable_sleep(Duration::ZERO)?;
         self.run_optional_script(Script::Leave, &self.prepared_with_current_secrets()?)
@@ -119,7 +121,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Gives the member the prepared files without a restart. Does nothing if the files are unchanged, if the role has
     /// no `reload.sh`, or if the change needs a restart.
-    pub(super) fn reload(&mut self) -> Result<(), String> {
+    pub(super) fn reload(&mut self) -> Result<()> {
         let release = self.prepared_with_current_secrets()?;
         if self.has_same_files(&release) || !release.has_script(Script::Reload) || !self.can_adopt(&release) {
             return Ok(());
@@ -134,17 +136,17 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Records that a promotion is under way, so that only an operation may start the member until its role is certain.
-    pub(super) fn hold(&mut self) -> Result<(), String> {
+    pub(super) fn hold(&mut self) -> Result<()> {
         // This fails if the step arrives after its operation has been rolled back.
         self.check_not_undone()?;
         let health = self.check_health();
         if let Err(reason) = &health
             && self.step.needs_handover
         {
-            return Err(format!(
-                "the primary cannot hand over ({reason}), and writes that only it has would be lost: accept that with \
-                 --accept-loss"
-            ));
+            bail!(
+                "the primary cannot hand over ({reason:#}), and writes that only it has would be lost: accept that \
+                 with --accept-loss"
+            );
         }
 
         let hold = Hold {
@@ -155,15 +157,13 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Makes this running member take over the primary's role with `promote.sh`.
-    pub(super) fn promote(&mut self) -> Result<(), String> {
+    pub(super) fn promote(&mut self) -> Result<()> {
         let release = self.prepared_with_current_secrets()?;
         self.cancellable_sleep(Duration::ZERO)?;
         if self.has_lost_storage()? {
-            return Err("the storage of this member is lost: promote one that has data".to_owned());
+            bail!("the storage of this member is lost: promote one that has data");
         }
-        self.site
-            .process()
-            .map_err(|reason| format!("only a running member can be promoted: {reason}"))?;
+        self.site.process().context("only a running member can be promoted")?;
 
         self.hold()?;
         self.run_optional_script(Script::Promote, &release)?;
@@ -172,7 +172,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Gives a running member a release. The member restarts only if the release differs in more than the other members
     /// and its own role.
-    fn adopt_or_restart(&mut self, release: Release) -> Result<(), String> {
+    fn adopt_or_restart(&mut self, release: Release) -> Result<()> {
         if self.can_adopt(&release) {
             self.adopt(release)
         } else {
@@ -182,7 +182,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Makes the member follow a newly promoted primary with `reload.sh`. If that is not possible, the member stops and
     /// sets its data aside, so that its next start is that of a new member.
-    pub(super) fn follow(&mut self) -> Result<(), String> {
+    pub(super) fn follow(&mut self) -> Result<()> {
         let release = self.prepared_with_current_secrets()?;
         let is_running = self.is_running();
         if self.has_same_files(&release) && self.record.hold.is_none() && self.record.is_initialised {
@@ -195,7 +195,7 @@ impl<S: Site> ActiveMember<'_, S> {
                     self.site.say("follows the promoted member");
                     return self.adopt_or_restart(release);
                 }
-                Err(reason) => self.site.say(&format!("joins anew: {reason}")),
+                Err(reason) => self.site.say(&format!("joins anew: {reason:#}")),
             }
         }
 
@@ -206,7 +206,7 @@ impl<S: Site> ActiveMember<'_, S> {
                 return Err(reason);
             }
 
-            self.site.say(&format!("tries again with the new secrets: {reason}"));
+            self.site.say(&format!("tries again with the new secrets: {reason:#}"));
             self.reinitialise(&renewed)?;
         }
 
@@ -219,7 +219,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Undoes [`hold`](Self::hold) when a promotion is rolled back. Fails if the member's role seems to have changed
     /// already.
-    pub(super) fn release_hold(&mut self) -> Result<(), String> {
+    pub(super) fn release_hold(&mut self) -> Result<()> {
         let hold = self.record.hold.clone().filter(|hold| hold.ticket == self.step.ticket);
         let has_changed = match &hold {
             Some(hold) => hold.was_healthy && self.is_running() && self.assess_health() == MemberHealth::Unhealthy,
@@ -228,7 +228,7 @@ impl<S: Site> ActiveMember<'_, S> {
                 .is_ok_and(|release| self.has_same_files(&release)),
         };
         if has_changed {
-            return Err("its role has changed already: repeat the promotion".to_owned());
+            bail!("its role has changed already: repeat the promotion");
         }
 
         if hold.is_some() {

@@ -24,7 +24,9 @@ pub use site::Site;
 
 use std::time::Duration;
 
-use crate::installer::{CANCELLED, Failure};
+use anyhow::{Context, Result, anyhow, bail};
+
+use crate::installer::{Cancelled, Failure};
 use crate::model::step::service::{ServiceStep, Verb};
 use crate::services::repair::repair_advice;
 use crate::services::{Kind, Script};
@@ -89,11 +91,9 @@ pub fn run(site: &mut impl Site, record: Record, step: &ServiceStep) -> Result<(
 
 /// Fails if starting the member could erase data. It protects the starts that no operation has prepared, such as a
 /// start by a rollback or by systemd.
-pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: &str) -> Result<(), String> {
+pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: &str) -> Result<()> {
     if record.hold.is_some() {
-        return Err(format!(
-            "a promotion may have changed its role: see `hearsay service status {service}`"
-        ));
+        bail!("a promotion may have changed its role: see `hearsay service status {service}`");
     }
 
     if record.has_data && site.is_empty()? {
@@ -106,7 +106,7 @@ pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: 
 
 /// Like [`guard`], but for a start by systemd. The stack's `guard.sh` may also refuse the start, unless `is_asked` says
 /// that a step has requested it.
-pub fn guard_restart(site: &mut impl Site, record: &Record, service: &str, is_asked: bool) -> Result<(), String> {
+pub fn guard_restart(site: &mut impl Site, record: &Record, service: &str, is_asked: bool) -> Result<()> {
     let Some(release) = &record.current else { return Ok(()) };
     guard(site, record, release, service)?;
 
@@ -117,8 +117,8 @@ pub fn guard_restart(site: &mut impl Site, record: &Record, service: &str, is_as
 }
 
 /// Returns the error message for a member whose storage is unexpectedly empty.
-fn lost_storage_error(service: &str) -> String {
-    format!("the storage of this member is lost: {}", repair_advice(service))
+fn lost_storage_error(service: &str) -> anyhow::Error {
+    anyhow!("the storage of this member is lost: {}", repair_advice(service))
 }
 
 /// Checks a member's health while no step is running, and returns the verdict that follows the previous `verdict`.
@@ -126,20 +126,20 @@ pub fn track(site: &mut impl Site, record: &Record, verdict: &Verdict, service: 
     // An exit counts at once (`certain`), whereas a health check must fail several times in a row (`after`).
     let release = match (site.process(), &record.current) {
         (Ok(()), Some(release)) => release,
-        (liveness, _) => return Verdict::certain(record, &liveness.map(|()| String::new())),
+        (liveness, _) => return Verdict::certain(record, liveness.as_ref().map(|()| "")),
     };
 
     let health = site.check(release);
     if health.is_err()
         && let Err(reason) = site.process()
     {
-        return Verdict::certain(record, &Err(reason));
+        return Verdict::certain(record, Err(&reason));
     }
 
     // A server may go on for long with files that were deleted. Only stacks of format 1 have no `id`, and the storage
     // of those may be meant to be emptied.
-    if release.id.is_some() && record.has_data && site.is_empty() == Ok(true) {
-        return Verdict::certain(record, &Err(lost_storage_error(service)));
+    if release.id.is_some() && record.has_data && matches!(site.is_empty(), Ok(true)) {
+        return Verdict::certain(record, Err(&lost_storage_error(service)));
     }
     verdict.after(record, &health)
 }
@@ -153,14 +153,14 @@ struct ActiveMember<'a, S> {
 
 impl<S: Site> ActiveMember<'_, S> {
     /// Applies `change` to the record, and writes the record to disk.
-    fn update_record(&mut self, change: impl FnOnce(&mut Record)) -> Result<(), String> {
+    fn update_record(&mut self, change: impl FnOnce(&mut Record)) -> Result<()> {
         change(&mut self.record);
         self.site.write(&self.record)
     }
 
     /// Returns the release that was prepared for this step's operation. Fails if the operation's files are not on this
     /// host.
-    fn prepared_release(&self) -> Result<Release, String> {
+    fn prepared_release(&self) -> Result<Release> {
         // `config` is the digest of the file at the server that holds the operation's rendered files for all members.
         let prepared = self
             .record
@@ -169,7 +169,7 @@ impl<S: Site> ActiveMember<'_, S> {
             .filter(|(config, _)| *config == self.step.config);
         prepared
             .map(|(_, release)| release)
-            .ok_or_else(|| "this operation was not prepared here: repeat it".to_owned())
+            .context("this operation was not prepared here: repeat it")
     }
 
     /// Returns whether the member's current release has the same files and software as `release`, whatever its secrets.
@@ -204,7 +204,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Starts the member with the prepared release. A running member is left alone, except that `Verb::Replace`
     /// restarts a member that runs another release.
-    fn start(&mut self) -> Result<(), String> {
+    fn start(&mut self) -> Result<()> {
         let release = self.prepared_release()?;
         if (self.step.verb == Verb::Start || self.has_release(&release)) && self.is_running() {
             self.site.say("running already");
@@ -218,7 +218,7 @@ impl<S: Site> ActiveMember<'_, S> {
     /// Starts the member with its present release, unless it runs. The guards of a start by systemd apply.
     ///
     /// A failure is only logged, since the operation that follows may be what mends it.
-    fn revive(&mut self) -> Result<(), String> {
+    fn revive(&mut self) -> Result<()> {
         let Some(release) = self.record.current.clone().filter(|_| !self.is_running()) else {
             return Ok(());
         };
@@ -230,13 +230,13 @@ impl<S: Site> ActiveMember<'_, S> {
             .and_then(|()| guard_restart(self.site, &self.record, &self.step.service, is_asked))
             .and_then(|()| self.restart_with(&release));
         if let Err(reason) = started {
-            self.site.say(&format!("stays down: {reason}"));
+            self.site.say(&format!("stays down: {reason:#}"));
         }
         Ok(())
     }
 
     /// Runs `allow.sh`, with which the stack may refuse the operation.
-    fn allow(&mut self) -> Result<(), String> {
+    fn allow(&mut self) -> Result<()> {
         let is_rolling = [Kind::Set, Kind::Revert, Kind::Restart]
             .map(Kind::name)
             .contains(&&*self.step.operation);
@@ -250,7 +250,7 @@ impl<S: Site> ActiveMember<'_, S> {
             .map(drop)
     }
 
-    fn stop(&mut self) -> Result<(), String> {
+    fn stop(&mut self) -> Result<()> {
         self.site.stop()?;
         self.update_record(|record| record.is_started = false)?;
         self.record_new_data()?;
@@ -259,7 +259,7 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Stops the member, records `release` as its current release, and starts it with that release.
-    fn restart_with(&mut self, release: &Release) -> Result<(), String> {
+    fn restart_with(&mut self, release: &Release) -> Result<()> {
         self.site.stop()?;
 
         self.update_record(|record| {
@@ -275,27 +275,27 @@ impl<S: Site> ActiveMember<'_, S> {
             .say(&format!("starting with settings version {}", release.settings_version));
         self.site
             .start(release)
-            .inspect_err(|reason| self.save_verdict(&Err(reason.clone())))
+            .inspect_err(|reason| self.save_verdict(Err(reason)))
     }
 
     /// Saves the result of a check as the member's verdict, without waiting for a second check to confirm it.
-    fn save_verdict(&mut self, health: &Result<String, String>) {
+    fn save_verdict(&mut self, health: Result<&str, &anyhow::Error>) {
         self.site.conclude(&Verdict::certain(&self.record, health));
     }
 
     /// Checks once that the member is running and healthy. Returns the first line that `check.sh` printed.
-    fn check_health(&mut self) -> Result<String, String> {
+    fn check_health(&mut self) -> Result<String> {
         let release = self
             .record
             .current
             .as_ref()
             .filter(|_| self.record.is_started)
-            .ok_or("it is stopped")?;
+            .context("it is stopped")?;
         self.site.process().and_then(|()| self.site.check(release))
     }
 
     /// Waits until a health check passes, for up to the operation's `ready` time. Fails at once if `run.sh` exits.
-    fn await_health(&mut self) -> Result<(), String> {
+    fn await_health(&mut self) -> Result<()> {
         let deadline = self.site.now() + self.step.manner.ready;
         let mut interval = FIRST_CHECK_INTERVAL;
         let health = loop {
@@ -312,8 +312,8 @@ impl<S: Site> ActiveMember<'_, S> {
             interval = CHECK_INTERVAL.min(interval * 2);
         };
 
-        self.save_verdict(&health);
-        let detail = health.map_err(|reason| format!("not healthy: {reason}"))?;
+        self.save_verdict(health.as_deref());
+        let detail = health.context("not healthy")?;
 
         self.record_new_data()?;
         self.site.say(format!("healthy: {detail}").trim_end_matches([':', ' ']));
@@ -322,22 +322,22 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Sleeps for `time`, or fails at once if the step has been cancelled. With a time of zero, it only checks for a
     /// cancellation.
-    fn cancellable_sleep(&mut self, time: Duration) -> Result<(), String> {
+    fn cancellable_sleep(&mut self, time: Duration) -> Result<()> {
         if self.site.is_cancelled() {
-            return Err(CANCELLED.to_owned());
+            bail!(Cancelled);
         }
         self.site.sleep(time);
         Ok(())
     }
 
     /// Checks the member repeatedly for the operation's `soak` time, and fails as soon as one check fails.
-    fn soak(&mut self) -> Result<(), String> {
+    fn soak(&mut self) -> Result<()> {
         let end = self.site.now() + self.step.manner.soak;
         while self.site.now() < end {
             self.cancellable_sleep(CHECK_INTERVAL)?;
             let health = self.check_health();
-            self.save_verdict(&health);
-            health.map_err(|reason| format!("did not stay healthy: {reason}"))?;
+            self.save_verdict(health.as_deref());
+            health.context("did not stay healthy")?;
         }
         Ok(())
     }

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use crate::model::digest::Digest;
@@ -338,13 +339,13 @@ impl Verdict {
     /// Returns the verdict for a result that counts at once: a failure makes the member unhealthy without a second
     /// check.
     #[must_use]
-    pub fn certain(record: &Record, health: &Result<String, String>) -> Self {
-        let (Ok(detail) | Err(detail)) = health;
+    pub fn certain(record: &Record, health: Result<&str, &anyhow::Error>) -> Self {
+        let detail = health.map_or_else(|error| format!("{error:#}"), str::to_owned);
         Self {
             start: record.starts,
             is_starting: false,
             failures: if health.is_ok() { 0 } else { UNHEALTHY_FAILURES },
-            detail: text::clean(detail, DETAIL_BYTES_MAX),
+            detail: text::clean(&detail, DETAIL_BYTES_MAX),
         }
     }
 
@@ -363,7 +364,7 @@ impl Verdict {
     /// Returns the verdict after one more check. A member becomes unhealthy only after `UNHEALTHY_FAILURES` failed
     /// checks in a row, or `UNHEALTHY_FAILURES_AT_START` while it is starting.
     #[must_use]
-    pub fn after(&self, record: &Record, health: &Result<String, String>) -> Self {
+    pub fn after(&self, record: &Record, health: &Result<String>) -> Self {
         let just_started = Self {
             start: record.starts,
             is_starting: true,
@@ -387,12 +388,14 @@ impl Verdict {
             };
         }
 
-        Self::certain(record, health)
+        Self::certain(record, health.as_deref())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use anyhow::anyhow;
+
     use super::*;
 
     #[test]
@@ -405,7 +408,7 @@ mod tests {
                 &if passes {
                     Ok("up".to_owned())
                 } else {
-                    Err("down".to_owned())
+                    Err(anyhow!("down"))
                 },
             );
             record.report("zk", "server", &verdict).state

@@ -11,6 +11,8 @@
 
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail};
+
 use super::{ActiveMember, CHECK_INTERVAL, Change, Release, Site, guard};
 use crate::installer::Failure;
 use crate::model::step::service::{Pass, Verb};
@@ -80,7 +82,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Makes the member accept both its old secrets and the operation's new secrets, if they differ and the role has
     /// `rotate.sh`.
-    pub(super) fn rotate(&mut self) -> Result<(), String> {
+    pub(super) fn rotate(&mut self) -> Result<()> {
         let (Ok(new), Some(current)) = (self.prepared_release(), self.record.current.clone()) else {
             return Ok(());
         };
@@ -102,7 +104,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Ends a rotation of secrets, so that the member accepts only its own. Does nothing while the member has yet to be
     /// rolled back.
-    pub(super) fn settle(&mut self) -> Result<(), String> {
+    pub(super) fn settle(&mut self) -> Result<()> {
         let (Ok(new), Some(current)) = (self.prepared_release(), self.record.current.clone()) else {
             return Ok(());
         };
@@ -120,7 +122,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Waits until `safe.sh` passes, for up to the operation's `ready` time. `next` is the release that the member is
     /// about to get. With `--force`, it returns at once.
-    pub(super) fn await_safety(&mut self, next: Option<&Release>) -> Result<(), String> {
+    pub(super) fn await_safety(&mut self, next: Option<&Release>) -> Result<()> {
         let Some(release) = self.record.current.clone().filter(|_| !self.step.manner.force) else {
             return Ok(());
         };
@@ -130,21 +132,19 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Repeats `safe.sh` until it passes. Fails if the step is cancelled, since the member must not stop then.
-    fn repeat_safety_check(&mut self, release: &Release, next: &Release) -> Result<(), String> {
+    fn repeat_safety_check(&mut self, release: &Release, next: &Release) -> Result<()> {
         let deadline = self.site.now() + self.step.manner.ready;
         let mut is_first = true;
         while let Err(reason) = self.site.safe(release, next) {
             if self.site.is_never_safe() {
-                return Err(format!("never safe to stop: {reason}. Change that, or use --force"));
+                bail!("never safe to stop: {reason:#}. Change that, or use --force");
             }
             if self.site.now() >= deadline {
-                return Err(format!(
-                    "not safe to stop: {reason}. Repair the other members, or use --force"
-                ));
+                bail!("not safe to stop: {reason:#}. Repair the other members, or use --force");
             }
             if is_first {
                 is_first = false;
-                self.site.say(&format!("waiting until it is safe to stop: {reason}"));
+                self.site.say(&format!("waiting until it is safe to stop: {reason:#}"));
             }
             self.cancellable_sleep(CHECK_INTERVAL)?;
         }
@@ -165,7 +165,7 @@ impl<S: Site> ActiveMember<'_, S> {
             if self.site.now() >= deadline {
                 return self
                     .site
-                    .say(&format!("it may stay drained until it restarts: {reason}"));
+                    .say(&format!("it may stay drained until it restarts: {reason:#}"));
             }
             self.site.sleep(CHECK_INTERVAL);
         }
@@ -177,9 +177,9 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Fails if the step arrives after its operation has been rolled back on this member.
-    pub(super) fn check_not_undone(&self) -> Result<(), String> {
+    pub(super) fn check_not_undone(&self) -> Result<()> {
         if self.is_undone() {
-            Err("this operation was rolled back here: nothing was changed".to_owned())
+            Err(anyhow!("this operation was rolled back here: nothing was changed"))
         } else {
             Ok(())
         }
@@ -189,7 +189,7 @@ impl<S: Site> ActiveMember<'_, S> {
     ///
     /// An operation changes members in several passes: first the unhealthy members, then the slow ones, then those that
     /// do not lead, and then the rest.
-    fn health_if_due(&mut self, release: &Release) -> Result<Option<MemberHealth>, String> {
+    fn health_if_due(&mut self, release: &Release) -> Result<Option<MemberHealth>> {
         let ticket = Some(self.step.ticket.clone());
         Ok(match (self.step.verb, self.step.pass) {
             (_, Pass::Slow) => (self.record.slow == ticket).then_some(MemberHealth::Slow),
@@ -207,7 +207,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Restarts the member with the prepared release if it is its turn, and waits until it has stayed healthy. If that
     /// fails, the member rolls itself back.
-    pub(super) fn change(&mut self) -> Result<(), String> {
+    pub(super) fn change(&mut self) -> Result<()> {
         self.check_not_undone()?;
         let release = self.prepared_release()?;
         let is_repair = self.step.verb == Verb::Repair;
@@ -252,9 +252,9 @@ impl<S: Site> ActiveMember<'_, S> {
         result.inspect_err(|reason| {
             // Roll back at once. The server will order a rollback too, but it may be down.
             if !self.site.is_cancelled() {
-                self.site.say(reason);
+                self.site.say(&format!("{reason:#}"));
                 if let Err(Failure::Failed(error)) = self.undo() {
-                    self.site.say(&error);
+                    self.site.say(&format!("{error:#}"));
                 }
             }
         })
@@ -262,7 +262,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Requires a member that this operation has changed to be healthy. For any other member, it only refreshes the
     /// verdict.
-    pub(super) fn verify(&mut self) -> Result<(), String> {
+    pub(super) fn verify(&mut self) -> Result<()> {
         if self.own_change().is_some() {
             return self.await_health();
         }
@@ -270,7 +270,7 @@ impl<S: Site> ActiveMember<'_, S> {
         // This operation did not change the member, so a failed check is not its failure. The detail of a passing check
         // may have changed, however.
         if let health @ Ok(_) = self.check_health() {
-            self.save_verdict(&health);
+            self.save_verdict(health.as_deref());
         }
         Ok(())
     }
@@ -311,7 +311,7 @@ impl<S: Site> ActiveMember<'_, S> {
                     return Ok(());
                 }
                 if let Err(reason) = self.await_safety(from.as_ref()) {
-                    self.site.say(&reason);
+                    self.site.say(&format!("{reason:#}"));
                     return Err(Failure::Later);
                 }
             }

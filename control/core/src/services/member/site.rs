@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use anyhow::{Result, anyhow};
+
 use super::{Record, Release, Verdict};
 use crate::model::digest::Digest;
 use crate::services::Script;
@@ -28,7 +30,7 @@ pub trait Site {
     ///
     /// # Errors
     /// The record could not be written. The old record stays in place.
-    fn write(&mut self, record: &Record) -> Result<(), String>;
+    fn write(&mut self, record: &Record) -> Result<()>;
 
     /// Saves a verdict about the member's health, which the agent then reports to the server.
     fn conclude(&mut self, verdict: &Verdict);
@@ -37,7 +39,7 @@ pub trait Site {
     ///
     /// # Errors
     /// The storage cannot be read.
-    fn is_empty(&mut self) -> Result<bool, String>;
+    fn is_empty(&mut self) -> Result<bool>;
 
     /// Returns whether the role has `init.sh`.
     fn has_init_script(&self, release: &Release) -> bool;
@@ -46,43 +48,43 @@ pub trait Site {
     ///
     /// # Errors
     /// The script failed.
-    fn init(&mut self, release: &Release, limit: Duration) -> Result<(), String>;
+    fn init(&mut self, release: &Release, limit: Duration) -> Result<()>;
 
     /// Starts `run.sh`.
     ///
     /// # Errors
     /// The script could not be started.
-    fn start(&mut self, release: &Release) -> Result<(), String>;
+    fn start(&mut self, release: &Release) -> Result<()>;
 
     /// Stops all processes of the member, if there are any. The member stays stopped after a reboot.
     ///
     /// # Errors
     /// Some processes may still be running.
-    fn stop(&mut self) -> Result<(), String>;
+    fn stop(&mut self) -> Result<()>;
 
     /// Checks that `run.sh` is running.
     ///
     /// # Errors
     /// The script is not running.
-    fn process(&mut self) -> Result<(), String>;
+    fn process(&mut self) -> Result<()>;
 
     /// Runs `check.sh`, and returns the first line of its output.
     ///
     /// # Errors
     /// The check failed.
-    fn check(&mut self, release: &Release) -> Result<String, String>;
+    fn check(&mut self, release: &Release) -> Result<String>;
 
     /// Runs `safe.sh` of the running release, if the role has it. `next` is the release that would follow.
     ///
     /// # Errors
     /// The service cannot spare the member.
-    fn safe(&mut self, release: &Release, next: &Release) -> Result<(), String>;
+    fn safe(&mut self, release: &Release, next: &Release) -> Result<()>;
 
     /// Checks that the member may start again although its data has not been compared with that of the other members.
     ///
     /// # Errors
     /// The start would erase data.
-    fn guard(&mut self, _release: &Release) -> Result<(), String> {
+    fn guard(&mut self, _release: &Release) -> Result<()> {
         Ok(())
     }
 
@@ -106,7 +108,7 @@ pub trait Site {
     ///
     /// # Errors
     /// The result could not be written.
-    fn report(&mut self, result: &str) -> Result<(), String>;
+    fn report(&mut self, result: &str) -> Result<()>;
 
     /// Gives all later scripts of this step a variable. Its name gets the prefix `HEARSAY_`.
     fn set_variable(&mut self, _name: &str, _value: &str) {}
@@ -115,32 +117,32 @@ pub trait Site {
     ///
     /// # Errors
     /// The script failed.
-    fn rescue(&mut self, _release: &Release, _limit: Duration) -> Result<String, String> {
-        Err("this host cannot run rescue.sh".to_owned())
+    fn rescue(&mut self, _release: &Release, _limit: Duration) -> Result<String> {
+        Err(anyhow!("this host cannot run rescue.sh"))
     }
 
     /// Sends the files of `rescue.sh` to the server, and returns the digest of their archive.
     ///
     /// # Errors
     /// The files could not be sent.
-    fn send_rescued(&mut self, _release: &Release) -> Result<Digest, String> {
-        Err("this host cannot send files".to_owned())
+    fn send_rescued(&mut self, _release: &Release) -> Result<Digest> {
+        Err(anyhow!("this host cannot send files"))
     }
 
     /// Fills the empty storage with the files that another member has sent.
     ///
     /// # Errors
     /// Some of the files may be missing.
-    fn receive_rescued(&mut self, _release: &Release, _archive: &Digest) -> Result<(), String> {
-        Err("this host cannot receive files".to_owned())
+    fn receive_rescued(&mut self, _release: &Release, _archive: &Digest) -> Result<()> {
+        Err(anyhow!("this host cannot receive files"))
     }
 
     /// Runs an optional script that the release has, and returns the last line of its output.
     ///
     /// # Errors
     /// The script failed.
-    fn script(&mut self, script: Script, _release: &Release, _limit: Duration) -> Result<String, String> {
-        Err(format!("this host cannot run {}", script.file()))
+    fn script(&mut self, script: Script, _release: &Release, _limit: Duration) -> Result<String> {
+        Err(anyhow!("this host cannot run {}", script.file()))
     }
 
     /// Runs `rotate.sh`. To begin a rotation, `secrets` has the releases with the old and with the new secrets. `None`
@@ -148,15 +150,15 @@ pub trait Site {
     ///
     /// # Errors
     /// The script failed.
-    fn rotate(&mut self, _release: &Release, _secrets: Option<[&Release; 2]>) -> Result<(), String> {
-        Err("this host cannot run rotate.sh".to_owned())
+    fn rotate(&mut self, _release: &Release, _secrets: Option<[&Release; 2]>) -> Result<()> {
+        Err(anyhow!("this host cannot run rotate.sh"))
     }
 
     /// Makes later automatic restarts of the member use this release, without restarting it now.
     ///
     /// # Errors
     /// The change failed, so an automatic restart may still use the old release.
-    fn adopt(&mut self, _release: &Release) -> Result<(), String> {
+    fn adopt(&mut self, _release: &Release) -> Result<()> {
         Ok(())
     }
 
@@ -164,7 +166,7 @@ pub trait Site {
     ///
     /// # Errors
     /// Some of the data may not have been moved.
-    fn set_aside(&mut self) -> Result<(), String> {
-        Err("this host cannot set data aside".to_owned())
+    fn set_aside(&mut self) -> Result<()> {
+        Err(anyhow!("this host cannot set data aside"))
     }
 }

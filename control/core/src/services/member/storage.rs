@@ -1,6 +1,8 @@
 //! The steps that inspect, initialise and repair a member's storage. [`crate::services::repair`] decides what the
 //! service needs, and this module does one member's part of it.
 
+use anyhow::{Result, anyhow, bail, ensure};
+
 use super::{ActiveMember, Release, Site, lost_storage_error};
 use crate::model::step::service::{Pass, Verb};
 use crate::services::repair::{Findings, POSTPONED, Plan, Seat, Situation, Storage};
@@ -21,13 +23,13 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Returns the plan of the start and this member's id, if the step has a layout.
-    fn plan(&self) -> Result<Option<(Plan, u32)>, String> {
+    fn plan(&self) -> Result<Option<(Plan, u32)>> {
         self.ask(|situation, seat| Ok((situation.plan()?, seat.id))).transpose()
     }
 
     /// Returns whether it is this member's turn in the step's pass. Fails if the start could lose data, so that no step
     /// of such a start changes anything.
-    pub(super) fn takes_part(&mut self) -> Result<bool, String> {
+    pub(super) fn takes_part(&mut self) -> Result<bool> {
         if self.step.verb == Verb::Inspect {
             return Ok(true);
         }
@@ -53,7 +55,7 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Reports what the storage holds.
-    pub(super) fn inspect(&mut self) -> Result<(), String> {
+    pub(super) fn inspect(&mut self) -> Result<()> {
         let storage = if !self.site.is_empty()? {
             // Storage that is half formatted must not count as surviving data.
             self.check_storage()?;
@@ -69,18 +71,17 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Sends the files of `rescue.sh` to the server, if the plan needs them and the user has accepted their age.
-    pub(super) fn rescue(&mut self) -> Result<(), String> {
+    pub(super) fn rescue(&mut self) -> Result<()> {
         if !matches!(self.plan()?, Some((Plan::Rescue { by, .. }, id)) if by == id) {
             return self.site.report("");
         }
 
         let release = self.prepared_release()?;
         let copy = self.site.rescue(&release, self.step.manner.timeout)?;
-        if !self.step.manner.accept_loss {
-            return Err(format!(
-                "the lost storage can be restored from {copy}. Later changes are lost: accept that with --accept-loss"
-            ));
-        }
+        ensure!(
+            self.step.manner.accept_loss,
+            "the lost storage can be restored from {copy}. Later changes are lost: accept that with --accept-loss"
+        );
 
         self.site.say(&format!("sending {copy}"));
         let archive = self.site.send_rescued(&release)?;
@@ -96,7 +97,7 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Stops the member and sets its data aside, as far as the plan needs that. Without a layout it does both.
-    pub(super) fn reset(&mut self) -> Result<(), String> {
+    pub(super) fn reset(&mut self) -> Result<()> {
         // A member that runs without its files stops too. What it writes as it exits is set aside.
         let is_lost = self.is_lost();
         match self.plan()? {
@@ -107,7 +108,7 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Stops the member, and leaves its storage like that of a new one.
-    pub(super) fn clear_storage(&mut self) -> Result<(), String> {
+    pub(super) fn clear_storage(&mut self) -> Result<()> {
         self.site.stop()?;
         self.update_record(|record| {
             record.is_started = false;
@@ -120,7 +121,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Marks the storage as initialised. If it is empty and the member is not running, it is filled first. Existing
     /// data is kept.
-    pub(super) fn init(&mut self) -> Result<(), String> {
+    pub(super) fn init(&mut self) -> Result<()> {
         let release = self.prepared_release()?;
         if !self.site.is_empty()? {
             self.check_storage()?;
@@ -138,7 +139,7 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Fills the empty storage with rescued files, or with `init.sh` if the role has it.
-    fn fill_storage(&mut self, release: &Release) -> Result<(), String> {
+    fn fill_storage(&mut self, release: &Release) -> Result<()> {
         let is_rescued = matches!(self.plan()?, Some((Plan::Rescue { lost, .. }, id)) if lost == id);
         if !is_rescued && !self.site.has_init_script(release) {
             return Ok(());
@@ -148,7 +149,9 @@ impl<S: Site> ActiveMember<'_, S> {
         let result = match self.site.findings().rescued {
             _ if !is_rescued => self.site.init(release, self.step.manner.timeout),
             Some(archive) => self.site.receive_rescued(release, &archive),
-            None => Err("the rescued files have not reached the server: repeat the operation".to_owned()),
+            None => Err(anyhow!(
+                "the rescued files have not reached the server: repeat the operation"
+            )),
         };
 
         // What failed before it wrote anything may simply run again.
@@ -160,7 +163,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Like `await_health`, but a member that had lost its storage is started once more if it exits. The others may
     /// still take it for their leader when it first meets them.
-    pub(super) fn await_first_health(&mut self) -> Result<(), String> {
+    pub(super) fn await_first_health(&mut self) -> Result<()> {
         let Err(reason) = self.await_health() else {
             return Ok(());
         };
@@ -169,13 +172,13 @@ impl<S: Site> ActiveMember<'_, S> {
             return Err(reason);
         }
 
-        self.site.say(&format!("{reason}. It gets a second start"));
+        self.site.say(&format!("{reason:#}. It gets a second start"));
         self.restart_with(&self.prepared_release()?)?;
         self.await_health()
     }
 
     /// Records that the storage has data, so that a later loss of the data is noticed.
-    pub(super) fn record_new_data(&mut self) -> Result<(), String> {
+    pub(super) fn record_new_data(&mut self) -> Result<()> {
         if self.record.current.is_none() || self.record.has_data || self.site.is_empty()? {
             return Ok(());
         }
@@ -183,19 +186,17 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Returns whether the storage is empty although it had data, or was never initialised.
-    pub(super) fn has_lost_storage(&mut self) -> Result<bool, String> {
+    pub(super) fn has_lost_storage(&mut self) -> Result<bool> {
         Ok((self.record.has_data || !self.record.is_initialised) && self.site.is_empty()?)
     }
 
     /// Fails if the storage is half formatted or lost. A member must not start on such storage, because empty members
     /// could outvote the members that have the data.
-    pub(super) fn check_storage(&mut self) -> Result<(), String> {
+    pub(super) fn check_storage(&mut self) -> Result<()> {
         let service = &self.step.service;
         if self.record.is_initialising {
             let folder = format!("services/{service}/{}/storage", self.step.folder(&self.site.host()));
-            return Err(format!(
-                "init.sh did not finish: inspect {folder} in the agent's folder, empty it, and retry"
-            ));
+            bail!("init.sh did not finish: inspect {folder} in the agent's folder, empty it, and retry");
         }
         if self.has_lost_storage()? {
             return Err(lost_storage_error(service));

@@ -13,6 +13,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result, anyhow};
 use hearsay_base::stored;
 use hearsay_control::model::step::patterns::Exclusions;
 use hearsay_control::model::step::transfer::Put;
@@ -42,17 +43,17 @@ pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), TaskStop> {
     let root = TargetPath::resolve(&put.file.to)?;
     let is_new = stored::is_missing(&root.path);
     if is_new && !root.folder().is_dir() && !(put.parents && put.file.dry_run) {
-        return Err(format!(
+        return Err(anyhow!(
             "there is no folder {}: create it first, or add --parents",
             root.folder().display()
         )
         .into());
     }
     if !is_new && !root.path.is_dir() {
-        return Err(format!("{to} is no folder: name another path").into());
+        return Err(anyhow!("{to} is no folder: name another path").into());
     }
     if put.delete && fs::canonicalize(task.folder.path()).is_ok_and(|task_path| task_path.starts_with(&root.path)) {
-        return Err(format!("{to} has the agent's own data, so nothing is deleted in it: name another folder").into());
+        return Err(anyhow!("{to} has the agent's own data, so nothing is deleted in it: name another folder").into());
     }
 
     let exclusions = &Exclusions::new(&put.exclude)?;
@@ -101,7 +102,7 @@ pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), TaskStop> {
 
 /// Cleans up after a runner (the process of a task) that has died: undoes its change, or completes it if it was
 /// committed. `order_folder` is that task's folder.
-pub(super) fn recover(put: &Put, order_folder: &Path) -> Result<(), String> {
+pub(super) fn recover(put: &Put, order_folder: &Path) -> Result<()> {
     // Dropping the value deletes the unpacked archive.
     drop(UnpackedArchive(order_folder.join("unpacked")));
 
@@ -120,9 +121,9 @@ pub(super) fn recover(put: &Put, order_folder: &Path) -> Result<(), String> {
             if is_new {
                 let _ = fs::remove_dir(anchor.folder());
             }
-            warning.flatten().map_or(Ok(()), Err)
+            warning.flatten().map_or(Ok(()), |warning| Err(anyhow!(warning)))
         }
-        Err(error) => Err(format!("cannot bring back {}: {error}", put.file.to)),
+        Err(error) => Err(anyhow!("cannot bring back {}: {error}", put.file.to)),
     }
 }
 
@@ -132,8 +133,8 @@ fn anchor(root: &Path) -> TargetPath {
     TargetPath { path: root.join("hearsay-put") }
 }
 
-fn cannot_write(path: &str, error: &io::Error) -> String {
-    format!("cannot write {path}: {error}")
+fn cannot_write(path: &str, error: &io::Error) -> anyhow::Error {
+    anyhow!("cannot write {path}: {error}")
 }
 
 /// Applies all differences under the lock, and runs the user's check. Commits the change if that succeeds, and undoes
@@ -171,7 +172,7 @@ fn apply_differences(put: &Put, survey: &FolderSurvey<'_>, is_new: bool, task: &
         .commit(&anchor)
         .and_then(|()| lock.release())
         .and_then(|()| anchor.sync_folder());
-    committed.map_err(|error| format!("{to} has the new content, but may lose it again: {error}"))?;
+    committed.with_context(|| format!("{to} has the new content, but may lose it again"))?;
     let is_dry_run = false;
     log_changes(&differences, &surplus, is_new, is_dry_run, task);
     Ok(())

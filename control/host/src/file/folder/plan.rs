@@ -17,6 +17,7 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as 
 use std::os::unix::fs::{fchown, lchown, symlink};
 use std::path::{Path, PathBuf};
 
+use anyhow::anyhow;
 use hearsay_base::stored;
 use rustix::fs::OFlags;
 use rustix::process::geteuid;
@@ -103,7 +104,7 @@ impl FolderPlan {
         differences: &[FolderDifference],
         task: &Task<'_>,
     ) -> Result<(), TaskStop> {
-        let cannot_write = |path: &Path, error| format!("cannot write {}: {error}", path.display());
+        let cannot_write = |path: &Path, error| anyhow!("cannot write {}: {error}", path.display());
         let mut journals = self.files.iter().map(|(_, journal)| journal);
 
         for difference in differences {
@@ -129,7 +130,7 @@ impl FolderPlan {
         for (path, backup) in self.deletions(survey.to) {
             match fs::rename(&path, backup) {
                 Err(error) if error.kind() != ErrorKind::NotFound => {
-                    return Err(format!("cannot delete {}: {error}", path.display()).into());
+                    return Err(anyhow!("cannot delete {}: {error}", path.display()).into());
                 }
                 _ => {}
             }

@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, anyhow};
 use hearsay_base::stored;
 use hearsay_control::model::step::patterns::Exclusions;
 use rustix::fs::{Access, access};
@@ -31,7 +32,7 @@ pub(super) fn find(
     let device = match fs::metadata(survey.to) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         top => top
-            .map_err(|error| format!("cannot read {}: {error}", survey.to.display()))?
+            .with_context(|| format!("cannot read {}", survey.to.display()))?
             .dev(),
     };
 
@@ -53,7 +54,7 @@ impl SurplusSearch<'_> {
     /// `device` is the folder's device number. PATH_MAX limits the depth of the recursion.
     fn visit(&self, folder: &Path, device: u64, found: &mut Vec<SurplusEntry>) -> Result<bool, TaskStop> {
         let full_path = self.survey.to.join(folder);
-        let cannot_delete = |error: io::Error| format!("cannot delete in {}: {error}", full_path.display());
+        let cannot_delete = |error: io::Error| anyhow!("cannot delete in {}: {error}", full_path.display());
         let mut is_all_surplus = true;
         let mut has_surplus = false;
 
@@ -76,7 +77,7 @@ impl SurplusSearch<'_> {
 
             let is_missing = stored::is_missing(&self.survey.from.join(&path));
             if is_missing && is_folder && metadata.dev() != device {
-                return Err(format!(
+                return Err(anyhow!(
                     "{} is a mount point, and would be deleted: exclude it",
                     entry.path().display()
                 )

@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use anyhow::anyhow;
 use hearsay_control::model::action::PrivateSource;
 use hearsay_control::model::step::patterns::Exclusions;
 
@@ -57,7 +58,7 @@ impl FolderSurvey<'_> {
         let mut differences = Vec::new();
         let mut folders = vec![PathBuf::new()];
         while let Some(folder) = folders.pop() {
-            let unreadable = |error| format!("cannot read {}: {error}", self.from.join(&folder).display());
+            let unreadable = |error| anyhow!("cannot read {}: {error}", self.from.join(&folder).display());
             for entry in fs::read_dir(self.from.join(&folder)).map_err(unreadable)? {
                 task.check_stop()?;
                 let entry = entry.map_err(unreadable)?;
@@ -67,7 +68,7 @@ impl FolderSurvey<'_> {
                     continue;
                 }
 
-                let cannot_write = |error| format!("cannot write {}: {error}", self.to.join(&path).display());
+                let cannot_write = |error| anyhow!("cannot write {}: {error}", self.to.join(&path).display());
                 differences.extend(self.compare(&path, &new).map_err(cannot_write)?);
                 folders.extend(new.is_dir().then_some(path));
             }

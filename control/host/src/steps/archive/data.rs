@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Result, anyhow, bail, ensure};
 use hearsay_control::model::release::Release;
 
 use super::shared::SharedPaths;
@@ -29,7 +30,7 @@ impl PresentRelease {
 
     /// Fails if the new release would lack data of this one, or if the agent cannot read data that it is to move into
     /// the shared folder. `is_own` is false for a release that somebody has made by hand.
-    pub(super) fn refuse_left_data(&self, new: &Release, is_own: bool) -> Result<(), String> {
+    pub(super) fn refuse_left_data(&self, new: &Release, is_own: bool) -> Result<()> {
         let shared = SharedPaths::of(new);
         let adopted = BTreeSet::from_iter(shared.to_adopt(&self.folder)?);
         if new.leave_files {
@@ -44,15 +45,14 @@ impl PresentRelease {
             .partition(|file| shared.covers(file));
 
         // An editor that saves by renaming, such as `sed -i`, puts a file in the place of a link.
-        if !hidden.is_empty() {
-            return Err(format!(
-                "the new version would get {} from {}, and not from {}: move there what you want to keep, or go on \
+        ensure!(
+            hidden.is_empty(),
+            "the new version would get {} from {}, and not from {}: move there what you want to keep, or go on \
                  with --leave-files",
-                abbreviate(hidden),
-                shared.folder.display(),
-                self.link.display()
-            ));
-        }
+            abbreviate(hidden),
+            shared.folder.display(),
+            self.link.display()
+        );
         if unshared.is_empty() {
             return Ok(());
         }
@@ -64,7 +64,7 @@ impl PresentRelease {
                 named.push(self.content.data_path(file));
             }
         }
-        Err(format!(
+        Err(anyhow!(
             "the new version would lack {}, written into {}: keep each path with --shared PATH, or go on without them \
              with --leave-files",
             abbreviate(named),
@@ -73,13 +73,13 @@ impl PresentRelease {
     }
 
     /// Fails if shared data is gone, as on a volume that is not mounted. The installation would create it anew.
-    fn refuse_missing_shares(&self, shared: &SharedPaths) -> Result<(), String> {
+    fn refuse_missing_shares(&self, shared: &SharedPaths) -> Result<()> {
         let links = self.content.shared_links();
         let missing = Vec::from_iter(links.filter(|path| shared.covers(path) && !shared.has(path)));
         if missing.is_empty() {
             return Ok(());
         }
-        Err(format!(
+        Err(anyhow!(
             "{} lacks the shared {}: restore or mount that, or start without it with --leave-files",
             shared.folder.display(),
             abbreviate(missing)
@@ -93,7 +93,7 @@ pub(super) fn refuse_dropped_shares(
     new: &Release,
     old: Option<&Release>,
     present: Option<&PresentRelease>,
-) -> Result<(), String> {
+) -> Result<()> {
     let shared = SharedPaths::of(new);
     let mut dropped = match present {
         Some(present) => {
@@ -121,9 +121,7 @@ pub(super) fn refuse_dropped_shares(
         shared.folder.display()
     );
     if new.inherits() || !new.force {
-        return Err(format!(
-            "{problem}: give the option again, or drop it with --no-inherit --force"
-        ));
+        bail!("{problem}: give the option again, or drop it with --no-inherit --force");
     }
     context.warn(&problem);
     Ok(())

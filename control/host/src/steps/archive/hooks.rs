@@ -8,6 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
+use anyhow::{Context, Result, anyhow, bail};
 use rustix::fs::{Access, access};
 
 use crate::steps::component::list_names;
@@ -26,7 +27,7 @@ pub(in crate::steps) fn has_any(folder: &Path) -> bool {
 }
 
 /// Fails if a hook of an unpacked archive is missing, or could not start.
-pub(in crate::steps) fn validate_all(folder: &Path) -> Result<(), String> {
+pub(in crate::steps) fn validate_all(folder: &Path) -> Result<()> {
     for name in [INSTALL, CHECK, ROLLBACK] {
         let path = folder.join(name);
         let Some(file) = fs::metadata(&path).ok().filter(fs::Metadata::is_file) else {
@@ -34,19 +35,15 @@ pub(in crate::steps) fn validate_all(folder: &Path) -> Result<(), String> {
         };
 
         if file.permissions().mode() & 0o100 == 0 {
-            return Err(format!(
-                "{name} is not executable: run `chmod +x {name}`, and pack the archive again"
-            ));
+            bail!("{name} is not executable: run `chmod +x {name}`, and pack the archive again");
         }
         if access(&path, Access::EXEC_OK).is_err() {
-            return Err(format!(
-                "{name} may not run: the agent's folder needs a file system without `noexec`"
-            ));
+            bail!("{name} may not run: the agent's folder needs a file system without `noexec`");
         }
 
-        let head = read_head(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
+        let head = read_head(&path).with_context(|| format!("cannot read {name}"))?;
         if !head.starts_with(ELF_MAGIC) {
-            hearsay_base::text::check_script(name, &head)?;
+            hearsay_base::text::check_script(name, &head).map_err(|error| anyhow!(error))?;
         }
         // The interpreter of the health check need not exist yet, because the installation may bring it.
         if name != CHECK {
@@ -57,9 +54,9 @@ pub(in crate::steps) fn validate_all(folder: &Path) -> Result<(), String> {
 }
 
 /// Returns the command that runs a hook in its folder. A script without `#!` is run by `sh`.
-pub(in crate::steps) fn command(folder: &Path, name: &str) -> Result<Command, String> {
+pub(in crate::steps) fn command(folder: &Path, name: &str) -> Result<Command> {
     let path = folder.join(name);
-    let head = read_head(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
+    let head = read_head(&path).with_context(|| format!("cannot read {name}"))?;
     check_interpreter(name, &head)?;
 
     let needs_shell = !head.starts_with(b"#!") && !head.starts_with(ELF_MAGIC);
@@ -80,7 +77,7 @@ fn first_line(head: &[u8]) -> Cow<'_, str> {
 }
 
 /// Fails if the `#!` line in `head` names an interpreter that this host lacks, either directly or through `env`.
-fn check_interpreter(name: &str, head: &[u8]) -> Result<(), String> {
+fn check_interpreter(name: &str, head: &[u8]) -> Result<()> {
     let line = first_line(head);
     let mut words = line.strip_prefix("#!").unwrap_or_default().split_whitespace();
 
@@ -89,25 +86,25 @@ fn check_interpreter(name: &str, head: &[u8]) -> Result<(), String> {
         (Some("/usr/bin/env"), Some(program)) if !program.contains(['-', '=', '/']) && !is_on_path(program) => program,
         _ => return Ok(()),
     };
-    Err(format!(
+    Err(anyhow!(
         "{name} needs {absent}, which this host does not have: install it, or change the first line"
     ))
 }
 
 /// Returns the error message for a missing hook. It points out the usual mistakes: an enclosing folder, or a name in
 /// the wrong case.
-fn missing_hook_error(folder: &Path, name: &str) -> String {
+fn missing_hook_error(folder: &Path, name: &str) -> anyhow::Error {
     let names = list_names(folder).unwrap_or_default();
     if let Some(top) = names.iter().find(|top| folder.join(top).join(name).is_file()) {
-        return format!("{name} is in the folder {top}, not at the top of the archive: use `tar -czf FILE -C {top} .`");
+        return anyhow!("{name} is in the folder {top}, not at the top of the archive: use `tar -czf FILE -C {top} .`");
     }
 
     match names
         .iter()
         .find(|other| *other != name && other.eq_ignore_ascii_case(name))
     {
-        Some(other) => format!("the archive has {other}, but no {name}: rename it"),
-        None => format!(
+        Some(other) => anyhow!("the archive has {other}, but no {name}: rename it"),
+        None => anyhow!(
             "the archive has no {name}: it needs {INSTALL}, {CHECK} and {ROLLBACK} at its top, or --into DIR to do \
              without"
         ),

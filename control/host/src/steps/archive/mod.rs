@@ -21,6 +21,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use hearsay_base::atomic::sync_folder;
 use hearsay_control::installer::{Findings, Phase, Record, Side};
 use hearsay_control::model::digest::Digest;
@@ -51,7 +52,7 @@ impl UpdateKind for HookedArchive {
         _: &Ticket,
         new: &Release,
         current: Option<&Record>,
-    ) -> Result<Findings, String> {
+    ) -> Result<Findings> {
         require_link(&link_path(context))?;
 
         let stored = release_folder(context, new)?;
@@ -71,11 +72,11 @@ impl UpdateKind for HookedArchive {
             && !release_folder(context, old)?.exists()
         {
             let lost = release_folder(context, old)?;
-            return Err(format!(
+            bail!(
                 "version {} is gone from {}: use --no-rollback",
                 old.version,
                 lost.display()
-            ));
+            );
         }
 
         refuse_left_data(context, new, current.map(|record| &record.release))?;
@@ -90,7 +91,7 @@ impl UpdateKind for HookedArchive {
         Ok(build_findings(previous, is_identical, &ArchiveDetails { link }))
     }
 
-    fn confirm_unchanged(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn confirm_unchanged(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let is_unchanged = read_details::<ArchiveDetails>(record)?.link == read_link(context)
             && release_folder(context, &record.release)?.exists();
         if is_unchanged {
@@ -100,14 +101,14 @@ impl UpdateKind for HookedArchive {
         }
     }
 
-    fn footprint(&self, context: &mut StepContext, _: &Record) -> Result<Footprint, String> {
+    fn footprint(&self, context: &mut StepContext, _: &Record) -> Result<Footprint> {
         Ok(Footprint {
             folders: vec![context.component.root(), context.component.releases()],
             ..Footprint::default()
         })
     }
 
-    fn install(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn install(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         switch_release(context, Some(&record.release))?;
         run_hook(context, hooks::INSTALL, record)?;
 
@@ -122,33 +123,32 @@ impl UpdateKind for HookedArchive {
         Ok(())
     }
 
-    fn confirm_restorable(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn confirm_restorable(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         for release in record.old_release.iter().chain([&record.release]) {
             let stored = release_folder(context, release)?;
-            if !stored.exists() {
-                return Err(format!(
-                    "version {} is gone from {}: update to it again",
-                    release.version,
-                    stored.display()
-                ));
-            }
+            ensure!(
+                stored.exists(),
+                "version {} is gone from {}: update to it again",
+                release.version,
+                stored.display()
+            );
         }
         Ok(())
     }
 
-    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         switch_release(context, record.old_release.as_ref())?;
         run_hook(context, hooks::ROLLBACK, record)
     }
 
-    fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<(), String> {
+    fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<()> {
         let previous = record.old_release.as_ref().filter(|_| side == Side::New);
         let mut command = hook_command(context, hooks::CHECK, record.release_of(side), previous)?;
         // Unlike `run`, `probe` does not log the command's output.
         context.shell.probe(hooks::CHECK, &mut command)
     }
 
-    fn delete_stored(&self, context: &mut StepContext, path: &Path) -> Result<(), String> {
+    fn delete_stored(&self, context: &mut StepContext, path: &Path) -> Result<()> {
         // The other entries are what an interrupted step has left.
         let name = path.file_name().unwrap_or_default().as_encoded_bytes();
         if name.iter().all(u8::is_ascii_hexdigit) {
@@ -160,7 +160,7 @@ impl UpdateKind for HookedArchive {
 }
 
 /// Fails if a program has written into the folder of the `old` release, which the new one does not see.
-fn refuse_left_data(context: &StepContext, new: &Release, old: Option<&Release>) -> Result<(), String> {
+fn refuse_left_data(context: &StepContext, new: &Release, old: Option<&Release>) -> Result<()> {
     let Some(old) = old.filter(|old| old.artifact != new.artifact && !new.leave_files) else {
         return Ok(());
     };
@@ -170,7 +170,7 @@ fn refuse_left_data(context: &StepContext, new: &Release, old: Option<&Release>)
     if data.is_empty() {
         return Ok(());
     }
-    Err(format!(
+    Err(anyhow!(
         "the new version would lack {}: keep data in $HEARSAY_ROOT, or go on with --leave-files. These files stay in {}",
         strays::abbreviate(data.iter().map(PathBuf::as_path)),
         folder.display()
@@ -187,7 +187,7 @@ fn download_and_unpack(
     partial: &Path,
     stored: &Path,
     is_wrapper: impl Fn(&Path) -> bool,
-) -> Result<(), String> {
+) -> Result<()> {
     delete(partial)?;
     let file = context.download(artifact(release)?)?;
 
@@ -208,7 +208,7 @@ fn download_and_unpack(
             owners::keep(partial, &owners, release.keep_owners)?;
         }
 
-        let names = list_names(partial).map_err(cannot("read", partial))?;
+        let names = list_names(partial).with_context(cannot("read", partial))?;
         let top_entries = Vec::from_iter(names.iter().filter(|name| !is_from_macos(name)));
         let wrapper = match &top_entries[..] {
             [only] => Some(partial.join(only)).filter(|top| top.is_dir() && !top.is_symlink() && is_wrapper(top)),
@@ -216,9 +216,7 @@ fn download_and_unpack(
         };
         // A link to the archive's top would point outside the release once the wrapper folder is stripped.
         if let Some(link) = link_to_top.filter(|_| wrapper.is_some() && !release.outside_links) {
-            return Err(format!(
-                "the link {link:?} leads out of the archive's top folder: allow that with --outside-links"
-            ));
+            bail!("the link {link:?} leads out of the archive's top folder: allow that with --outside-links");
         }
 
         if let Some(top) = wrapper.as_deref().and_then(Path::file_name) {
@@ -226,8 +224,8 @@ fn download_and_unpack(
         }
         let top = wrapper.as_deref().unwrap_or(partial);
         strays::save_list(context, top)?;
-        fs::rename(top, stored).map_err(cannot("create", stored))?;
-        sync_folder(stored.parent().unwrap_or(stored)).map_err(cannot("create", stored))
+        fs::rename(top, stored).with_context(cannot("create", stored))?;
+        sync_folder(stored.parent().unwrap_or(stored)).with_context(cannot("create", stored))
     });
 
     // The temporary files are deleted even after a failure.
@@ -241,20 +239,17 @@ fn is_from_macos(name: &str) -> bool {
 }
 
 /// Returns the digest that names a release's archive at the server.
-fn artifact(release: &Release) -> Result<&Digest, String> {
-    release
-        .artifact
-        .as_ref()
-        .ok_or_else(|| "the release has no archive".to_owned())
+fn artifact(release: &Release) -> Result<&Digest> {
+    release.artifact.as_ref().context("the release has no archive")
 }
 
 /// Returns the folder in which a release is unpacked.
-fn release_folder(context: &StepContext, release: &Release) -> Result<PathBuf, String> {
+fn release_folder(context: &StepContext, release: &Release) -> Result<PathBuf> {
     Ok(context.component.releases().join(short_digest(artifact(release)?)))
 }
 
 /// Returns the relative path to which the link `current` points for a release.
-fn link_target(release: &Release) -> Result<PathBuf, String> {
+fn link_target(release: &Release) -> Result<PathBuf> {
     Ok(Path::new("../releases").join(short_digest(artifact(release)?)))
 }
 
@@ -269,25 +264,22 @@ fn link_path(context: &StepContext) -> PathBuf {
 }
 
 /// Fails if somebody has put a file or folder in the place of `current`.
-fn require_link(link: &Path) -> Result<(), String> {
+fn require_link(link: &Path) -> Result<()> {
     if link.exists() && !link.is_symlink() {
-        return Err(format!(
-            "{} is no link, and would be deleted: move it away",
-            link.display()
-        ));
+        bail!("{} is no link, and would be deleted: move it away", link.display());
     }
     Ok(())
 }
 
 /// Points the link `current` at a release, or deletes the link if `release` is `None`.
-fn switch_release(context: &StepContext, release: Option<&Release>) -> Result<(), String> {
+fn switch_release(context: &StepContext, release: Option<&Release>) -> Result<()> {
     // A hook may have deleted the folder that contains the link.
     create_folder(&context.component.root(), 0o755)?;
     set_link(&link_path(context), release.map(link_target).transpose()?.as_deref())
 }
 
 /// Points a link at `target`, or deletes the link if that is `None`, atomically and durably.
-fn set_link(link: &Path, target: Option<&Path>) -> Result<(), String> {
+fn set_link(link: &Path, target: Option<&Path>) -> Result<()> {
     require_link(link)?;
 
     let new = link.with_file_name(".current");
@@ -295,27 +287,22 @@ fn set_link(link: &Path, target: Option<&Path>) -> Result<(), String> {
     match target {
         Some(target) => symlink(target, &new)
             .and_then(|()| fs::rename(&new, link))
-            .map_err(cannot("replace", link))?,
+            .with_context(cannot("replace", link))?,
         None => delete(link)?,
     }
 
-    sync_folder(link.parent().unwrap_or(link)).map_err(cannot("replace", link))
+    sync_folder(link.parent().unwrap_or(link)).with_context(cannot("replace", link))
 }
 
 /// Runs a hook of the new release.
-fn run_hook(context: &mut StepContext, name: &str, record: &Record) -> Result<(), String> {
+fn run_hook(context: &mut StepContext, name: &str, record: &Record) -> Result<()> {
     context.shell.log(&format!("running {name}"));
     let mut command = hook_command(context, name, &record.release, record.old_release.as_ref())?;
     context.shell.run(name, &mut command).map(drop)
 }
 
 /// Returns the command for a hook of `release`, with the variables that describe this release and the previous one.
-fn hook_command(
-    context: &StepContext,
-    name: &str,
-    release: &Release,
-    previous: Option<&Release>,
-) -> Result<Command, String> {
+fn hook_command(context: &StepContext, name: &str, release: &Release, previous: Option<&Release>) -> Result<Command> {
     let mut command = hooks::command(&release_folder(context, release)?, name)?;
     let previous_folder = previous.map(|old| release_folder(context, old)).transpose()?;
     command

@@ -5,6 +5,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, lchown};
 use std::path::Path;
 
+use anyhow::{Context, Result, anyhow, bail};
 use rustix::process::{getegid, geteuid};
 
 use crate::account::Owner;
@@ -12,21 +13,19 @@ use crate::steps::cannot;
 use crate::unpack::OwnedEntry;
 
 /// Gives the entries that were unpacked in `folder` their owners, as a release's `keep_owners` says.
-pub(super) fn keep(folder: &Path, entries: &[OwnedEntry], keep_owners: Option<bool>) -> Result<(), String> {
+pub(super) fn keep(folder: &Path, entries: &[OwnedEntry], keep_owners: Option<bool>) -> Result<()> {
     match keep_owners {
         Some(true) => apply(folder, entries),
         None if have_meaning(entries) => apply(folder, entries)
-            .map_err(|error| format!("{error}. With --no-keep-owners, all files belong to the agent's user")),
+            .map_err(|error| anyhow!("{error:#}. With --no-keep-owners, all files belong to the agent's user")),
         Some(false) | None => Ok(()),
     }
 }
 
 /// Sets the owners of the entries. Their groups also get back the permission to write.
-fn apply(folder: &Path, entries: &[OwnedEntry]) -> Result<(), String> {
+fn apply(folder: &Path, entries: &[OwnedEntry]) -> Result<()> {
     if entries.is_empty() {
-        return Err(
-            "the archive names no owners, as no zip file does: pack it with tar, or omit --keep-owners".to_owned(),
-        );
+        bail!("the archive names no owners, as no zip file does: pack it with tar, or omit --keep-owners");
     }
 
     // A folder is handed over after its content, so that its new owner cannot redirect the paths that follow.
@@ -35,16 +34,18 @@ fn apply(folder: &Path, entries: &[OwnedEntry]) -> Result<(), String> {
 
     let mut resolved = BTreeMap::new();
     for OwnedEntry { name, owner, mode } in entries {
-        let ids = resolved.entry(owner).or_insert_with(|| Owner::resolve(owner)).clone();
-        let Owner { uid, gid } = ids.map_err(|error| format!("{name:?} belongs to {owner:?}, and {error}"))?;
+        let ids = resolved.entry(owner).or_insert_with(|| Owner::resolve(owner));
+        let Owner { uid, gid } = *ids
+            .as_ref()
+            .map_err(|error| anyhow!("{name:?} belongs to {owner:?}, and {error:#}"))?;
 
         let path = folder.join(name);
-        let found = fs::symlink_metadata(&path).map_err(cannot("read", &path))?;
+        let found = fs::symlink_metadata(&path).with_context(cannot("read", &path))?;
         lchown(&path, uid, gid)
-            .map_err(|error| format!("cannot give {name:?} to {owner:?}, which needs an agent as root: {error}"))?;
+            .with_context(|| format!("cannot give {name:?} to {owner:?}, which needs an agent as root"))?;
         if !found.is_symlink() {
             let mode = found.permissions().mode() | mode & 0o020;
-            fs::set_permissions(&path, Permissions::from_mode(mode)).map_err(cannot("change", &path))?;
+            fs::set_permissions(&path, Permissions::from_mode(mode)).with_context(cannot("change", &path))?;
         }
     }
     Ok(())

@@ -12,6 +12,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use hearsay_base::atomic::sync_folder;
 use hearsay_control::installer::{Findings, Phase, Record, Side, current};
 use hearsay_control::model::release::Release;
@@ -96,21 +97,21 @@ impl ReleasePaths {
     }
 
     /// Fails if `releases` is a link, or if `current` exists and is not a link.
-    fn check_layout(&self) -> Result<(), String> {
+    fn check_layout(&self) -> Result<()> {
         if self.releases.is_symlink() {
-            return Err(format!(
+            bail!(
                 "{} is a link, through which nothing is written: replace it",
                 self.releases.display()
-            ));
+            );
         }
         require_link(&self.link)
     }
 
     /// Renames a folder within `releases`, durably.
-    fn rename(&self, from: &Path, to: &Path) -> Result<(), String> {
+    fn rename(&self, from: &Path, to: &Path) -> Result<()> {
         fs::rename(from, to)
             .and_then(|()| sync_folder(&self.releases))
-            .map_err(cannot("move", from))
+            .with_context(cannot("move", from))
     }
 }
 
@@ -121,7 +122,7 @@ impl UpdateKind for PlainArchive {
         ticket: &Ticket,
         new: &Release,
         current: Option<&Record>,
-    ) -> Result<Findings, String> {
+    ) -> Result<Findings> {
         let paths = ReleasePaths::new(new, ticket);
         paths.check_layout()?;
         refuse_shared_folder(context, new)?;
@@ -154,11 +155,10 @@ impl UpdateKind for PlainArchive {
 
         if displaced.is_some_and(|folder| !owned_folders(context).contains(&folder)) {
             let folder = paths.installed.display();
-            if !new.force {
-                return Err(format!(
-                    "{folder} is not from an update: move it away, or set it aside with --force"
-                ));
-            }
+            ensure!(
+                new.force,
+                "{folder} is not from an update: move it away, or set it aside with --force"
+            );
             context.warn(&format!(
                 "{folder} is not from an update, and will be kept as {}",
                 paths.displaced.display()
@@ -195,7 +195,7 @@ impl UpdateKind for PlainArchive {
         ))
     }
 
-    fn confirm_unchanged(&self, _: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn confirm_unchanged(&self, _: &mut StepContext, record: &Record) -> Result<()> {
         let paths = ReleasePaths::from_record(record);
         let PlainDetails { link, new, displaced, .. } = read_details(record)?;
         paths.check_layout()?;
@@ -212,7 +212,7 @@ impl UpdateKind for PlainArchive {
     }
 
     /// Returns the paths that the update or its restore replaces.
-    fn footprint(&self, _: &mut StepContext, record: &Record) -> Result<Footprint, String> {
+    fn footprint(&self, _: &mut StepContext, record: &Record) -> Result<Footprint> {
         let ReleasePaths { link, releases, .. } = ReleasePaths::from_record(record);
         Ok(Footprint {
             folders: vec![link, releases.canonicalize().unwrap_or(releases)],
@@ -220,7 +220,7 @@ impl UpdateKind for PlainArchive {
         })
     }
 
-    fn install(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn install(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let paths = ReleasePaths::from_record(record);
         paths.check_layout()?;
         // The program may have written its first data since the update was prepared, or while it stopped.
@@ -243,7 +243,7 @@ impl UpdateKind for PlainArchive {
         set_link(&paths.link, Some(&paths.target))
     }
 
-    fn confirm_restorable(&self, _: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn confirm_restorable(&self, _: &mut StepContext, record: &Record) -> Result<()> {
         let paths = ReleasePaths::from_record(record);
         let PlainDetails { link, old, .. } = read_details(record)?;
         let (Some(link), Some(_)) = (link, old) else {
@@ -255,10 +255,10 @@ impl UpdateKind for PlainArchive {
         if folder.exists() || paths.displaced.exists() {
             return Ok(());
         }
-        Err(format!("{} is gone: update to its version again", folder.display()))
+        Err(anyhow!("{} is gone: update to its version again", folder.display()))
     }
 
-    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let paths = ReleasePaths::from_record(record);
         let PlainDetails { link, new, .. } = read_details(record)?;
         paths.check_layout()?;
@@ -285,7 +285,7 @@ impl UpdateKind for PlainArchive {
         old.map_or(Ok(()), |old| SharedPaths::of(&record.release).repair(&old))
     }
 
-    fn check_health(&self, _: &mut StepContext, record: &Record, side: Side) -> Result<(), String> {
+    fn check_health(&self, _: &mut StepContext, record: &Record, side: Side) -> Result<()> {
         let ReleasePaths { link, target, .. } = ReleasePaths::from_record(record);
         let target = if side == Side::New {
             target
@@ -295,14 +295,14 @@ impl UpdateKind for PlainArchive {
         if fs::read_link(&link).is_ok_and(|found| found == target) && link.is_dir() {
             return Ok(());
         }
-        Err(format!(
+        Err(anyhow!(
             "{} does not lead to the folder {}",
             link.display(),
             target.display()
         ))
     }
 
-    fn prune(&self, context: &mut StepContext, kept: &[&Record]) -> Result<(), String> {
+    fn prune(&self, context: &mut StepContext, kept: &[&Record]) -> Result<()> {
         let Some(paths) = kept.first().copied().map(ReleasePaths::from_record) else {
             return Ok(());
         };
@@ -319,7 +319,7 @@ impl UpdateKind for PlainArchive {
 
         let owned = owned_folders(context);
         let mut staying = Vec::new();
-        for name in list_names(&paths.releases).map_err(cannot("read", &paths.releases))? {
+        for name in list_names(&paths.releases).with_context(cannot("read", &paths.releases))? {
             let path = paths.releases.join(name);
             match FolderIdentity::from_path(&path).filter(|folder| owned.contains(folder)) {
                 Some(folder) if needed.contains(&folder) => staying.push(folder),
@@ -333,7 +333,7 @@ impl UpdateKind for PlainArchive {
 }
 
 /// Fails if the new release would lack data of the present one.
-fn refuse_left_data(context: &StepContext, new: &Release, present: Option<&PresentRelease>) -> Result<(), String> {
+fn refuse_left_data(context: &StepContext, new: &Release, present: Option<&PresentRelease>) -> Result<()> {
     let Some(present) = present else { return Ok(()) };
     let identity = FolderIdentity::from_path(&present.folder);
     let is_own = identity.is_some_and(|folder| owned_folders(context).contains(&folder));
@@ -348,14 +348,14 @@ fn owned_folders(context: &StepContext) -> Vec<FolderIdentity> {
         .unwrap_or_default()
 }
 
-fn save_owned_folders(context: &StepContext, folders: &[FolderIdentity]) -> Result<(), String> {
+fn save_owned_folders(context: &StepContext, folders: &[FolderIdentity]) -> Result<()> {
     let path = context.component.state_file("folders");
-    reserved::write(&path, &folders).map_err(cannot("write", &path))
+    reserved::write(&path, &folders).with_context(cannot("write", &path))
 }
 
 /// Fails if another component is installed in the same folder, or if the new folder lies among another component's
 /// releases, which get deleted.
-fn refuse_shared_folder(context: &StepContext, new: &Release) -> Result<(), String> {
+fn refuse_shared_folder(context: &StepContext, new: &Release) -> Result<()> {
     let folder = |release: &Release| {
         release
             .into
@@ -375,10 +375,10 @@ fn refuse_shared_folder(context: &StepContext, new: &Release) -> Result<(), Stri
             .iter()
             .any(|inner| ours.starts_with(theirs.join(inner)));
         if ours == theirs || is_nested {
-            return Err(format!(
+            bail!(
                 "the component {} is installed in that folder: choose another one",
                 other.name()
-            ));
+            );
         }
     }
     Ok(())

@@ -5,6 +5,7 @@ use std::os::unix::fs::{MetadataExt as _, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use anyhow::{Context, Result, anyhow};
 use hearsay_base::atomic::sync_folder;
 use hearsay_control::model::release::Release;
 
@@ -37,7 +38,7 @@ impl SharedPaths {
     }
 
     /// Returns the outermost entries of the shared folder that have nothing to do with the paths.
-    pub(super) fn uncovered_entries(&self) -> Result<Vec<PathBuf>, String> {
+    pub(super) fn uncovered_entries(&self) -> Result<Vec<PathBuf>> {
         let mut unvisited = Vec::from_iter(self.folder.is_dir().then(PathBuf::new));
         let mut uncovered = Vec::new();
 
@@ -57,7 +58,7 @@ impl SharedPaths {
     }
 
     /// Returns the paths that the installation will move from the present release into the shared folder.
-    pub(super) fn to_adopt(&self, release: &Path) -> Result<Vec<PathBuf>, String> {
+    pub(super) fn to_adopt(&self, release: &Path) -> Result<Vec<PathBuf>> {
         let mut paths = self.paths.clone();
         for folder in self.partly_shared_folders(release)? {
             paths.extend(entries(release, &folder)?);
@@ -74,7 +75,7 @@ impl SharedPaths {
 
     /// Returns the folders that are to be shared whole, and of which a release shares only a part so far. An example
     /// is `conf`, if the release was installed with `--shared conf/app.ini`.
-    fn partly_shared_folders(&self, release: &Path) -> Result<Vec<PathBuf>, String> {
+    fn partly_shared_folders(&self, release: &Path) -> Result<Vec<PathBuf>> {
         let is_on_both_sides = |path: &Path| has_own(release, path) && self.folder.join(path).is_dir();
         let mut unvisited = Vec::from_iter(self.paths.iter().filter(|path| is_on_both_sides(path)).cloned());
         let mut folders = Vec::new();
@@ -96,9 +97,9 @@ impl SharedPaths {
     }
 
     /// Fails if a release has a link or a file where a shared path needs a folder.
-    pub(super) fn check_room(&self, release: &Path) -> Result<(), String> {
+    pub(super) fn check_room(&self, release: &Path) -> Result<()> {
         match self.paths.iter().find(|path| !has_plain_parents(release, path)) {
-            Some(path) => Err(format!(
+            Some(path) => Err(anyhow!(
                 "--shared {} leads through a link or a file of the archive: share that instead",
                 path.display()
             )),
@@ -110,7 +111,7 @@ impl SharedPaths {
     ///
     /// A path that the shared folder does not have yet is moved there from the `old` release, which has the data so
     /// far, or else from the new one. If neither has it, it becomes an empty folder.
-    pub(super) fn install(&self, old: Option<&Path>, new: &Path) -> Result<(), String> {
+    pub(super) fn install(&self, old: Option<&Path>, new: &Path) -> Result<()> {
         self.check_room(new)?;
 
         if let Some(old) = old {
@@ -141,7 +142,7 @@ impl SharedPaths {
     }
 
     /// Gives a release the links that it lacks, as it does if an installation was killed just after moving its data.
-    pub(super) fn repair(&self, release: &Path) -> Result<(), String> {
+    pub(super) fn repair(&self, release: &Path) -> Result<()> {
         let is_lacking =
             |path: &&PathBuf| self.has(path) && has_plain_parents(release, path) && !exists(&release.join(path));
 
@@ -155,22 +156,22 @@ impl SharedPaths {
     }
 
     /// Moves a path of a release into the shared folder, and leaves a link.
-    fn adopt(&self, release: &Path, path: &Path) -> Result<(), String> {
+    fn adopt(&self, release: &Path, path: &Path) -> Result<()> {
         let own = release.join(path);
         let shared = self.folder.join(path);
         create_parents(&shared)?;
         fs::rename(&own, &shared)
             .and_then(|()| sync_folder(shared.parent().unwrap_or(&shared)))
-            .map_err(|error| format!("cannot move {} to {}: {error}", own.display(), shared.display()))?;
+            .with_context(|| format!("cannot move {} to {}", own.display(), shared.display()))?;
         self.link(release, path)
     }
 
-    fn link(&self, release: &Path, path: &Path) -> Result<(), String> {
+    fn link(&self, release: &Path, path: &Path) -> Result<()> {
         let link = release.join(path);
         create_parents(&link)?;
         symlink(self.folder.join(path), &link)
             .and_then(|()| sync_folder(link.parent().unwrap_or(release)))
-            .map_err(cannot("create", &link))
+            .with_context(cannot("create", &link))
     }
 }
 
@@ -185,7 +186,7 @@ fn exists(path: &Path) -> bool {
 }
 
 /// Fails if the agent may not look at a path. Its data would otherwise count as absent, and be left behind.
-fn require_reachable(path: &Path) -> Result<(), String> {
+fn require_reachable(path: &Path) -> Result<()> {
     match path.symlink_metadata() {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(unreadable(path, &error)),
         _ => Ok(()),
@@ -193,7 +194,7 @@ fn require_reachable(path: &Path) -> Result<(), String> {
 }
 
 /// Returns the entries of a folder below `top`, as paths relative to `top`.
-fn entries(top: &Path, folder: &Path) -> Result<Vec<PathBuf>, String> {
+fn entries(top: &Path, folder: &Path) -> Result<Vec<PathBuf>> {
     let full_path = top.join(folder);
     let found = fs::read_dir(&full_path)
         .and_then(Iterator::collect::<io::Result<Vec<_>>>)
@@ -205,19 +206,19 @@ fn entries(top: &Path, folder: &Path) -> Result<Vec<PathBuf>, String> {
     Ok(found.iter().map(|entry| folder.join(entry.file_name())).collect())
 }
 
-fn unreadable(path: &Path, error: &io::Error) -> String {
-    format!(
+fn unreadable(path: &Path, error: &io::Error) -> anyhow::Error {
+    anyhow!(
         "--shared cannot keep the data in {}: {error}: give the agent's user access to it",
         path.display()
     )
 }
 
 /// Gives a folder the owner and the permissions of another.
-fn copy_access(from: &Path, to: &Path) -> Result<(), String> {
-    let model = from.metadata().map_err(cannot("read", from))?;
+fn copy_access(from: &Path, to: &Path) -> Result<()> {
+    let model = from.metadata().with_context(cannot("read", from))?;
     chown(to, Some(model.uid()), Some(model.gid()))
         .and_then(|()| fs::set_permissions(to, model.permissions()))
-        .map_err(cannot("change", to))
+        .with_context(cannot("change", to))
 }
 
 /// Returns whether a release itself has a folder or file at a path, and not just a link.
@@ -235,7 +236,7 @@ fn has_plain_parents(release: &Path, path: &Path) -> bool {
     parents.all(|parent| parent.is_dir())
 }
 
-fn create_parents(path: &Path) -> Result<(), String> {
+fn create_parents(path: &Path) -> Result<()> {
     let missing = Vec::from_iter(path.ancestors().skip(1).take_while(|folder| !folder.exists()));
     missing
         .into_iter()

@@ -8,6 +8,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use anyhow::{Context, Result};
 use hearsay_base::atomic::sync_folder;
 
 use super::shared::is_linked;
@@ -85,7 +86,7 @@ impl ReleaseContent {
 }
 
 /// Saves the list of the files in a release that was just unpacked.
-pub(super) fn save_list(context: &StepContext, release: &Path) -> Result<(), String> {
+pub(super) fn save_list(context: &StepContext, release: &Path) -> Result<()> {
     let list: FileList = FoundEntries::below(release)
         .files
         .iter()
@@ -94,7 +95,7 @@ pub(super) fn save_list(context: &StepContext, release: &Path) -> Result<(), Str
 
     let path = list_file(context, release);
     let text = serde_json::to_vec(&list).unwrap_or_default();
-    hearsay_base::atomic::write(&path, &text).map_err(cannot("write", &path))
+    hearsay_base::atomic::write(&path, &text).with_context(cannot("write", &path))
 }
 
 /// Notes that the hook which installs a release has ended. What it has built belongs to the installation.
@@ -115,7 +116,7 @@ pub(super) fn written_after_installation(context: &StepContext, release: &Path) 
 }
 
 /// Deletes a release, except for its stray files, which move to the folder `left`.
-pub(super) fn delete_release(context: &mut StepContext, release: &Path) -> Result<(), String> {
+pub(super) fn delete_release(context: &mut StepContext, release: &Path) -> Result<()> {
     let list = list_file(context, release);
     let content = ReleaseContent::read(context, release);
     let releases = release.parent().unwrap_or(release);
@@ -135,7 +136,7 @@ pub(super) fn delete_release(context: &mut StepContext, release: &Path) -> Resul
     };
     fs::rename(release, &moved)
         .and_then(|()| sync_folder(releases))
-        .map_err(cannot("move", release))?;
+        .with_context(cannot("move", release))?;
     let _ = fs::remove_file(list);
 
     if content.strays.is_empty() {

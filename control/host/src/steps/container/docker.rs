@@ -5,6 +5,7 @@ use std::io::{self, Write as _};
 use std::process::Command;
 use std::thread;
 
+use anyhow::{Context, Result, anyhow};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -72,7 +73,7 @@ struct RestartPolicy {
 
 impl Container {
     /// Returns the container with exactly this name or id.
-    pub(in crate::steps) fn find(shell: &mut Shell, wanted: &str) -> Result<Option<Self>, String> {
+    pub(in crate::steps) fn find(shell: &mut Shell, wanted: &str) -> Result<Option<Self>> {
         let ended = shell.execute(
             "docker",
             &mut docker(&["container", "inspect", wanted]),
@@ -90,7 +91,7 @@ impl Container {
     }
 
     /// Returns all containers, ordered by id.
-    pub(super) fn all(shell: &mut Shell) -> Result<Vec<Self>, String> {
+    pub(super) fn all(shell: &mut Shell) -> Result<Vec<Self>> {
         let ids = run_docker(shell, &mut docker(&["ps", "--all", "--quiet", "--no-trunc"]))?;
         let mut ids = Vec::from_iter(ids.lines());
         ids.sort_unstable();
@@ -109,11 +110,11 @@ impl Container {
         Ok(containers)
     }
 
-    fn parse(text: &str) -> Result<Vec<Self>, String> {
+    fn parse(text: &str) -> Result<Vec<Self>> {
         let read = |whole: Value| Self::deserialize(&whole).map(|container| Self { whole, ..container });
         let containers =
             serde_json::from_str::<Vec<Value>>(text).and_then(|containers| containers.into_iter().map(read).collect());
-        containers.map_err(|error| format!("cannot read the output of docker inspect: {error}"))
+        containers.context("cannot read the output of docker inspect")
     }
 
     pub(in crate::steps) fn is_paused(&self) -> bool {
@@ -147,17 +148,17 @@ impl Container {
     }
 
     /// Fails unless the container is running and, if it has a `HEALTHCHECK`, healthy.
-    pub(super) fn check_health(&self) -> Result<(), String> {
+    pub(super) fn check_health(&self) -> Result<()> {
         match (&*self.state.status, &self.state.health) {
-            ("exited" | "restarting", _) => Err(format!("the container exited with code {}", self.state.exit_code)),
+            ("exited" | "restarting", _) => Err(anyhow!("the container exited with code {}", self.state.exit_code)),
             ("running", Some(ContainerHealth { status, log })) if !matches!(&**status, "healthy" | "none" | "") => {
                 let last_probe = log.iter().flatten().last();
                 let last_line = last_probe.and_then(|probe| probe.output.trim().lines().last());
                 let detail = last_line.map_or_default(|line| format!(": {line}"));
-                Err(format!("the container is {status}{detail}"))
+                Err(anyhow!("the container is {status}{detail}"))
             }
             ("running", _) => Ok(()),
-            (status, _) => Err(format!("the container is {status}")),
+            (status, _) => Err(anyhow!("the container is {status}")),
         }
     }
 }
@@ -167,7 +168,7 @@ pub(in crate::steps) fn docker(arguments: &[&str]) -> Command {
 }
 
 /// Runs a Docker command, and returns its trimmed output. The error is Docker's message, without the usage hints.
-pub(in crate::steps) fn run_docker(shell: &mut Shell, command: &mut Command) -> Result<String, String> {
+pub(in crate::steps) fn run_docker(shell: &mut Shell, command: &mut Command) -> Result<String> {
     let name = format!("docker {}", command.get_args().next().unwrap_or_default().display());
     let mut ended = shell.execute(&name, command, OutputMode::Captured)?;
 
@@ -177,7 +178,7 @@ pub(in crate::steps) fn run_docker(shell: &mut Shell, command: &mut Command) -> 
 }
 
 /// Sends a POST request to the engine's API, and returns the JSON of the response.
-pub(super) fn post(context: &mut StepContext, path: &str, body: &Value) -> Result<Value, String> {
+pub(super) fn post(context: &mut StepContext, path: &str, body: &Value) -> Result<Value> {
     let response = send_request(context, "POST", path, &body.to_string())?;
 
     let content = response
@@ -189,18 +190,18 @@ pub(super) fn post(context: &mut StepContext, path: &str, body: &Value) -> Resul
         return Ok(content);
     }
     let message = content["message"].as_str().or(response.lines().next());
-    Err(format!("Docker refuses: {}", message.unwrap_or_default()))
+    Err(anyhow!("Docker refuses: {}", message.unwrap_or_default()))
 }
 
 /// Returns whether a path exists in a container, including its volumes. The container need not be running.
-pub(super) fn has_path(context: &mut StepContext, id: &str, path: &str) -> Result<bool, String> {
+pub(super) fn has_path(context: &mut StepContext, id: &str, path: &str) -> Result<bool> {
     let url = format!("/containers/{id}/archive?path={}", percent_encode(path));
     let response = send_request(context, "HEAD", &url, "")?;
 
     match status_code(&response) {
         "200" => Ok(true),
         "404" => Ok(false),
-        _ => Err(format!(
+        _ => Err(anyhow!(
             "Docker cannot look for {path}: {}",
             response.lines().next().unwrap_or_default()
         )),
@@ -218,11 +219,11 @@ pub(super) fn percent_encode(text: &str) -> String {
 /// The command's input stays open until the command exits, which it does when the engine has responded. At the end of
 /// its input, it would close its half of the connection, and an engine with the containerd image store would then
 /// cancel the request.
-fn send_request(context: &mut StepContext, method: &str, path: &str, body: &str) -> Result<String, String> {
+fn send_request(context: &mut StepContext, method: &str, path: &str, body: &str) -> Result<String> {
     let head = format!("{method} {path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\n");
     let request = format!("{head}Content-Length: {}\r\n\r\n{body}", body.len());
 
-    let (input, writer) = io::pipe().map_err(|error| format!("cannot write a request for Docker: {error}"))?;
+    let (input, writer) = io::pipe().context("cannot write a request for Docker")?;
     context.shell.set_next_input(input);
 
     thread::scope(|scope| {
@@ -259,7 +260,7 @@ mod tests {
             container(&json!({ "Status": status, "ExitCode": 3, "Health": health }))
                 .check_health()
                 .err()
-                .unwrap_or_default()
+                .map_or_default(|error| format!("{error:#}"))
         };
 
         assert_eq!(judge("running", Value::Null), "");

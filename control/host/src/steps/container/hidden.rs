@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use anyhow::{Result, bail};
 use hearsay_control::model::release::Release;
 use serde_json::Value;
 
@@ -24,17 +25,17 @@ pub(super) fn check_nested_mounts(
     new: &Release,
     old: &Container,
     trial: &Container,
-) -> Result<(), String> {
+) -> Result<()> {
     let old_json = &old.whole;
     let trial_json = &trial.whole;
     for NestedMount { path, inherited_path, is_anonymous } in nested_mounts(old_json, trial_json) {
         let place = format!("the new volume at {path} lies within the inherited {inherited_path}");
 
         if is_anonymous && !new.force && has_path(context, &old.id, path)? {
-            return Err(format!(
+            bail!(
                 "{place}, and would hide the data there: mount a volume with that data at {path}, or accept this with \
                  --force"
-            ));
+            );
         }
         context.warn(&format!("{place}, and hides what that has there"));
     }

@@ -2,6 +2,7 @@
 //! software) has used, so that `--prune` can remove them later. The module `reserved` stores that list as JSON, in a
 //! file whose disk space is set aside in advance.
 
+use anyhow::{Context, Result, anyhow, bail};
 use hearsay_control::model::release::Release;
 use serde::{Deserialize, Serialize};
 
@@ -24,11 +25,11 @@ pub(super) fn name(release: &Release) -> &str {
 }
 
 /// Returns the id of a local image. Fails if the host has no such image.
-pub(super) fn local_id(context: &mut StepContext, image: &str) -> Result<String, String> {
+pub(super) fn local_id(context: &mut StepContext, image: &str) -> Result<String> {
     inspect(context, image, "{{.Id}}")
 }
 
-fn inspect(context: &mut StepContext, image: &str, format: &str) -> Result<String, String> {
+fn inspect(context: &mut StepContext, image: &str, format: &str) -> Result<String> {
     run_docker(
         &mut context.shell,
         &mut docker(&["image", "inspect", "--format", format, image]),
@@ -36,7 +37,7 @@ fn inspect(context: &mut StepContext, image: &str, format: &str) -> Result<Strin
 }
 
 /// Loads the image from the release's file, or else pulls it, and checks its architecture. Returns the image's id.
-pub(super) fn obtain(context: &mut StepContext, new: &Release) -> Result<String, String> {
+pub(super) fn obtain(context: &mut StepContext, new: &Release) -> Result<String> {
     let name = name(new);
     if let Some(artifact) = &new.artifact {
         let file = context.download(artifact)?;
@@ -50,13 +51,10 @@ pub(super) fn obtain(context: &mut StepContext, new: &Release) -> Result<String,
         // Check that the file really had this image, because the host may have an older image of the same name.
         let named_id = local_id(context, name).ok();
         if named_id.is_none() || !loaded.iter().any(|image| local_id(context, image).ok() == named_id) {
-            return Err(format!(
-                "the file has {}, not {name}: change --image",
-                loaded.join(", ")
-            ));
+            bail!("the file has {}, not {name}: change --image", loaded.join(", "));
         }
     } else if new.no_pull {
-        local_id(context, name).map_err(|_| format!("this host has no image {name}: leave out --no-pull"))?;
+        local_id(context, name).map_err(|_| anyhow!("this host has no image {name}: leave out --no-pull"))?;
     } else {
         pull(context, name)?;
     }
@@ -69,15 +67,15 @@ pub(super) fn obtain(context: &mut StepContext, new: &Release) -> Result<String,
     if image_architecture != host_architecture
         && !new.arguments.iter().any(|argument| argument.starts_with("--platform"))
     {
-        return Err(format!(
+        bail!(
             "{name} is for {image_architecture}, and this host is {host_architecture}: use another image, or --platform"
-        ));
+        );
     }
 
     local_id(context, name)
 }
 
-fn pull(context: &mut StepContext, name: &str) -> Result<(), String> {
+fn pull(context: &mut StepContext, name: &str) -> Result<()> {
     context.shell.log(&format!("pulling {name}"));
     let Err(error) = run_docker(&mut context.shell, &mut docker(&["pull", "--quiet", name])) else {
         return Ok(());
@@ -86,10 +84,10 @@ fn pull(context: &mut StepContext, name: &str) -> Result<(), String> {
     // A digest names one content. Under a tag, this host may have an older image, or one that somebody has built here.
     match local_id(context, name) {
         Ok(_) if name.contains("sha256:") => Ok(()),
-        Ok(_) => Err(format!(
-            "cannot pull {name}: {error}. With --no-pull, this host uses its own image of that name"
+        Ok(_) => Err(anyhow!(
+            "cannot pull {name}: {error:#}. With --no-pull, this host uses its own image of that name"
         )),
-        Err(_) => Err(format!("cannot pull {name}: {error}")),
+        Err(_) => Err(anyhow!("cannot pull {name}: {error:#}")),
     }
 }
 
@@ -101,14 +99,14 @@ fn used_images(context: &StepContext) -> Vec<UsedImage> {
         .unwrap_or_default()
 }
 
-fn save_used_images(context: &StepContext, images: &[UsedImage]) -> Result<(), String> {
+fn save_used_images(context: &StepContext, images: &[UsedImage]) -> Result<()> {
     let path = context.component.state_file("images");
     let newest = &images[images.len().saturating_sub(USED_IMAGES_MAX)..];
-    reserved::write(&path, &newest).map_err(cannot("write", &path))
+    reserved::write(&path, &newest).with_context(cannot("write", &path))
 }
 
 /// Adds an image to the remembered ones, unless it is there already.
-pub(super) fn remember(context: &StepContext, image: UsedImage) -> Result<(), String> {
+pub(super) fn remember(context: &StepContext, image: UsedImage) -> Result<()> {
     let known = used_images(context);
     if known.contains(&image) {
         Ok(())
@@ -119,7 +117,7 @@ pub(super) fn remember(context: &StepContext, image: UsedImage) -> Result<(), St
 
 /// Removes the remembered images that no container uses. Stopped containers count too, so the images that a rollback
 /// needs stay.
-pub(super) fn prune(context: &mut StepContext) -> Result<(), String> {
+pub(super) fn prune(context: &mut StepContext) -> Result<()> {
     let mut staying = Vec::new();
     for image in used_images(context) {
         let filter = format!("--filter=ancestor={}", image.id);

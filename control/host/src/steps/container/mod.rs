@@ -18,6 +18,7 @@ mod sidecars;
 mod swap;
 mod trial;
 
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use hearsay_control::installer::{Findings, Phase, Record, Side};
 use hearsay_control::model::release::Release;
 use hearsay_control::model::step::Ticket;
@@ -56,24 +57,20 @@ impl UpdateKind for ContainerKind {
         ticket: &Ticket,
         new: &Release,
         current: Option<&Record>,
-    ) -> Result<Findings, String> {
-        if !is_on_path("docker") {
-            return Err("this host has no docker: install it".to_owned());
-        }
+    ) -> Result<Findings> {
+        ensure!(is_on_path("docker"), "this host has no docker: install it");
         let old = Container::find(&mut context.shell, &new.name)?;
         if old.as_ref().is_some_and(Container::is_auto_removed) {
             let name = &new.name;
-            return Err(format!(
-                "{name} runs with --rm, so stopping would delete it: start it again without --rm"
-            ));
+            bail!("{name} runs with --rm, so stopping would delete it: start it again without --rm");
         }
 
         if let Some(project) = old.as_ref().and_then(compose_project).filter(|_| !new.force) {
-            return Err(format!(
+            bail!(
                 "{} belongs to the Compose project {project}, whose `up` would start the old container beside the new \
                  one: change the image there, or remove the service from its file and use --force",
                 new.name
-            ));
+            );
         }
 
         let image = images::obtain(context, new)?;
@@ -130,7 +127,7 @@ impl UpdateKind for ContainerKind {
         Ok(build_findings(previous, is_identical, &details))
     }
 
-    fn confirm_unchanged(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn confirm_unchanged(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let ContainerDetails { image, old, sidecars, .. } = read_details(record)?;
         let found = Container::find(&mut context.shell, &record.release.name)?;
 
@@ -151,7 +148,7 @@ impl UpdateKind for ContainerKind {
         }
     }
 
-    fn install(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn install(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let ContainerDetails { old, blueprint, sidecars, .. } = read_details(record)?;
         let name = &record.release.name;
 
@@ -168,25 +165,25 @@ impl UpdateKind for ContainerKind {
         context.shell.log(&format!("starting the container {name}"));
         let id = match &blueprint {
             Some(blueprint) => swap::create_from_blueprint(context, blueprint, name, &record.ticket)?,
-            None => swap::create(context, &record.release, name, &record.ticket).map_err(|error| error.to_string())?,
+            None => swap::create(context, &record.release, name, &record.ticket)?,
         };
         run_docker(&mut context.shell, &mut docker(&["start", &id]))?;
 
         sidecars.iter().try_for_each(|sidecar| {
             sidecar
                 .start_copy(context, &record.ticket)
-                .map_err(|error| format!("{}: {error}", sidecar.name))
+                .with_context(|| sidecar.name.clone())
         })
     }
 
-    fn confirm_restorable(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn confirm_restorable(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         if let Some(old) = read_details::<ContainerDetails>(record)?.old {
             old.find(context)?;
         }
         Ok(())
     }
 
-    fn confirm_restore_harmless(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn confirm_restore_harmless(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let ContainerDetails { old, sidecars, .. } = read_details(record)?;
         let name = &record.release.name;
         if let Some(old) = &old {
@@ -207,10 +204,10 @@ impl UpdateKind for ContainerKind {
             return Ok(());
         };
         let remedy = "roll back its update or remove it, and then repeat this rollback";
-        Err(format!("{other} has been tied to {name} since: {remedy}"))
+        Err(anyhow!("{other} has been tied to {name} since: {remedy}"))
     }
 
-    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let name = &record.release.name;
         let ContainerDetails { old, image, sidecars, .. } = read_details(record)?;
         // Docker lists the newest container first, so a sidecar is removed before the container that it depends on.
@@ -240,33 +237,32 @@ impl UpdateKind for ContainerKind {
             sidecar
                 .old
                 .revive(context, &sidecar.name)
-                .map_err(|error| format!("{}: {error}", sidecar.name))
+                .with_context(|| sidecar.name.clone())
         })
     }
 
-    fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<(), String> {
+    fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<()> {
         let name = &record.release.name;
         let ContainerDetails { image, old, sidecars, .. } = read_details(record)?;
         let found =
-            Container::find(&mut context.shell, name)?.ok_or_else(|| format!("there is no container {name}"))?;
+            Container::find(&mut context.shell, name)?.with_context(|| format!("there is no container {name}"))?;
         let is_expected = if side == Side::New {
             found.image == image
         } else {
             old.is_some_and(|old| old.id == found.id)
         };
-        if !is_expected {
-            return Err(format!(
-                "another container has the name {name}, with the image {}",
-                found.image_name()
-            ));
-        }
+        ensure!(
+            is_expected,
+            "another container has the name {name}, with the image {}",
+            found.image_name()
+        );
 
         // This saves Docker's count of restarts under the name `/container`, and compares it with the last saved count.
         let has_restarted =
             RestartCounters::for_component(&context.component).observe_count("/container", found.restart_count);
         found.check_health()?;
         if has_restarted {
-            return Err("the container ended, and Docker restarted it".to_owned());
+            bail!("the container ended, and Docker restarted it");
         }
 
         // Sidecars are checked only during an update. At other times their health is not this component's concern.
@@ -276,7 +272,7 @@ impl UpdateKind for ContainerKind {
             .try_for_each(|sidecar| sidecar.check(context))
     }
 
-    fn prune(&self, context: &mut StepContext, kept: &[&Record]) -> Result<(), String> {
+    fn prune(&self, context: &mut StepContext, kept: &[&Record]) -> Result<()> {
         let names = run_docker(&mut context.shell, &mut docker(&["ps", "--all", "--format={{.Names}}"]))?;
         let replaced = names
             .lines()
@@ -357,7 +353,7 @@ fn describe_additions(additions: &[InheritedItem]) -> Vec<String> {
 }
 
 /// Returns the ids of the containers that have the label of this update, newest first.
-fn labelled_containers(context: &mut StepContext, ticket: &Ticket) -> Result<Vec<String>, String> {
+fn labelled_containers(context: &mut StepContext, ticket: &Ticket) -> Result<Vec<String>> {
     let filter = format!("--filter=label={TICKET_LABEL}={ticket}");
     let mut command = docker(&["ps", "--all", "--quiet", "--no-trunc", &filter]);
     let ids = run_docker(&mut context.shell, &mut command)?;

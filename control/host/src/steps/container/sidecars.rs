@@ -8,6 +8,7 @@
 //! A container's `whole` is the complete JSON that Docker prints for it, and a blueprint's `create` is the body of the
 //! request that creates a container.
 
+use anyhow::{Context, Result, bail};
 use hearsay_control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
@@ -69,7 +70,7 @@ fn is_set_aside(container: &Container) -> bool {
 }
 
 /// Returns the containers that are tied to `main`, except those that an update has set aside.
-pub(super) fn find(context: &mut StepContext, main: &Container) -> Result<TiedContainers, String> {
+pub(super) fn find(context: &mut StepContext, main: &Container) -> Result<TiedContainers> {
     let containers = Container::all(&mut context.shell)?;
     let needs_any = |container: &Container, others: &[&Container]| {
         dependencies(container).any(|name| others.iter().any(|other| is_named(other, name)))
@@ -101,18 +102,16 @@ pub(super) fn find(context: &mut StepContext, main: &Container) -> Result<TiedCo
 }
 
 /// Fails if `container` is tied to a container that is gone, or that a later update has replaced.
-pub(super) fn confirm_dependencies(context: &mut StepContext, container: &Container) -> Result<(), String> {
+pub(super) fn confirm_dependencies(context: &mut StepContext, container: &Container) -> Result<()> {
     for name in dependencies(container) {
         let Some(other) = Container::find(&mut context.shell, name)? else {
-            return Err("the old container is tied to one that is gone: update to its version".to_owned());
+            bail!("the old container is tied to one that is gone: update to its version");
         };
         if let Some((name, _)) = [REPLACED_INFIX, COPIED_INFIX]
             .iter()
             .find_map(|infix| swap::parse_aside_name(other.name(), infix))
         {
-            return Err(format!(
-                "the old container is tied to {name}, which was replaced since: roll that back first"
-            ));
+            bail!("the old container is tied to {name}, which was replaced since: roll that back first");
         }
     }
     Ok(())
@@ -121,13 +120,13 @@ pub(super) fn confirm_dependencies(context: &mut StepContext, container: &Contai
 impl Sidecar {
     /// Describes a running sidecar and its copy. `replaced` lists all containers that are tied together, starting with
     /// the one that is updated.
-    fn from_container(context: &mut StepContext, found: &Container, replaced: &[&Container]) -> Result<Self, String> {
+    fn from_container(context: &mut StepContext, found: &Container, replaced: &[&Container]) -> Result<Self> {
         let name = found.name().to_owned();
         if found.is_auto_removed() {
-            return Err(format!(
+            bail!(
                 "{name} is tied to {} and runs with --rm: stop it first",
                 replaced[0].name()
-            ));
+            );
         }
 
         let mut blueprint = ContainerBlueprint::with_anonymous_volumes(&found.whole);
@@ -157,7 +156,7 @@ impl Sidecar {
         })
     }
 
-    pub(super) fn start_copy(&self, context: &mut StepContext, ticket: &Ticket) -> Result<(), String> {
+    pub(super) fn start_copy(&self, context: &mut StepContext, ticket: &Ticket) -> Result<()> {
         context
             .shell
             .log(&format!("starting a copy of the container {}", self.name));
@@ -166,11 +165,10 @@ impl Sidecar {
     }
 
     /// Fails unless the container with the sidecar's name is running and healthy.
-    pub(super) fn check(&self, context: &mut StepContext) -> Result<(), String> {
-        let found =
-            Container::find(&mut context.shell, &self.name)?.ok_or_else(|| "there is no such container".to_owned());
+    pub(super) fn check(&self, context: &mut StepContext) -> Result<()> {
+        let found = Container::find(&mut context.shell, &self.name)?.context("there is no such container");
         found
             .and_then(|found| found.check_health())
-            .map_err(|reason| format!("{}: {reason}", self.name))
+            .with_context(|| self.name.clone())
     }
 }

@@ -1,6 +1,7 @@
 //! Creates the new containers of an update, and sets old ones aside (stops and renames them) in a way that can be
 //! undone. A *ticket* is the random identifier of an update.
 
+use anyhow::{Context, Result};
 use hearsay_control::model::release::Release;
 use hearsay_control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
@@ -47,19 +48,13 @@ impl OldContainer {
         }
     }
 
-    pub(super) fn find(&self, context: &mut StepContext) -> Result<Container, String> {
+    pub(super) fn find(&self, context: &mut StepContext) -> Result<Container> {
         let found = Container::find(&mut context.shell, &self.id)?;
-        found.ok_or_else(|| "somebody has removed the old container: update to its version".to_owned())
+        found.context("somebody has removed the old container: update to its version")
     }
 
     /// Stops the container, and renames it to free its name. `infix` is [`REPLACED_INFIX`] or [`COPIED_INFIX`].
-    pub(super) fn set_aside(
-        &self,
-        context: &mut StepContext,
-        name: &str,
-        infix: &str,
-        ticket: &Ticket,
-    ) -> Result<(), String> {
+    pub(super) fn set_aside(&self, context: &mut StepContext, name: &str, infix: &str, ticket: &Ticket) -> Result<()> {
         context.shell.log(&format!("stopping the container {name}"));
         // The restart policy is turned off, or the next start of the engine would run this container beside the new
         // one.
@@ -71,7 +66,7 @@ impl OldContainer {
 
     /// Undoes `set_aside`, even if that was interrupted: restores the name and the restart policy, and starts the
     /// container if it was running.
-    pub(super) fn revive(&self, context: &mut StepContext, name: &str) -> Result<(), String> {
+    pub(super) fn revive(&self, context: &mut StepContext, name: &str) -> Result<()> {
         let Self { id, policy, was_started } = self;
         let found = self.find(context)?;
         if found.name() != name {
@@ -95,20 +90,20 @@ impl OldContainer {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CreateError {
     /// An option such as `--ip` needs a user-defined network, and the options name none.
-    #[error("{0}")]
-    NeedsNetwork(String),
-    #[error("{0}")]
-    Other(String),
+    #[error("{0:#}")]
+    NeedsNetwork(anyhow::Error),
+    #[error("{0:#}")]
+    Other(anyhow::Error),
 }
 
 impl CreateError {
     /// Recognises the cause in Docker's message, which is the only place where Docker reports it.
-    fn parse(message: String) -> Self {
+    fn parse(error: anyhow::Error) -> Self {
         // Docker writes both "user defined" and "user-defined".
-        if message.replace('-', " ").contains("user defined networks") {
-            Self::NeedsNetwork(message)
+        if format!("{error:#}").replace('-', " ").contains("user defined networks") {
+            Self::NeedsNetwork(error)
         } else {
-            Self::Other(message)
+            Self::Other(error)
         }
     }
 }
@@ -144,14 +139,14 @@ pub(super) fn create_from_blueprint(
     blueprint: &ContainerBlueprint,
     name: &str,
     ticket: &Ticket,
-) -> Result<String, String> {
+) -> Result<String> {
     // `create` is the body of the request that creates the container. Further networks are connected afterwards.
     let mut body = blueprint.create.clone();
     body["Labels"][TICKET_LABEL] = ticket.as_str().into();
     let created = post(context, &format!("/containers/create?name={name}"), &body)?;
     let id = created["Id"]
         .as_str()
-        .ok_or("Docker has not said which container it created")?
+        .context("Docker has not said which container it created")?
         .to_owned();
 
     let connect = |(network, endpoint): &(String, _)| {
@@ -166,6 +161,6 @@ pub(super) fn create_from_blueprint(
 /// they stay.
 pub(super) fn discard(context: &mut StepContext, id: &str) {
     if let Err(error) = run_docker(&mut context.shell, &mut docker(&["rm", "--volumes", id])) {
-        context.shell.log(&format!("warning: {error}"));
+        context.shell.log(&format!("warning: {error:#}"));
     }
 }

@@ -4,6 +4,7 @@
 //! A *ticket* is the random name that identifies the update on the hosts. A container's `whole` is the complete JSON
 //! that Docker has printed for it.
 
+use anyhow::{Context, Result, anyhow};
 use hearsay_control::model::release::Release;
 use hearsay_control::model::step::Ticket;
 use serde_json::Value;
@@ -19,10 +20,10 @@ fn trial_name(release: &Release, ticket: &Ticket) -> String {
 }
 
 /// Inspects and removes a container.
-fn inspect_and_remove(context: &mut StepContext, id: &str) -> Result<Container, String> {
+fn inspect_and_remove(context: &mut StepContext, id: &str) -> Result<Container> {
     let trial = Container::find(&mut context.shell, id);
     discard(context, id);
-    trial?.ok_or_else(|| "somebody has removed the trial container: try again".to_owned())
+    trial?.context("somebody has removed the trial container: try again")
 }
 
 /// Creates a trial container with the options of a release, and returns its description. Fails if Docker refuses the
@@ -32,13 +33,13 @@ pub(super) fn validate_options(
     ticket: &Ticket,
     new: &Release,
     image: &str,
-) -> Result<Container, String> {
+) -> Result<Container> {
     let name = trial_name(new, ticket);
     let id = swap::create(context, new, &name, ticket).map_err(|error| match error {
-        CreateError::NeedsNetwork(message) if new.inherits() => {
-            format!("{message}. Name the network with --network, also if it is inherited")
+        CreateError::NeedsNetwork(error) if new.inherits() => {
+            anyhow!("{error:#}. Name the network with --network, also if it is inherited")
         }
-        error => error.to_string(),
+        CreateError::NeedsNetwork(error) | CreateError::Other(error) => error,
     })?;
 
     let problem = match inspect_and_remove(context, &id)? {
@@ -47,7 +48,7 @@ pub(super) fn validate_options(
         trial if trial.image == image => return Ok(trial),
         _ => "a word among the options is taken for the image: write the container's command after a second --",
     };
-    Err(problem.to_owned())
+    Err(anyhow!(problem))
 }
 
 /// Returns the trial's configuration, completed with the settings that only the old container has, and the list of
@@ -57,7 +58,7 @@ pub(super) fn compare(
     ticket: &Ticket,
     new: &Release,
     [old, trial]: [&Container; 2],
-) -> Result<(ContainerBlueprint, Vec<InheritedItem>), String> {
+) -> Result<(ContainerBlueprint, Vec<InheritedItem>)> {
     let name = trial_name(new, ticket);
     // A bare container has no options, so it shows which settings come from its image or from Docker itself.
     let old_bare = &inspect_defaults(context, &name, &old.image)?;
@@ -76,14 +77,14 @@ pub(super) fn compare(
 
     if new.inherits() && !additions.is_empty() {
         let id = swap::create_from_blueprint(context, &blueprint, &name, ticket)
-            .map_err(|error| format!("with the inherited options, {error}"))?;
+            .map_err(|error| anyhow!("with the inherited options, {error:#}"))?;
         discard(context, &id);
     }
     Ok((blueprint, additions))
 }
 
 /// Returns what `docker inspect` prints for a container of this image without any options.
-fn inspect_defaults(context: &mut StepContext, name: &str, image: &str) -> Result<Value, String> {
+fn inspect_defaults(context: &mut StepContext, name: &str, image: &str) -> Result<Value> {
     let mut create = |command: &[&str]| {
         run_docker(
             &mut context.shell,

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, anyhow};
 use hearsay_control::installer::Failure;
 use hearsay_control::services::StopSignal;
 use hearsay_control::services::member::Release;
@@ -36,7 +37,7 @@ pub(super) fn process_mark(folder: &MemberFolder) -> String {
 }
 
 /// Starts the supervisor, and waits until it holds the lock `running` or has exited.
-pub(super) fn start(folder: &MemberFolder, release: &Release) -> Result<(), String> {
+pub(super) fn start(folder: &MemberFolder, release: &Release) -> Result<()> {
     let log = folder.state_file("output.log");
     let _ = fs::rename(&log, log.with_added_extension("1"));
     let _ = fs::remove_file(folder.state_file("exit"));
@@ -55,7 +56,7 @@ pub(super) fn start(folder: &MemberFolder, release: &Release) -> Result<(), Stri
         .envs(scripts::variables(folder, release)?)
         .env(STEP_MARK, process_mark(folder));
 
-    let failed = |error: io::Error| format!("cannot start run.sh: {error}");
+    let failed = |error: io::Error| anyhow!("cannot start run.sh: {error}");
     let mut child = command
         .stdin(Stdio::null())
         .stdout(Stdio::null())
@@ -76,19 +77,19 @@ pub(in crate::steps) fn supervise(path: &Path) -> Result<(), Failure> {
     // If another supervisor holds the lock, `Later` reports that this one has done nothing.
     let _running = lock::try_take(&folder.state_file("running"))?.ok_or(Failure::Later)?;
 
-    let reason = run_script(&folder).map_or_else(|error| error, |end| end.to_string());
+    let reason = run_script(&folder).map_or_else(|error| format!("{error:#}"), |end| end.to_string());
     let exit = folder.state_file("exit");
     // The last output is already in the log when this file appears, so a reader of both sees the cause of the exit.
     let written = hearsay_base::atomic::write(&exit, reason.as_bytes());
 
     terminate_all(&processes::descendants(getpid()).unwrap_or_default());
     while wait(WaitOptions::empty()).is_ok() {}
-    Ok(written.map_err(cannot("write", &exit))?)
+    Ok(written.with_context(cannot("write", &exit))?)
 }
 
 /// Runs `run.sh`, and returns how it ended.
-fn run_script(folder: &MemberFolder) -> Result<ScriptEnd, String> {
-    let failed = |error: io::Error| format!("cannot start run.sh: {error}");
+fn run_script(folder: &MemberFolder) -> Result<ScriptEnd> {
+    let failed = |error: io::Error| anyhow!("cannot start run.sh: {error}");
     set_child_subreaper(Some(getpid())).map_err(|error| failed(error.into()))?;
 
     let mut command = hooks::command(&std::env::current_dir().map_err(failed)?, "run.sh")?;
@@ -182,11 +183,11 @@ fn terminate_all(processes: &[Process]) {
 ///
 /// The role's `stop_signal` goes only to the process of `run.sh`, and the supervisor terminates what that leaves.
 /// Without such a signal, or if that process is gone, all processes get SIGTERM.
-pub(super) fn stop(folder: &MemberFolder, stop_signal: Option<StopSignal>) -> Result<(), String> {
+pub(super) fn stop(folder: &MemberFolder, stop_signal: Option<StopSignal>) -> Result<()> {
     let mark = process_mark(folder);
     let supervisor = lock::holder(&folder.state_file("running"));
     let find_marked = || processes::with_step_mark(&mark);
-    let mut remaining = find_marked().map_err(|error| format!("cannot list the processes: {error}"))?;
+    let mut remaining = find_marked().context("cannot list the processes")?;
     remaining.sort();
     remaining.dedup();
 

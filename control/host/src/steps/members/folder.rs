@@ -28,6 +28,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result, anyhow, bail};
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::text;
 use hearsay_control::services::member::{FORMAT, Record, Release, Verdict};
@@ -156,11 +157,11 @@ impl MemberFolder {
     }
 
     /// Returns whether the storage has data. Side files do not count, since a start or a check writes them anew.
-    pub(super) fn has_data(&self) -> Result<bool, String> {
+    pub(super) fn has_data(&self) -> Result<bool> {
         let storage = self.storage();
         let mut entries = match fs::read_dir(&storage) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
-            entries => entries.map_err(cannot("read", &storage))?,
+            entries => entries.with_context(cannot("read", &storage))?,
         };
 
         // `myid` is ZooKeeper's.
@@ -207,13 +208,13 @@ impl MemberFolder {
     }
 
     /// Creates the folders that all roles of the service share.
-    pub(super) fn create_shared(&self) -> Result<(), String> {
+    pub(super) fn create_shared(&self) -> Result<()> {
         [self.ancestor(2), self.ancestor(1), &self.archives()]
             .into_iter()
             .try_for_each(|folder| create_folder(folder, 0o755))
     }
 
-    pub(super) fn create(&self) -> Result<(), String> {
+    pub(super) fn create(&self) -> Result<()> {
         self.create_shared()?;
         create_folder(&self.path, 0o755)?;
         create_folder(&self.path.join("config"), 0o755)?;
@@ -223,9 +224,9 @@ impl MemberFolder {
     }
 
     /// Reads the member's record. Returns an empty record if the member has none yet.
-    pub(super) fn record(&self) -> Result<Record, String> {
+    pub(super) fn record(&self) -> Result<Record> {
         let path = self.state_file(RECORD_FILE);
-        let unreadable = |error| format!("cannot read {}: {error}. Repair it, or move it away", path.display());
+        let unreadable = |error| anyhow!("cannot read {}: {error}. Repair it, or move it away", path.display());
 
         let Some(json) = reserved::read::<Value>(&path).map_err(unreadable)? else {
             let mut record = Record::default();
@@ -235,20 +236,20 @@ impl MemberFolder {
 
         let format = json["format"].as_u64();
         if format.is_some_and(|format| format > FORMAT.into()) {
-            return Err(format!(
+            bail!(
                 "a newer version of Hearsay wrote {}: upgrade this agent",
                 path.display()
-            ));
+            );
         }
         serde_json::from_value(json).map_err(|error| unreadable(error.into()))
     }
 
     /// Saves the member's record, with the format version that its content requires.
-    pub(super) fn write_record(&self, record: &Record) -> Result<(), String> {
+    pub(super) fn write_record(&self, record: &Record) -> Result<()> {
         let path = self.state_file(RECORD_FILE);
         let mut record = record.clone();
         record.format = FORMAT;
-        reserved::write(&path, &record).map_err(cannot("write", &path))
+        reserved::write(&path, &record).with_context(cannot("write", &path))
     }
 
     /// Returns the verdict of the last health check since this machine has booted. Without one, or if the file is
@@ -260,13 +261,13 @@ impl MemberFolder {
             .map_or_default(|saved| saved.verdict)
     }
 
-    pub(super) fn write_verdict(&self, verdict: &Verdict) -> Result<(), String> {
+    pub(super) fn write_verdict(&self, verdict: &Verdict) -> Result<()> {
         let path = self.state_file("health");
         let saved = SavedVerdict {
             boot: boot_identity().ok(),
             verdict: verdict.clone(),
         };
-        reserved::write(&path, &saved).map_err(cannot("write", &path))
+        reserved::write(&path, &saved).with_context(cannot("write", &path))
     }
 
     /// Deletes all of the member's files but its storage (the folder with its data), and returns the path at which the
@@ -274,7 +275,7 @@ impl MemberFolder {
     ///
     /// If the record says that `init.sh` did not finish, it stays too, because the storage may be only half
     /// initialised.
-    pub(super) fn remove(&self) -> Result<PathBuf, String> {
+    pub(super) fn remove(&self) -> Result<PathBuf> {
         let renamed = Self::from_path(self.path.with_file_name(self.present_role()));
 
         if !self.record()?.is_initialising {
@@ -303,7 +304,7 @@ impl MemberFolder {
             // member's. That data moves into a new folder `set-aside-N` inside this member's storage.
             let aside = super::redis::set_aside(&self.storage(), &[]);
             let moved = aside.and_then(|aside| fs::rename(&renamed.path, aside.join(renamed.role())));
-            moved.map_err(cannot("set aside", &renamed.path))?;
+            moved.with_context(cannot("set aside", &renamed.path))?;
         }
 
         let has_moved = may_move && !renamed.path.exists() && fs::rename(&self.path, &renamed.path).is_ok();
@@ -320,7 +321,7 @@ impl MemberFolder {
 
     /// Deletes the copies of secrets, the rendered configuration files and the archives that no record of the service
     /// needs.
-    pub(super) fn prune(&self) -> Result<(), String> {
+    pub(super) fn prune(&self) -> Result<()> {
         super::secrets::prune(self, &self.record()?)?;
 
         let mut needed = Vec::new();
@@ -340,13 +341,13 @@ impl MemberFolder {
 
         for folder in [self.archives(), self.path.join("config")] {
             let paths = list_names(&folder)
-                .map_err(cannot("read", &folder))?
+                .with_context(cannot("read", &folder))?
                 .into_iter()
                 .map(|name| folder.join(name));
             for path in paths.filter(|path| !needed.contains(path)) {
                 // Rename first, so that an interrupted deletion leaves no incomplete folder under a valid name.
                 let trash = path.with_extension("old");
-                fs::rename(&path, &trash).map_err(cannot("delete", &path))?;
+                fs::rename(&path, &trash).with_context(cannot("delete", &path))?;
                 delete(&trash)?;
             }
         }
@@ -364,7 +365,7 @@ mod tests {
         fs::create_dir(data.path().join("state")).unwrap();
         let folder = MemberFolder::from_path(data.path().to_owned());
 
-        let verdict = Verdict::certain(&Record::default(), &Ok("the primary".to_owned()));
+        let verdict = Verdict::certain(&Record::default(), Ok("the primary"));
         folder.write_verdict(&verdict).unwrap();
         assert_eq!(folder.verdict(), verdict);
 

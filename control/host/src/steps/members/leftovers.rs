@@ -3,6 +3,7 @@
 //! `hearsay service rm` leaves each storage under the member's last role. So after a promotion, repeating the original
 //! `hearsay service add` would look for the data in another folder.
 
+use anyhow::{Result, anyhow};
 use hearsay_control::model::step::service::ServiceStep;
 use hearsay_control::services::member::Release;
 use hearsay_control::services::{OldData, Script, member_key};
@@ -17,7 +18,7 @@ pub(super) fn check(
     member: &MemberFolder,
     release: &Release,
     members: &[MemberFolder],
-) -> Result<(), String> {
+) -> Result<()> {
     let host = super::host_name();
     // The server says which members are new, since a host that was absent during a removal still has its records.
     let is_new = step.newcomers.contains(&member_key(&host, member.role())) && !member.record()?.is_initialising;
@@ -33,7 +34,7 @@ pub(super) fn check(
     let Some(old) = [member.clone()]
         .into_iter()
         .chain(removed)
-        .find(|folder| folder.has_data() == Ok(true))
+        .find(|folder| matches!(folder.has_data(), Ok(true)))
     else {
         return Ok(());
     };
@@ -41,7 +42,7 @@ pub(super) fn check(
     let service = member.service();
     let storage = old.storage();
     match step.manner.old_data {
-        None => Err(format!(
+        None => Err(anyhow!(
             "a removed service {service} has left data in {}: use it with --old-data keep, or start empty with \
              --old-data set-aside",
             storage.display()
@@ -54,11 +55,11 @@ pub(super) fn check(
                 "grow" | "replace" => format!("`hearsay service grow {service} --role {role}={host} --old-data keep`"),
                 _ => format!("`hearsay service rm {service}`, and add it again with --role {role}={host}"),
             };
-            Err(format!(
+            Err(anyhow!(
                 "{host} would start an empty {}, and has data of {service} as {role}. To use that, run {remedy}, \
                  unless another host has had that role since. --accept-loss starts empty, and leaves {}",
                 member.role(),
-                storage.display(),
+                storage.display()
             ))
         }
         Some(_) => Ok(()),

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::{Context, Result};
 use hearsay_control::installer::{HostMember, MemberCheck, Sparing};
 use hearsay_control::services::Script;
 use hearsay_control::services::member::{self, Record, Release, Site as _, Verdict};
@@ -27,12 +28,12 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the members that have been started on this host, and not stopped since. `data` is the agent's data folder.
 /// `indispensable` names those that their service can never spare, as `SERVICE/FOLDER`.
-pub(crate) fn started_members(data: &Path, indispensable: &[String]) -> Result<Vec<HostMember>, String> {
+pub(crate) fn started_members(data: &Path, indispensable: &[String]) -> Result<Vec<HostMember>> {
     let mut members = Vec::new();
     for folder in MemberFolder::all(data) {
         let record = folder
             .record()
-            .map_err(|error| format!("cannot tell whether {} needs this host: {error}", folder.service()))?;
+            .with_context(|| format!("cannot tell whether {} needs this host", folder.service()))?;
         if record.is_started && record.current.is_some() {
             let name = format!("{}/{}", folder.service(), folder.role());
             members.push(HostMember {
@@ -54,10 +55,10 @@ pub(in crate::steps) struct StartedMember {
 }
 
 impl StartedMember {
-    pub(in crate::steps) fn open(data: &Path, member: &HostMember) -> Result<Self, String> {
+    pub(in crate::steps) fn open(data: &Path, member: &HostMember) -> Result<Self> {
         let folder = member_folder(data, member);
         let record = folder.record()?;
-        let release = record.current.clone().ok_or("it has never started")?;
+        let release = record.current.clone().context("it has never started")?;
 
         // Without an order, the scripts get no variable that speaks of an operation.
         let site = MemberSite::new(folder.clone(), None)?;
@@ -66,17 +67,17 @@ impl StartedMember {
 
     pub(in crate::steps) fn check(mut self) -> MemberCheck {
         if let Err(reason) = self.site.process() {
-            return MemberCheck::Exited(reason);
+            return MemberCheck::Exited(format!("{reason:#}"));
         }
 
         match self.site.check(&self.release) {
             Ok(detail) => {
                 // The agent's own checks pause while a step runs, so its report would otherwise be out of date.
-                self.site.conclude(&Verdict::certain(&self.record, &Ok(detail)));
+                self.site.conclude(&Verdict::certain(&self.record, Ok(&detail)));
                 MemberCheck::Passed
             }
-            Err(reason) if self.site.has_timed_out() => MemberCheck::TimedOut(reason),
-            Err(reason) => MemberCheck::Failed(reason),
+            Err(reason) if self.site.has_timed_out() => MemberCheck::TimedOut(format!("{reason:#}")),
+            Err(reason) => MemberCheck::Failed(format!("{reason:#}")),
         }
     }
 
@@ -89,14 +90,14 @@ impl StartedMember {
         // The member will restart with the files that it has now.
         match self.site.safe(&self.release, &self.release) {
             Ok(()) => Sparing::Safe,
-            Err(reason) if self.site.is_never_safe() => Sparing::Never(reason),
-            Err(reason) => Sparing::NotNow(reason),
+            Err(reason) if self.site.is_never_safe() => Sparing::Never(format!("{reason:#}")),
+            Err(reason) => Sparing::NotNow(format!("{reason:#}")),
         }
     }
 
     /// Restarts the member. The start passes the same guards as one after a crash, because no operation has prepared
     /// it.
-    pub(in crate::steps) fn restart(mut self, shell: &mut Shell) -> Result<(), String> {
+    pub(in crate::steps) fn restart(mut self, shell: &mut Shell) -> Result<()> {
         if unit::is_available(&self.folder) {
             // systemd runs the guards, and the unit stays enabled even if this step dies.
             shell.set_time_limit(STOP_TIMEOUT + RESTART_TIMEOUT);
@@ -105,7 +106,7 @@ impl StartedMember {
 
         let service = self.folder.service();
         let _lock = lock::try_take(&self.folder.lock_file())?
-            .ok_or_else(|| format!("an operation is changing the member of {service}"))?;
+            .with_context(|| format!("an operation is changing the member of {service}"))?;
         shell.log(&format!("restarting the member of {service}"));
         self.site.stop()?;
 

@@ -30,6 +30,7 @@ use std::fs::File;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, bail};
 use hearsay_control::installer::Failure;
 use hearsay_control::model::step::service::{ServiceStep, Verb};
 use hearsay_control::services::StopSignal;
@@ -125,12 +126,7 @@ pub(super) fn host_name() -> String {
 /// Does this member's part in comparing the data of a Redis service. In a survey, the primary writes how far its data
 /// goes to the file `result`. In a comparison, a replica checks its own data against that. A member of another stack
 /// writes an empty result.
-fn compare_redis_data(
-    site: &mut MemberSite,
-    folder: &MemberFolder,
-    step: &ServiceStep,
-    result: &Path,
-) -> Result<(), String> {
+fn compare_redis_data(site: &mut MemberSite, folder: &MemberFolder, step: &ServiceStep, result: &Path) -> Result<()> {
     let prepared = folder.record()?.prepared;
     let redis = match prepared {
         Some((_, release)) => site.read_redis_state(&release)?,
@@ -140,7 +136,7 @@ fn compare_redis_data(
     match redis {
         Some(redis) if step.verb == Verb::Survey => redis.survey(site, step, result),
         Some(redis) => redis.compare(site, step),
-        None => std::fs::write(result, "").map_err(cannot("write", result)),
+        None => std::fs::write(result, "").with_context(cannot("write", result)),
     }
 }
 
@@ -161,14 +157,14 @@ pub(super) fn guard_start(path: &Path) -> Result<(), Failure> {
 
 /// Takes a member's lock, and waits for it as long as a member may take to become ready (`manner` has the operation's
 /// time limits and flags). An earlier step that the server has given up on may still hold the lock.
-fn await_member_lock(folder: &MemberFolder, step: &ServiceStep) -> Result<File, String> {
+fn await_member_lock(folder: &MemberFolder, step: &ServiceStep) -> Result<File> {
     let deadline = Instant::now() + step.manner.ready;
     loop {
         if let Some(lock) = lock::try_take(&folder.lock_file())? {
             return Ok(lock);
         }
         if Instant::now() >= deadline {
-            return Err("another step is still changing this member: try again later".to_owned());
+            bail!("another step is still changing this member: try again later");
         }
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -188,7 +184,7 @@ pub(super) fn check_health(path: &Path) -> Result<(), Failure> {
     if let Some(release) = record.current.as_ref().filter(|_| site.has_passed_check()) {
         // A release without its own copy of the env file gets one now, because these secrets have just worked.
         secrets::copy_for_legacy_release(&folder, release)
-            .unwrap_or_else(|error| site.say(&format!("warning: {error}")));
+            .unwrap_or_else(|error| site.say(&format!("warning: {error:#}")));
     }
 
     // The verdict is discarded if a step began during the check, because that step may have caused the failure.

@@ -10,7 +10,8 @@ use std::io;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Component, Path};
 
-use hearsay_control::installer::CANCELLED;
+use anyhow::{Context, Result, bail};
+use hearsay_control::installer::Cancelled;
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::step::service::ServiceStep;
 use hearsay_control::services::member::{Bundle, FORMAT, Release, Rendered, Site as _};
@@ -26,7 +27,7 @@ use crate::unpack::{LinkPolicy, unpack};
 
 /// Prepares all members that the service has on this host. `data` is the agent's data folder, and `order` is the folder
 /// of the server's order for this step.
-pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), String> {
+pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<()> {
     // Only the paths that all roles share are used, so the name of the role does not matter.
     let shared = MemberFolder::new(data, &step.service, "any");
     let host = super::host_name();
@@ -34,7 +35,7 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
     let mut members = read_bundle(&shared, &step.config)?.members;
     members.retain(|member| member.host == host);
     if members.is_empty() {
-        return Err(format!("the service has no member on {host}"));
+        bail!("the service has no member on {host}");
     }
 
     let folders: Vec<MemberFolder> = members
@@ -54,7 +55,7 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
         let mut site = MemberSite::new(folder.clone(), Some((order, step)))?;
         let mut record = folder.record()?;
         if site.is_cancelled() {
-            return Err(CANCELLED.to_owned());
+            bail!(Cancelled);
         }
 
         if release.shared_scripts {
@@ -66,7 +67,7 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
                 .iter()
                 .try_for_each(write)
                 .and_then(|()| make_readable(config))
-                .map_err(cannot("write in", config))
+                .with_context(cannot("write in", config))
         })?;
 
         leftovers::check(step, folder, release, &folders)?;
@@ -88,7 +89,7 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
     }
 
     for error in folders.iter().filter_map(|folder| folder.prune().err()) {
-        log(&format!("warning: cannot delete older releases: {error}"));
+        log(&format!("warning: cannot delete older releases: {error:#}"));
     }
     Ok(())
 }
@@ -99,30 +100,30 @@ fn log(line: &str) {
 }
 
 /// Downloads and parses the bundle, in which the server has rendered the configuration files of all members.
-fn read_bundle(shared: &MemberFolder, artifact: &Digest) -> Result<Bundle, String> {
+fn read_bundle(shared: &MemberFolder, artifact: &Digest) -> Result<Bundle> {
     let file = shared.archives().join("download");
     transfer::fetch(shared.data(), artifact, &file, &mut log)?;
-    let content = fs::read(&file).map_err(cannot("read", &file))?;
+    let content = fs::read(&file).with_context(cannot("read", &file))?;
     delete(&file)?;
 
     let bundle = serde_json::from_slice::<Bundle>(&content)
         .ok()
         .filter(|bundle| bundle.format <= FORMAT);
-    bundle.ok_or_else(|| "this version cannot read the service's files: upgrade this agent".to_owned())
+    bundle.context("this version cannot read the service's files: upgrade this agent")
 }
 
 /// Downloads and unpacks an archive, unless it is stored already. `what` names the archive in messages.
-fn store_archive(shared: &MemberFolder, artifact: &Digest, what: &str, is_stack: bool) -> Result<(), String> {
+fn store_archive(shared: &MemberFolder, artifact: &Digest, what: &str, is_stack: bool) -> Result<()> {
     fill_folder_once(&shared.archive(artifact), |folder| {
         let file = shared.archives().join("download");
         log(&format!("downloading {what}"));
         transfer::fetch(shared.data(), artifact, &file, &mut log)?;
         let unpacked = unpack(&file, folder, LinkPolicy::Inside)
             .map(drop)
-            .map_err(|error| format!("{what}: {error}"));
+            .with_context(|| what.to_owned());
         delete(&file).and(unpacked)?;
         if is_stack {
-            make_readable(folder).map_err(cannot("change modes in", folder))
+            make_readable(folder).with_context(cannot("change modes in", folder))
         } else {
             Ok(())
         }
@@ -131,28 +132,28 @@ fn store_archive(shared: &MemberFolder, artifact: &Digest, what: &str, is_stack:
 
 /// Links each of the stack's shared scripts into the role's folder, unless the role has a file of that name. Whatever
 /// runs a script, including systemd, then needs to look only there.
-fn link_shared_scripts(folder: &MemberFolder, release: &Release) -> Result<(), String> {
+fn link_shared_scripts(folder: &MemberFolder, release: &Release) -> Result<()> {
     let stack = folder.archive(&release.stack);
     let shared = stack.join(SHARED_SCRIPTS);
     let role_folder = folder.scripts(release);
     create_folder(&role_folder, 0o755)?;
 
-    for name in list_names(&shared).map_err(cannot("read", &shared))? {
+    for name in list_names(&shared).with_context(cannot("read", &shared))? {
         let link = role_folder.join(&name);
         if fs::symlink_metadata(&link).is_err() {
             let target = Path::new("..").join(SHARED_SCRIPTS).join(name);
-            symlink(target, &link).map_err(cannot("create", &link))?;
+            symlink(target, &link).with_context(cannot("create", &link))?;
         }
     }
 
     [role_folder, stack]
         .iter()
-        .try_for_each(|changed| hearsay_base::atomic::sync_folder(changed).map_err(cannot("sync", changed)))
+        .try_for_each(|changed| hearsay_base::atomic::sync_folder(changed).with_context(cannot("sync", changed)))
 }
 
 /// Creates a folder and lets `work` fill it, unless it exists. The folder gets its final name only when its content is
 /// complete and durable.
-fn fill_folder_once(folder: &Path, work: impl FnOnce(&Path) -> Result<(), String>) -> Result<(), String> {
+fn fill_folder_once(folder: &Path, work: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
     if folder.exists() {
         return Ok(());
     }
@@ -163,7 +164,7 @@ fn fill_folder_once(folder: &Path, work: impl FnOnce(&Path) -> Result<(), String
 
     let filled = work(&partial).and_then(|()| sync_file_system(&partial));
     filled
-        .and_then(|()| fs::rename(&partial, folder).map_err(cannot("create", folder)))
+        .and_then(|()| fs::rename(&partial, folder).with_context(cannot("create", folder)))
         .inspect_err(|_| {
             let _ = delete(&partial);
         })

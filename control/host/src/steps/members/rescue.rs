@@ -6,6 +6,7 @@ use std::io::{self, BufWriter};
 use std::os::unix::fs::chown;
 use std::path::Path;
 
+use anyhow::{Context, Result};
 use hearsay_control::model::digest::Digest;
 use hearsay_control::services::member::Release;
 
@@ -21,13 +22,13 @@ use crate::transfer;
 const ARCHIVE_FILE: &str = "rescue.tar";
 
 /// Creates the empty folder into which `rescue.sh` writes.
-pub(super) fn create_folder_for_script(folder: &MemberFolder, release: &Release) -> Result<(), String> {
+pub(super) fn create_folder_for_script(folder: &MemberFolder, release: &Release) -> Result<()> {
     let path = folder.rescue();
     delete(&path)?;
     create_folder(&path, 0o700)?;
 
     let user = scripts::script_user(folder, release).map(Account::find).transpose()?;
-    chown(&path, user.map(|user| user.uid()), None).map_err(cannot("hand over", &path))
+    chown(&path, user.map(|user| user.uid()), None).with_context(cannot("hand over", &path))
 }
 
 /// Sends the files of `rescue.sh` to the server, for the order in the folder `order`. Returns the archive's digest.
@@ -36,7 +37,7 @@ pub(super) fn send(
     release: &Release,
     order: &Path,
     log: &mut dyn FnMut(&str),
-) -> Result<Digest, String> {
+) -> Result<Digest> {
     let archive = unlinked_file(&folder.state_file(ARCHIVE_FILE))?;
     let source = folder.rescue();
 
@@ -47,7 +48,7 @@ pub(super) fn send(
         let packed = builder.append_dir_all(".", &source).and_then(|()| builder.into_inner());
         packed
             .and_then(|mut writer| io::Write::flush(&mut writer))
-            .map_err(cannot("pack", &source))
+            .with_context(cannot("pack", &source))
     })?;
 
     transfer::send(folder.data(), order, archive, log)
@@ -59,23 +60,23 @@ pub(super) fn receive(
     release: &Release,
     digest: &Digest,
     log: &mut dyn FnMut(&str),
-) -> Result<(), String> {
+) -> Result<()> {
     let path = folder.state_file(ARCHIVE_FILE);
     transfer::fetch(folder.data(), digest, &path, log)?;
-    let archive = File::open(&path).map_err(cannot("open", &path))?;
+    let archive = File::open(&path).with_context(cannot("open", &path))?;
     delete(&path)?;
 
     let storage = folder.storage();
     as_role_user(folder, release, || {
         tar::Archive::new(archive)
             .unpack(&storage)
-            .map_err(cannot("unpack into", &storage))
+            .with_context(cannot("unpack into", &storage))
     })?;
     sync_file_system(&storage)
 }
 
 /// Creates a file that disappears when it is closed.
-fn unlinked_file(path: &Path) -> Result<File, String> {
+fn unlinked_file(path: &Path) -> Result<File> {
     let file = File::options()
         .read(true)
         .write(true)
@@ -83,14 +84,10 @@ fn unlinked_file(path: &Path) -> Result<File, String> {
         .truncate(true)
         .open(path);
     file.and_then(|file| fs::remove_file(path).map(|()| file))
-        .map_err(cannot("create", path))
+        .with_context(cannot("create", path))
 }
 
-fn as_role_user(
-    folder: &MemberFolder,
-    release: &Release,
-    action: impl FnOnce() -> Result<(), String> + Send,
-) -> Result<(), String> {
+fn as_role_user(folder: &MemberFolder, release: &Release, action: impl FnOnce() -> Result<()> + Send) -> Result<()> {
     match scripts::script_user(folder, release) {
         Some(user) => Account::find(user)?.run_as(action),
         None => action(),

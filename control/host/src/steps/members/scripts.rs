@@ -10,6 +10,7 @@ use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use anyhow::{Context, Result, anyhow, ensure};
 use hearsay_control::model::step::service::{ServiceStep, Subject};
 use hearsay_control::services::member::Release;
 use rustix::process::geteuid;
@@ -34,7 +35,7 @@ pub(super) fn script_user<'a>(folder: &MemberFolder, release: &'a Release) -> Op
 
 /// Makes the role's user the owner of the folders in which it writes: `storage` for the data, and `root` for other
 /// files of the scripts. The files inside them keep their owners.
-pub(super) fn chown_folders(folder: &MemberFolder, release: &Release) -> Result<(), String> {
+pub(super) fn chown_folders(folder: &MemberFolder, release: &Release) -> Result<()> {
     let Some(user) = script_user(folder, release).map(Account::find).transpose()? else {
         return Ok(());
     };
@@ -42,19 +43,19 @@ pub(super) fn chown_folders(folder: &MemberFolder, release: &Release) -> Result<
         check_demo_reachable(folder, &user)?;
     }
 
-    let give = |path: &PathBuf| chown(path, Some(user.uid()), None).map_err(cannot("hand over", path));
+    let give = |path: &PathBuf| chown(path, Some(user.uid()), None).with_context(cannot("hand over", path));
     [folder.storage(), folder.root()].iter().try_for_each(give)
 }
 
 /// Fails if the user may not enter the member's folder, as in a demo below root's home.
-fn check_demo_reachable(folder: &MemberFolder, user: &Account) -> Result<(), String> {
+fn check_demo_reachable(folder: &MemberFolder, user: &Account) -> Result<()> {
     // The folders below a closed one cannot be entered either, so the topmost is the one to blame.
     let is_closed = |path: &&Path| !path.as_os_str().is_empty() && fs::metadata(path.join(".")).is_err();
     let Some(closed) = user.run_as(|| Ok(folder.path().ancestors().filter(is_closed).last()))? else {
         return Ok(());
     };
 
-    Err(format!(
+    Err(anyhow!(
         "the user {} may not enter {}: run `hearsay demo down`, and start the demo where all users may go, as after \
          `umask 022; export HEARSAY_LOGIN=/var/lib/hearsay-demo/login.toml`",
         user.name(),
@@ -64,7 +65,7 @@ fn check_demo_reachable(folder: &MemberFolder, user: &Account) -> Result<(), Str
 
 /// Returns the environment variables that all scripts get. The secrets come first, so that a secret can never override
 /// one of the other variables.
-pub(super) fn variables(folder: &MemberFolder, release: &Release) -> Result<Variables, String> {
+pub(super) fn variables(folder: &MemberFolder, release: &Release) -> Result<Variables> {
     let package = release.package.as_ref().map(|package| folder.archive(package));
     let builtin: [(&str, OsString); 11] = [
         ("HOST", std::env::var_os("HEARSAY_HOST").unwrap_or_default()),
@@ -115,15 +116,14 @@ pub(super) fn step_variables(step: &ServiceStep) -> Variables {
 }
 
 /// Returns the command that runs a script, or `None` if the role has no such script.
-pub(super) fn command(folder: &MemberFolder, release: &Release, name: &str) -> Result<Option<Command>, String> {
+pub(super) fn command(folder: &MemberFolder, release: &Release, name: &str) -> Result<Option<Command>> {
     let scripts = folder.scripts(release);
-    if !scripts.is_dir() {
-        return Err(format!(
-            "{} is gone: `hearsay service start {}` fetches it",
-            scripts.display(),
-            folder.service()
-        ));
-    }
+    ensure!(
+        scripts.is_dir(),
+        "{} is gone: `hearsay service start {}` fetches it",
+        scripts.display(),
+        folder.service()
+    );
     if fs::symlink_metadata(scripts.join(name)).is_err() {
         return Ok(None);
     }
@@ -138,8 +138,8 @@ pub(super) fn command(folder: &MemberFolder, release: &Release, name: &str) -> R
 pub(super) fn as_user<T: Send>(
     user: Option<&str>,
     command: &mut Command,
-    start: impl FnOnce(&mut Command) -> Result<T, String> + Send,
-) -> Result<T, String> {
+    start: impl FnOnce(&mut Command) -> Result<T> + Send,
+) -> Result<T> {
     let Some(user) = user.map(Account::find).transpose()? else {
         return start(command);
     };

@@ -10,6 +10,7 @@ use std::fs;
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result, anyhow, bail};
 use hearsay_base::atomic::AtomicFile;
 use hearsay_control::services::SECRET_VARIABLE_PREFIX;
 use hearsay_control::services::member::{Record, Release};
@@ -44,18 +45,16 @@ fn copies_folder(folder: &MemberFolder) -> PathBuf {
 }
 
 /// Reads an env file or a copy of one. Returns its parsed content and its bytes.
-fn read_env_file(path: &Path, parse: Parser) -> Result<(EnvFile, Vec<u8>), String> {
+fn read_env_file(path: &Path, parse: Parser) -> Result<(EnvFile, Vec<u8>)> {
     let shown = path.display();
-    let unreadable = |error| format!("cannot read the secrets in {shown}: {error}");
+    let unreadable = |error| anyhow!("cannot read the secrets in {shown}: {error}");
     let metadata = fs::metadata(path).map_err(unreadable)?;
     if !metadata.is_file() || metadata.len() > SECRETS_BYTES_MAX {
-        return Err(format!(
-            "{shown} is no regular file, or has more than {SECRETS_BYTES_MAX} bytes: name another one"
-        ));
+        bail!("{shown} is no regular file, or has more than {SECRETS_BYTES_MAX} bytes: name another one");
     }
 
     let bytes = fs::read(path).map_err(unreadable)?;
-    let parsed = parse(&bytes).map_err(|Diagnostic { line, text }| format!("{shown}:{line}: {text}"))?;
+    let parsed = parse(&bytes).map_err(|Diagnostic { line, text }| anyhow!("{shown}:{line}: {text}"))?;
     Ok((parsed, bytes))
 }
 
@@ -76,7 +75,7 @@ fn has_secrets(release: &Release) -> bool {
 }
 
 /// Returns the secrets of a release. The named ones come last, so that they override those of the env file.
-pub(super) fn read(folder: &MemberFolder, release: &Release) -> Result<Vec<(String, String)>, String> {
+pub(super) fn read(folder: &MemberFolder, release: &Release) -> Result<Vec<(String, String)>> {
     let Some(path) = source_path(folder, release) else {
         return Ok(Vec::new());
     };
@@ -89,14 +88,14 @@ pub(super) fn read(folder: &MemberFolder, release: &Release) -> Result<Vec<(Stri
 }
 
 /// Returns the named secrets of the copy with this name, which may have none.
-fn read_named(folder: &MemberFolder, copy: &str) -> Result<NamedValues, String> {
+fn read_named(folder: &MemberFolder, copy: &str) -> Result<NamedValues> {
     let path = copies_folder(folder).join(format!("{copy}{NAMED_SUFFIX}"));
     match fs::read(&path) {
         // The parser's own error could quote a value.
         Ok(bytes) => serde_json::from_slice(&bytes)
-            .map_err(|_| format!("{} is damaged: delete it, and restart the service", path.display())),
+            .map_err(|_| anyhow!("{} is damaged: delete it, and restart the service", path.display())),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(NamedValues::new()),
-        Err(error) => Err(cannot("read", &path)(error)),
+        Err(error) => Err(error).with_context(cannot("read", &path)),
     }
 }
 
@@ -120,17 +119,17 @@ pub(super) fn values_to_mask_in(path: &Path) -> Vec<String> {
 }
 
 /// Returns the values of a release's named secrets, which the server has put into the environment of this step.
-fn receive_named(release: &Release) -> Result<NamedValues, String> {
+fn receive_named(release: &Release) -> Result<NamedValues> {
     let receive = |(variable, name): (&String, &String)| {
         let value = std::env::var(format!("{SECRET_VARIABLE_PREFIX}{variable}"));
-        let value = value.map_err(|_| format!("the server has not sent the secret {name}: repeat the operation"))?;
+        let value = value.map_err(|_| anyhow!("the server has not sent the secret {name}: repeat the operation"))?;
         Ok((variable.clone(), value))
     };
     release.named_secrets.iter().map(receive).collect()
 }
 
 /// Saves a copy under this name, unless one exists already.
-fn save_copy(folder: &MemberFolder, name: &str, bytes: &[u8]) -> Result<(), String> {
+fn save_copy(folder: &MemberFolder, name: &str, bytes: &[u8]) -> Result<()> {
     let path = copies_folder(folder).join(name);
     if path.exists() {
         return Ok(());
@@ -141,17 +140,12 @@ fn save_copy(folder: &MemberFolder, name: &str, bytes: &[u8]) -> Result<(), Stri
     let draft = path.with_extension(std::process::id().to_string());
     AtomicFile::with_temporary_path(draft, &path)
         .and_then(fill)
-        .map_err(cannot("write", &path))
+        .with_context(cannot("write", &path))
 }
 
 /// Copies an env file, if there is one, and named secrets. Returns the name of the copy, which is a hash of the
 /// variables.
-fn copy_secrets(
-    folder: &MemberFolder,
-    env_file: Option<&Path>,
-    parse: Parser,
-    named: &NamedValues,
-) -> Result<String, String> {
+fn copy_secrets(folder: &MemberFolder, env_file: Option<&Path>, parse: Parser, named: &NamedValues) -> Result<String> {
     let (file, bytes) = env_file
         .map(|path| read_env_file(path, parse))
         .transpose()?
@@ -171,11 +165,7 @@ fn copy_secrets(
 
 /// Copies the secrets of a new release as they are now, and stores the copy's name in the release. If the current
 /// release has no copy yet, it gets one too.
-pub(super) fn copy_for_release(
-    folder: &MemberFolder,
-    release: &mut Release,
-    record: &mut Record,
-) -> Result<(), String> {
+pub(super) fn copy_for_release(folder: &MemberFolder, release: &mut Release, record: &mut Record) -> Result<()> {
     if let Some(current) = record.current.as_mut().filter(|current| current.secrets.is_none()) {
         // Errors are ignored, because the env file with which the current release was started may be gone.
         current.secrets = source_path(folder, current)
@@ -198,7 +188,7 @@ pub(super) fn copy_for_release(
 
 /// Copies the env file of a release that has no copy. The caller has just seen the member pass its health check with
 /// these secrets.
-pub(super) fn copy_for_legacy_release(folder: &MemberFolder, release: &Release) -> Result<(), String> {
+pub(super) fn copy_for_legacy_release(folder: &MemberFolder, release: &Release) -> Result<()> {
     let Some(path) = release.env_file.as_ref().filter(|_| release.secrets.is_none()) else {
         return Ok(());
     };
@@ -207,7 +197,7 @@ pub(super) fn copy_for_legacy_release(folder: &MemberFolder, release: &Release) 
 }
 
 /// Deletes the copies that no release needs.
-pub(super) fn prune(folder: &MemberFolder, record: &Record) -> Result<(), String> {
+pub(super) fn prune(folder: &MemberFolder, record: &Record) -> Result<()> {
     let with_secrets = || record.releases().filter(|release| has_secrets(release));
     let is_needed = |name: &String| {
         let copy = name.strip_suffix(NAMED_SUFFIX).unwrap_or(name);

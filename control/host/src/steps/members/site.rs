@@ -11,6 +11,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, anyhow, bail};
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::step::service::ServiceStep;
 use hearsay_control::services::Script;
@@ -75,13 +76,13 @@ pub(super) struct MemberExit {
 }
 
 /// Makes all changes in a folder's file system durable.
-pub(super) fn sync_file_system(folder: &Path) -> Result<(), String> {
-    let opened = File::open(folder).map_err(cannot("open", folder))?;
-    rustix::io::retry_on_intr(|| rustix::fs::syncfs(&opened)).map_err(cannot("sync the file system of", folder))
+pub(super) fn sync_file_system(folder: &Path) -> Result<()> {
+    let opened = File::open(folder).with_context(cannot("open", folder))?;
+    rustix::io::retry_on_intr(|| rustix::fs::syncfs(&opened)).with_context(cannot("sync the file system of", folder))
 }
 
 impl MemberSite {
-    pub(super) fn new(folder: MemberFolder, order: Option<(&Path, &ServiceStep)>) -> Result<Self, String> {
+    pub(super) fn new(folder: MemberFolder, order: Option<(&Path, &ServiceStep)>) -> Result<Self> {
         let shell = Shell::new(
             folder.path(),
             StepOutput::new(folder.state_file("scripts.log"), order.is_some()),
@@ -104,7 +105,7 @@ impl MemberSite {
     }
 
     /// Runs `install.sh` if the role has it, and then gives the member's folders to the role's user.
-    pub(super) fn install(&mut self, new: &Release, record: &Record, limit: Duration) -> Result<(), String> {
+    pub(super) fn install(&mut self, new: &Release, record: &Record, limit: Duration) -> Result<()> {
         let old = record.current.as_ref();
         if let Some(mut command) = scripts::command(&self.folder, new, "install.sh")? {
             command.env("HEARSAY_PREVIOUS", old.map_or_default(|old| self.folder.scripts(old)));
@@ -118,7 +119,7 @@ impl MemberSite {
     }
 
     /// Reads the state of the member's Redis data. Returns `None` if the member is not Redis.
-    pub(super) fn read_redis_state(&mut self, release: &Release) -> Result<Option<RedisState>, String> {
+    pub(super) fn read_redis_state(&mut self, release: &Release) -> Result<Option<RedisState>> {
         if !redis::is_redis(&self.folder, release) {
             return Ok(None);
         }
@@ -135,7 +136,7 @@ impl MemberSite {
     }
 
     /// Returns why `run.sh` is not running, or `None` if it is running.
-    fn find_exit(&mut self) -> Result<Option<MemberExit>, String> {
+    fn find_exit(&mut self) -> Result<Option<MemberExit>> {
         self.shell.set_time_limit(CHECK_TIMEOUT);
         if unit::is_available(&self.folder) {
             unit::find_exit(&mut self.shell, &self.folder)
@@ -152,7 +153,7 @@ impl MemberSite {
         name: &str,
         limit: Duration,
         extra_variables: Variables,
-    ) -> Result<String, String> {
+    ) -> Result<String> {
         self.has_timed_out = false;
         self.last_exit_code = None;
         let Some(mut command) = scripts::command(&self.folder, release, name)? else {
@@ -185,7 +186,7 @@ impl MemberSite {
 
         // The output may become the member's status, which reaches the server without passing a task's mask.
         let masked_values = secrets::values_to_mask(&self.folder);
-        let mut ended = ended.map_err(|error| mask_text(error, &masked_values))?;
+        let mut ended = ended.map_err(|error| anyhow!(mask_text(format!("{error:#}"), &masked_values)))?;
         ended.stdout = mask_text(ended.stdout, &masked_values);
         ended.stderr = mask_text(ended.stderr, &masked_values);
 
@@ -209,7 +210,7 @@ impl MemberSite {
             && name != "init.sh"
             && let Some(message) = ended.last_line()
         {
-            return Err(message);
+            bail!(message);
         }
 
         ended.into_result(name)
@@ -244,7 +245,7 @@ impl member::Site for MemberSite {
             .is_some_and(|order| machine::OrderFolder::new(&Machine, order.clone()).is_cancelled())
     }
 
-    fn write(&mut self, record: &Record) -> Result<(), String> {
+    fn write(&mut self, record: &Record) -> Result<()> {
         self.folder.write_record(record)
     }
 
@@ -253,11 +254,11 @@ impl member::Site for MemberSite {
         if *verdict != self.folder.verdict()
             && let Err(error) = self.folder.write_verdict(verdict)
         {
-            self.say(&format!("warning: {error}"));
+            self.say(&format!("warning: {error:#}"));
         }
     }
 
-    fn is_empty(&mut self) -> Result<bool, String> {
+    fn is_empty(&mut self) -> Result<bool> {
         self.folder.has_data().map(|has_data| !has_data)
     }
 
@@ -265,13 +266,13 @@ impl member::Site for MemberSite {
         self.folder.scripts(release).join("init.sh").exists()
     }
 
-    fn init(&mut self, release: &Release, limit: Duration) -> Result<(), String> {
+    fn init(&mut self, release: &Release, limit: Duration) -> Result<()> {
         self.say("running init.sh");
         self.run_script(release, "init.sh", limit, Vec::new())
             .and_then(|_| sync_file_system(&self.folder.storage()))
     }
 
-    fn start(&mut self, release: &Release) -> Result<(), String> {
+    fn start(&mut self, release: &Release) -> Result<()> {
         self.has_logged_output = false;
         scripts::chown_folders(&self.folder, release)?;
         if let Some(redis) = self.read_redis_state(release)? {
@@ -287,7 +288,7 @@ impl member::Site for MemberSite {
         }
     }
 
-    fn stop(&mut self) -> Result<(), String> {
+    fn stop(&mut self) -> Result<()> {
         let current = self.folder.record()?.current;
         let stop_signal = current.as_ref().and_then(|release| release.stop_signal);
         let redis_release = current.filter(|release| redis::is_redis(&self.folder, release));
@@ -314,7 +315,7 @@ impl member::Site for MemberSite {
     }
 
     /// Fails with the cause if `run.sh` is not running.
-    fn process(&mut self) -> Result<(), String> {
+    fn process(&mut self) -> Result<()> {
         let Some(MemberExit { mut reason, end, output }) = self.find_exit()? else {
             return Ok(());
         };
@@ -326,7 +327,7 @@ impl member::Site for MemberSite {
             reason += ", but must stay in the foreground";
         }
         let Some(cause) = cause::find(&lines) else {
-            return Err(reason);
+            bail!(reason);
         };
 
         if self.order_folder.is_some() && !self.has_logged_output {
@@ -339,13 +340,13 @@ impl member::Site for MemberSite {
 
         // SIGKILL leaves a program no time to log why it ends, so its output is not the cause.
         Err(if end.is_some_and(ScriptEnd::is_kill) {
-            reason
+            anyhow!(reason)
         } else {
-            format!("{reason}: {cause}")
+            anyhow!("{reason}: {cause}")
         })
     }
 
-    fn check(&mut self, release: &Release) -> Result<String, String> {
+    fn check(&mut self, release: &Release) -> Result<String> {
         let limit = release.check_timeout.unwrap_or(CHECK_TIMEOUT);
         let output = self.run_script(release, "check.sh", limit, Vec::new());
         self.has_passed_check = output.is_ok();
@@ -357,7 +358,7 @@ impl member::Site for MemberSite {
     }
 
     /// Fails if `safe.sh` says that the service cannot spare the member now.
-    fn safe(&mut self, release: &Release, next: &Release) -> Result<(), String> {
+    fn safe(&mut self, release: &Release, next: &Release) -> Result<()> {
         let mut variables = vec![("HEARSAY_NEXT_CONFIG".to_owned(), self.folder.config(next).into())];
         // Only an update, a patch or a reboot asks without the order of an operation. A script cannot tell that from
         // the absence of HEARSAY_OPERATION, which agents of 0.1.2 never set.
@@ -370,7 +371,7 @@ impl member::Site for MemberSite {
     }
 
     /// Fails if starting a Redis member could erase data.
-    fn guard(&mut self, release: &Release) -> Result<(), String> {
+    fn guard(&mut self, release: &Release) -> Result<()> {
         self.read_redis_state(release)?
             .map_or(Ok(()), |redis| redis.check_safe_to_start())
     }
@@ -391,33 +392,33 @@ impl member::Site for MemberSite {
         Findings::parse(&std::env::var(repair::VARIABLE).unwrap_or_default())
     }
 
-    fn report(&mut self, result: &str) -> Result<(), String> {
+    fn report(&mut self, result: &str) -> Result<()> {
         let Some(order) = &self.order_folder else { return Ok(()) };
-        std::fs::write(order.join(SURVEY_FILE), result).map_err(cannot("write in", order))
+        std::fs::write(order.join(SURVEY_FILE), result).with_context(cannot("write in", order))
     }
 
     fn set_variable(&mut self, name: &str, value: &str) {
         self.variables.push((format!("HEARSAY_{name}"), value.into()));
     }
 
-    fn rescue(&mut self, release: &Release, limit: Duration) -> Result<String, String> {
+    fn rescue(&mut self, release: &Release, limit: Duration) -> Result<String> {
         rescue::create_folder_for_script(&self.folder, release)?;
         self.variables
             .push(("HEARSAY_RESCUE".to_owned(), self.folder.rescue().into()));
         self.script(Script::Rescue, release, limit)
     }
 
-    fn send_rescued(&mut self, release: &Release) -> Result<Digest, String> {
-        let order = self.order_folder.as_ref().ok_or("only an operation can send files")?;
+    fn send_rescued(&mut self, release: &Release) -> Result<Digest> {
+        let order = self.order_folder.as_ref().context("only an operation can send files")?;
         rescue::send(&self.folder, release, order, &mut |line| self.shell.log(line))
     }
 
-    fn receive_rescued(&mut self, release: &Release, archive: &Digest) -> Result<(), String> {
+    fn receive_rescued(&mut self, release: &Release, archive: &Digest) -> Result<()> {
         self.say("restoring its storage from the rescued files");
         rescue::receive(&self.folder, release, archive, &mut |line| self.shell.log(line))
     }
 
-    fn script(&mut self, script: Script, release: &Release, limit: Duration) -> Result<String, String> {
+    fn script(&mut self, script: Script, release: &Release, limit: Duration) -> Result<String> {
         let mut variables = Vec::new();
         if script == Script::Allow {
             let running = self
@@ -437,7 +438,7 @@ impl member::Site for MemberSite {
     }
 
     /// Begins a rotation of the secrets if `sides` has the old and the new release, and ends it if `sides` is `None`.
-    fn rotate(&mut self, release: &Release, sides: Option<[&Release; 2]>) -> Result<(), String> {
+    fn rotate(&mut self, release: &Release, sides: Option<[&Release; 2]>) -> Result<()> {
         let phase = if sides.is_some() { "begin" } else { "end" };
         let mut variables = vec![("HEARSAY_ROTATION".to_owned(), phase.into())];
         for (side, release) in ["OLD", "NEW"].into_iter().zip(sides.into_iter().flatten()) {
@@ -450,7 +451,7 @@ impl member::Site for MemberSite {
     }
 
     /// Makes the member's systemd unit, if it has one, use this release at its next start.
-    fn adopt(&mut self, release: &Release) -> Result<(), String> {
+    fn adopt(&mut self, release: &Release) -> Result<()> {
         if self.folder.state_file("environment").exists() {
             unit::write_environment(&self.folder, release)
         } else {
@@ -459,13 +460,13 @@ impl member::Site for MemberSite {
     }
 
     /// Moves the member's data into a separate folder within its storage.
-    fn set_aside(&mut self) -> Result<(), String> {
+    fn set_aside(&mut self) -> Result<()> {
         let storage = self.folder.storage();
-        let names = list_names(&storage).map_err(cannot("read", &storage))?;
+        let names = list_names(&storage).with_context(cannot("read", &storage))?;
         let names: Vec<&str> = names.iter().map(String::as_str).filter(|name| is_data(name)).collect();
 
         if !names.is_empty() {
-            let folder = redis::set_aside(&storage, &names).map_err(cannot("set aside the files in", &storage))?;
+            let folder = redis::set_aside(&storage, &names).with_context(cannot("set aside the files in", &storage))?;
             self.say(&format!("its data is set aside in {}", folder.display()));
         }
         Ok(())

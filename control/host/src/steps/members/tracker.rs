@@ -40,7 +40,12 @@ fn read_report(folder: &MemberFolder) -> Report {
                 .map(|release| folder.role_in(release).to_owned()),
             ..record.report(folder.service(), folder.role(), &folder.verdict())
         },
-        Err(error) => Report::new(folder.service(), folder.role(), State::Inconsistent, &error),
+        Err(error) => Report::new(
+            folder.service(),
+            folder.role(),
+            State::Inconsistent,
+            &format!("{error:#}"),
+        ),
     }
 }
 
@@ -70,7 +75,7 @@ impl Signs {
         Self {
             is_supervised: detached::is_running(folder),
             invocation: unit::invocation(folder),
-            has_data: folder.has_data() == Ok(true),
+            has_data: matches!(folder.has_data(), Ok(true)),
         }
     }
 }

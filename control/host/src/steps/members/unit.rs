@@ -10,6 +10,7 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result};
 use hearsay_control::services::member::Release;
 use hearsay_control::services::{Script, StopSignal};
 use rustix::process::geteuid;
@@ -50,14 +51,14 @@ fn unit_path(folder: &MemberFolder) -> PathBuf {
     Path::new(UNIT_FOLDER).join(unit_name(folder))
 }
 
-fn systemctl(shell: &mut Shell, arguments: &[&str]) -> Result<String, String> {
+fn systemctl(shell: &mut Shell, arguments: &[&str]) -> Result<String> {
     shell.capture(
         &format!("systemctl {}", arguments.join(" ")),
         tool_command("systemctl", &["--no-ask-password"]).args(arguments),
     )
 }
 
-fn write_synced(path: &Path, mode: u32, content: &str) -> Result<(), String> {
+fn write_synced(path: &Path, mode: u32, content: &str) -> Result<()> {
     let file = File::options()
         .write(true)
         .create(true)
@@ -65,11 +66,11 @@ fn write_synced(path: &Path, mode: u32, content: &str) -> Result<(), String> {
         .mode(mode)
         .open(path);
     file.and_then(|mut file| file.write_all(content.as_bytes()).and_then(|()| file.sync_all()))
-        .map_err(cannot("write", path))
+        .with_context(cannot("write", path))
 }
 
 /// Writes the member's environment file, which systemd reads at each start.
-pub(super) fn write_environment(folder: &MemberFolder, release: &Release) -> Result<(), String> {
+pub(super) fn write_environment(folder: &MemberFolder, release: &Release) -> Result<()> {
     let variables = scripts::variables(folder, release)?;
     let path = folder.state_file("environment");
     let lines = variables
@@ -80,11 +81,11 @@ pub(super) fn write_environment(folder: &MemberFolder, release: &Release) -> Res
     write_synced(&draft, 0o600, &lines.collect::<String>())?;
     fs::rename(&draft, &path)
         .and_then(|()| hearsay_base::atomic::sync_folder(&folder.state_file("")))
-        .map_err(cannot("write", &path))
+        .with_context(cannot("write", &path))
 }
 
 /// Writes the member's unit, and enables and starts it.
-pub(super) fn start(shell: &mut Shell, folder: &MemberFolder, release: &Release) -> Result<(), String> {
+pub(super) fn start(shell: &mut Shell, folder: &MemberFolder, release: &Release) -> Result<()> {
     write_environment(folder, release)?;
     write_synced(&unit_path(folder), 0o644, &unit_file_content(folder, release))?;
     if needs_guard(folder, release) {
@@ -117,8 +118,8 @@ fn needs_guard(folder: &MemberFolder, release: &Release) -> bool {
 
 /// Writes the drop-in that runs `hearsay step guard-member` as root before each start. Only the exit code 1 refuses the
 /// start, so the member still starts if the program is gone, or too old to know this step.
-fn write_guard(folder: &MemberFolder) -> Result<(), String> {
-    let program = std::env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
+fn write_guard(folder: &MemberFolder) -> Result<()> {
+    let program = std::env::current_exe().context("cannot find this program")?;
     // The paths are escaped for a unit file. Linux appends " (deleted)" to the path of a program that was replaced.
     let [program, member] = [&*program, folder.path()].map(|path| {
         let path = path.display().to_string().replace('\\', r"\\").replace('"', "\\\"");
@@ -195,7 +196,7 @@ fn stop_signal_lines(signal: StopSignal) -> String {
 }
 
 /// Stops the member's unit and deletes its files, if it has a unit.
-pub(super) fn stop(shell: &mut Shell, folder: &MemberFolder) -> Result<(), String> {
+pub(super) fn stop(shell: &mut Shell, folder: &MemberFolder) -> Result<()> {
     if !is_available(folder) || fs::symlink_metadata(unit_path(folder)).is_err() {
         return Ok(());
     }
@@ -213,7 +214,7 @@ pub(super) fn stop(shell: &mut Shell, folder: &MemberFolder) -> Result<(), Strin
 }
 
 /// Returns why `run.sh` is not running, with its last output, or `None` if it is running.
-pub(super) fn find_exit(shell: &mut Shell, folder: &MemberFolder) -> Result<Option<MemberExit>, String> {
+pub(super) fn find_exit(shell: &mut Shell, folder: &MemberFolder) -> Result<Option<MemberExit>> {
     let unit = unit_name(folder);
     let properties = "--property=ActiveState,SubState,ExecMainCode,ExecMainStatus,ExecStartPre,InvocationID";
     let shown = systemctl(shell, &["show", properties, &unit])?;

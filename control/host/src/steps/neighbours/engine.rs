@@ -1,5 +1,6 @@
 //! Remembers which containers run before an update or patch that may restart Docker, and starts them again afterwards.
 
+use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use crate::steps::container::docker::{Container, docker, run_docker};
@@ -19,7 +20,7 @@ pub(super) struct EngineState {
 
 impl EngineState {
     /// Records the present state of the engine.
-    pub(super) fn capture(shell: &mut Shell) -> Result<Self, String> {
+    pub(super) fn capture(shell: &mut Shell) -> Result<Self> {
         let names = run_docker(shell, &mut docker(&["ps", "--format={{.Names}}"]))?;
         Ok(Self {
             invocation: invocation_id(shell)?,
@@ -29,7 +30,7 @@ impl EngineState {
 
     /// Returns the containers that a restart of the engine has stopped. If the engine has not restarted, the result is
     /// empty, because any container that stopped did so by itself.
-    pub(super) fn stopped_containers(&self, shell: &mut Shell) -> Result<Vec<&str>, String> {
+    pub(super) fn stopped_containers(&self, shell: &mut Shell) -> Result<Vec<&str>> {
         if self.containers.is_empty() || invocation_id(shell)? == self.invocation {
             return Ok(Vec::new());
         }
@@ -50,7 +51,7 @@ impl EngineState {
     }
 
     /// Starts the containers that a restart of the engine has stopped.
-    pub(super) fn restart_containers(&self, shell: &mut Shell) -> Result<(), String> {
+    pub(super) fn restart_containers(&self, shell: &mut Shell) -> Result<()> {
         let missing = self.stopped_containers(shell)?;
         if !missing.is_empty() {
             shell.log(&format!("starting the containers {}", missing.join(", ")));
@@ -64,7 +65,7 @@ impl EngineState {
 }
 
 /// Returns the present `InvocationID` of Docker's unit.
-fn invocation_id(shell: &mut Shell) -> Result<String, String> {
+fn invocation_id(shell: &mut Shell) -> Result<String> {
     Ok(services::show(shell, &[DOCKER_UNIT.to_owned()])?
         .iter()
         .flat_map(|unit| unit.property_values("InvocationID"))

@@ -21,6 +21,7 @@ mod relations;
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use anyhow::{Context, Result, anyhow};
 use hearsay_control::installer::{Record, Side, current};
 use serde::{Deserialize, Serialize};
 
@@ -55,7 +56,7 @@ pub(super) struct Neighbours {
 impl Neighbours {
     /// Finds the neighbours that are running now. `footprint` has the installed files that the change replaces. The
     /// result is empty on a host without systemd.
-    pub(super) fn find(context: &mut StepContext, record: &Record, footprint: &Footprint) -> Result<Self, String> {
+    pub(super) fn find(context: &mut StepContext, record: &Record, footprint: &Footprint) -> Result<Self> {
         let named = record.release.services.clone();
         if !services::has_systemd() {
             return Ok(Self::default());
@@ -152,14 +153,14 @@ impl Neighbours {
     }
 
     /// Saves the neighbours beside the update's record. No file is created if there is nothing to save.
-    pub(super) fn save(&self, context: &StepContext, record: &Record) -> Result<(), String> {
+    pub(super) fn save(&self, context: &StepContext, record: &Record) -> Result<()> {
         let path = context.component.neighbours_file(record);
         let lists = [&self.broken, &self.idle, &self.unwatched, &self.newly_unwatched];
         let is_empty = self.units.is_empty() && lists.iter().all(|list| list.is_empty()) && self.engine.is_none();
         if is_empty && !path.exists() {
             Ok(())
         } else {
-            reserved::write(&path, self).map_err(cannot("write", &path))
+            reserved::write(&path, self).with_context(cannot("write", &path))
         }
     }
 
@@ -171,12 +172,7 @@ impl Neighbours {
 
     /// Returns the neighbours that the rollback of a finished update has to keep running. `self` has the neighbours
     /// from before the update, and `present` has the present ones.
-    pub(super) fn for_rollback(
-        self,
-        context: &mut StepContext,
-        record: &Record,
-        present: Self,
-    ) -> Result<Self, String> {
+    pub(super) fn for_rollback(self, context: &mut StepContext, record: &Record, present: Self) -> Result<Self> {
         let names = Vec::from_iter(self.units.keys().chain(&record.release.services).cloned());
         // If no unit has failed, the units that no longer run were stopped on purpose, and the rollback leaves them
         // stopped.
@@ -255,7 +251,7 @@ impl Neighbours {
             .as_ref()
             .map_or(Ok(()), |engine| engine.restart_containers(&mut context.shell));
         for error in [stopped, started, revived].into_iter().filter_map(Result::err) {
-            context.shell.log(&error);
+            context.shell.log(&format!("{error:#}"));
         }
     }
 
@@ -264,13 +260,13 @@ impl Neighbours {
     pub(super) fn start_newcomers(&self, context: &mut StepContext) {
         if let Err(error) = services::start_stopped(&mut context.shell, &self.newcomers) {
             context.warn(&format!(
-                "a unit that was started after the update does not run without it: {error}"
+                "a unit that was started after the update does not run without it: {error:#}"
             ));
         }
     }
 
     /// Records the idle units that the scripts of packages have started, and warns of each.
-    pub(super) fn record_woken(&mut self, context: &mut StepContext) -> Result<(), String> {
+    pub(super) fn record_woken(&mut self, context: &mut StepContext) -> Result<()> {
         self.woken = services::show(&mut context.shell, &self.idle)?
             .into_iter()
             .filter(Unit::is_active_or_starting)
@@ -283,7 +279,7 @@ impl Neighbours {
     }
 
     /// Records and saves the services whose new version has an unwatched daemon.
-    pub(super) fn record_unwatched(&mut self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    pub(super) fn record_unwatched(&mut self, context: &mut StepContext, record: &Record) -> Result<()> {
         let units = services::show(&mut context.shell, &record.release.services)?.into_iter();
         self.newly_unwatched = units.filter(Unit::has_unwatched_daemon).map(|unit| unit.name).collect();
         if self.newly_unwatched.is_empty() {
@@ -295,7 +291,7 @@ impl Neighbours {
 
     /// Warns of each of the release's services that is active without any process. Its daemon may have exited at once,
     /// which the health check cannot tell from a unit that only sets something up.
-    pub(super) fn warn_of_empty_services(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    pub(super) fn warn_of_empty_services(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         // The health check covers the daemons that a unit is known to have.
         let required = self.required_daemons(Side::New);
         let mut units = services::show(&mut context.shell, &record.release.services)?;
@@ -327,7 +323,7 @@ impl Neighbours {
     }
 
     /// Stops the units of the changing packages that were not running before the change.
-    pub(super) fn stop_idle(&self, context: &mut StepContext) -> Result<(), String> {
+    pub(super) fn stop_idle(&self, context: &mut StepContext) -> Result<()> {
         services::stop(&mut context.shell, &self.idle)
     }
 
@@ -339,7 +335,7 @@ impl Neighbours {
         services: &[String],
         side: Side,
         only_parts: bool,
-    ) -> Result<(), String> {
+    ) -> Result<()> {
         let watched = self
             .units
             .iter()
@@ -362,6 +358,7 @@ impl Neighbours {
             .iter()
             .zip(rules)
             .filter_map(find_problem)
+            .map(|error| format!("{error:#}"))
             .collect();
 
         let failed = failed_parts(context, services)?
@@ -385,13 +382,13 @@ impl Neighbours {
         if problems.is_empty() {
             Ok(())
         } else {
-            Err(problems.join(", and "))
+            Err(anyhow!(problems.join(", and ")))
         }
     }
 }
 
 /// Returns those of the named units that are still active although their daemon has exited.
-fn units_with_exited_daemon(context: &mut StepContext, names: &[String]) -> Result<Vec<Unit>, String> {
+fn units_with_exited_daemon(context: &mut StepContext, names: &[String]) -> Result<Vec<Unit>> {
     Ok(services::show(&mut context.shell, names)?
         .into_iter()
         .filter(Unit::has_exited_daemon)
@@ -399,7 +396,7 @@ fn units_with_exited_daemon(context: &mut StepContext, names: &[String]) -> Resu
 }
 
 /// Returns the names of the failed parts of the named units. Parts that are one-off jobs are ignored.
-fn failed_parts(context: &mut StepContext, names: &[String]) -> Result<Vec<String>, String> {
+fn failed_parts(context: &mut StepContext, names: &[String]) -> Result<Vec<String>> {
     let groups = services::show(&mut context.shell, names)?;
     let part_names: Vec<String> = groups
         .iter()

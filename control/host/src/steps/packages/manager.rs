@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Result, anyhow};
 use hearsay_control::installer::Side;
 use hearsay_control::model::patch::Upgrade;
 use hearsay_control::model::release::Kind;
@@ -81,10 +82,10 @@ pub(super) trait PackageManager {
     }
 
     /// Returns the path of the package database, a file that changes whenever the installed packages do.
-    fn database_path(&self, context: &mut StepContext) -> Result<PathBuf, String>;
+    fn database_path(&self, context: &mut StepContext) -> Result<PathBuf>;
 
     /// Waits until no other program changes packages.
-    fn await_lock(&self, context: &mut StepContext) -> Result<(), String>;
+    fn await_lock(&self, context: &mut StepContext) -> Result<()>;
 
     /// Returns the ways in which users may write a version. Each way has a fixed position in the list, so that the
     /// spellings of two versions can be paired.
@@ -99,16 +100,16 @@ pub(super) trait PackageManager {
     fn file_name(&self, package: &Package) -> String;
 
     /// Returns the package in a file.
-    fn inspect_file(&self, context: &mut StepContext, file: &Path) -> Result<Package, String>;
+    fn inspect_file(&self, context: &mut StepContext, file: &Path) -> Result<Package>;
 
     /// Returns the installed packages with these names, or all installed packages if `names` is empty.
-    fn installed(&self, context: &mut StepContext, names: &[&str]) -> Result<Vec<InstalledPackage>, String>;
+    fn installed(&self, context: &mut StepContext, names: &[&str]) -> Result<Vec<InstalledPackage>>;
 
     /// Returns the paths that installed packages own, one in each line.
-    fn owned_paths(&self, context: &mut StepContext, packages: &[&Package]) -> Result<String, String>;
+    fn owned_paths(&self, context: &mut StepContext, packages: &[&Package]) -> Result<String>;
 
     /// Returns the text of the scripts that run when an installed package is installed or removed.
-    fn scripts(&self, context: &mut StepContext, package: &Package) -> Result<String, String>;
+    fn scripts(&self, context: &mut StepContext, package: &Package) -> Result<String>;
 
     /// Returns the configuration files that no installed package has, and that the manager would never install again if
     /// they were deleted.
@@ -126,26 +127,20 @@ pub(super) trait PackageManager {
     }
 
     /// Downloads the package lists of the repositories again. Fails if one of the lists is unavailable.
-    fn refresh(&self, context: &mut StepContext) -> Result<(), String>;
+    fn refresh(&self, context: &mut StepContext) -> Result<()>;
 
     /// Returns the upgrades that the repositories offer.
-    fn pending_upgrades(&self, context: &mut StepContext) -> Result<Vec<Upgrade>, String>;
+    fn pending_upgrades(&self, context: &mut StepContext) -> Result<Vec<Upgrade>>;
 
     /// Puts the files of the wanted packages and of their missing dependencies into a folder. Returns their changes,
     /// without the old versions. Fails if a package would be removed, or the disk is too small.
-    fn resolve(
-        &self,
-        context: &mut StepContext,
-        wanted: &WantedPackages,
-        folder: &Path,
-    ) -> Result<Vec<PackageChange>, String>;
+    fn resolve(&self, context: &mut StepContext, wanted: &WantedPackages, folder: &Path) -> Result<Vec<PackageChange>>;
 
     /// Puts the files of installed packages into a folder, as far as a cache or a repository has them.
-    fn fetch_installed(&self, context: &mut StepContext, packages: &[&Package], folder: &Path) -> Result<(), String>;
+    fn fetch_installed(&self, context: &mut StepContext, packages: &[&Package], folder: &Path) -> Result<()>;
 
     /// Returns those of the installed packages whose files neither a cache nor a repository has.
-    fn unobtainable<'a>(&self, context: &mut StepContext, packages: &[&'a Package])
-    -> Result<Vec<&'a Package>, String>;
+    fn unobtainable<'a>(&self, context: &mut StepContext, packages: &[&'a Package]) -> Result<Vec<&'a Package>>;
 
     /// Returns whether new versions of an installed package are installed beside it, so that a rollback needs no file.
     fn is_installed_beside(&self, _context: &mut StepContext, _name: &str) -> bool {
@@ -153,28 +148,22 @@ pub(super) trait PackageManager {
     }
 
     /// Rebuilds the file of an installed package from the host. `successor` is the file of its new version.
-    fn repack(
-        &self,
-        _context: &mut StepContext,
-        _package: &Package,
-        _successor: &Path,
-        _target: &Path,
-    ) -> Result<(), String> {
-        Err("only Debian packages can be rebuilt".to_owned())
+    fn repack(&self, _context: &mut StepContext, _package: &Package, _successor: &Path, _target: &Path) -> Result<()> {
+        Err(anyhow!("only Debian packages can be rebuilt"))
     }
 
     /// Simulates a transaction, and fails unless it would install and remove exactly the packages that it lists.
-    fn simulate(&self, context: &mut StepContext, transaction: &Transaction) -> Result<(), String>;
+    fn simulate(&self, context: &mut StepContext, transaction: &Transaction) -> Result<()>;
 
     /// Runs a transaction without a repository. Edited configuration files are kept, and installed packages stay marked
     /// as requested or as dependencies. Added packages are marked as dependencies.
-    fn run(&self, context: &mut StepContext, transaction: &Transaction) -> Result<(), String>;
+    fn run(&self, context: &mut StepContext, transaction: &Transaction) -> Result<()>;
 
     /// Undoes changes, even if the run that made them was interrupted. `plan` supplies the transaction.
-    fn undo(&self, context: &mut StepContext, changes: &[PackageChange], plan: &UndoPlanner<'_>) -> Result<(), String>;
+    fn undo(&self, context: &mut StepContext, changes: &[PackageChange], plan: &UndoPlanner<'_>) -> Result<()>;
 
     /// Marks installed packages as dependencies, or as requested.
-    fn mark(&self, context: &mut StepContext, packages: &[&Package], is_dependency: bool) -> Result<(), String>;
+    fn mark(&self, context: &mut StepContext, packages: &[&Package], is_dependency: bool) -> Result<()>;
 
     /// Returns the names of the packages that were installed on request, or `None` if the manager cannot tell.
     fn requested_packages(&self, context: &mut StepContext) -> Option<Vec<String>>;
@@ -186,14 +175,14 @@ pub(super) trait PackageManager {
         context: &mut StepContext,
         changes: &[&PackageChange],
         old: &[PathBuf],
-    ) -> Result<Vec<KeptPackage>, String>;
+    ) -> Result<Vec<KeptPackage>>;
 
     /// Returns the installed versions of the packages that these changes concern.
     fn installed_versions(
         &self,
         context: &mut StepContext,
         changes: &[PackageChange],
-    ) -> Result<Vec<InstalledPackage>, String> {
+    ) -> Result<Vec<InstalledPackage>> {
         let names: Vec<&str> = changes.iter().map(|change| &*change.new.name).collect();
         if names.is_empty() {
             Ok(Vec::new())
@@ -205,7 +194,7 @@ pub(super) trait PackageManager {
 
 /// A function that returns the transaction which undoes an update from the host's present state. If its flag is true,
 /// the transaction includes all old files, even those of packages that are at their old version already.
-pub(super) type UndoPlanner<'a> = dyn Fn(&mut StepContext, bool) -> Result<Transaction, String> + 'a;
+pub(super) type UndoPlanner<'a> = dyn Fn(&mut StepContext, bool) -> Result<Transaction> + 'a;
 
 impl Package {
     pub(super) fn new(name: &str, version: &str, architecture: &str) -> Self {
@@ -287,6 +276,6 @@ impl Transaction {
 }
 
 /// Returns the error for an update that would remove a package.
-pub(super) fn removal_error(name: &str) -> String {
-    format!("this update would remove the package {name}: remove that first, or choose another version")
+pub(super) fn removal_error(name: &str) -> anyhow::Error {
+    anyhow!("this update would remove the package {name}: remove that first, or choose another version")
 }

@@ -26,6 +26,7 @@ mod tested;
 mod tracked;
 mod unfinished;
 
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use hearsay_control::installer::{Findings, Record, Side};
 use hearsay_control::model::patch::Manager as ManagerName;
 use hearsay_control::model::release::Release;
@@ -61,7 +62,7 @@ struct PackageDetails {
 }
 
 /// Returns the implementation for the chosen package manager, or for this host's own if none was chosen.
-pub(super) fn for_manager(chosen: Option<ManagerName>) -> Result<&'static Packages, String> {
+pub(super) fn for_manager(chosen: Option<ManagerName>) -> Result<&'static Packages> {
     match chosen.map_or_else(system_manager, Ok)? {
         ManagerName::Apt => Ok(&APT),
         _ => Ok(&DNF),
@@ -70,12 +71,12 @@ pub(super) fn for_manager(chosen: Option<ManagerName>) -> Result<&'static Packag
 
 /// Returns the package manager of this host's system. A Debian system may have dnf installed and an RPM system apt, so
 /// if both exist, dpkg's database decides.
-pub(super) fn system_manager() -> Result<ManagerName, String> {
+pub(super) fn system_manager() -> Result<ManagerName> {
     let has_debs = apt::database_path().metadata().is_ok_and(|status| status.len() > 0);
     match [&APT, &DNF].map(|packages| packages.0.tools().into_iter().all(is_on_path)) {
         [true, has_dnf] if has_debs || uses_dpkg_root() || !has_dnf => Ok(ManagerName::Apt),
         [_, true] => Ok(ManagerName::Dnf),
-        _ => Err("this host has neither apt nor dnf: exclude it".to_owned()),
+        _ => Err(anyhow!("this host has neither apt nor dnf: exclude it")),
     }
 }
 
@@ -88,13 +89,13 @@ pub(super) fn changes_hearsay(record: &Record) -> bool {
 
 impl Packages {
     /// Fails unless every changed package is completely installed in its old or its new version, as `side` selects.
-    fn ensure_at_side(&self, context: &mut StepContext, changes: &[PackageChange], side: Side) -> Result<(), String> {
+    fn ensure_at_side(&self, context: &mut StepContext, changes: &[PackageChange], side: Side) -> Result<()> {
         let installed = self.0.installed_versions(context, changes)?;
         match changes.iter().find(|change| !change.is_at(side, &installed)) {
-            Some(change) => Err(describe_versions(
+            Some(change) => Err(anyhow!(describe_versions(
                 &change.new.name,
-                &change.matching_installed(&installed),
-            )),
+                &change.matching_installed(&installed)
+            ))),
             None => Ok(()),
         }
     }
@@ -115,7 +116,7 @@ impl Packages {
 
     /// Fills in the installed version of each change as its old version, and logs the change. Fails if a package is
     /// held.
-    fn fill_old_versions(&self, context: &mut StepContext, changes: &mut [PackageChange]) -> Result<(), String> {
+    fn fill_old_versions(&self, context: &mut StepContext, changes: &mut [PackageChange]) -> Result<()> {
         let installed = self.0.installed_versions(context, changes)?;
         for change in changes {
             let found = change.matching_installed(&installed);
@@ -137,7 +138,7 @@ impl Packages {
         store: &PackageStore,
         new: &Release,
         current: Option<&Record>,
-    ) -> Result<Findings, String> {
+    ) -> Result<Findings> {
         let module = match &new.module {
             Some(name) => module::prepare(new, name)?,
             None => None,
@@ -163,9 +164,7 @@ impl Packages {
             if let (Some(old_file), Some(new_file)) = (installed_artifact, &new.artifact)
                 && old_file != new_file
             {
-                return Err(
-                    "this version is installed from another file: raise the version, or use --force".to_owned(),
-                );
+                bail!("this version is installed from another file: raise the version, or use --force");
             }
             if self.was_dependency(context, new) {
                 context.warn(&format!(
@@ -193,9 +192,7 @@ impl Packages {
             .map(|artifact| store.download(context, artifact, Side::New))
             .transpose()?;
         if let Some(Package { name, version, .. }) = given.as_ref().filter(|package| !is_wanted(package)) {
-            return Err(format!(
-                "the file has the package {name} {version}: update to {name}={version}"
-            ));
+            bail!("the file has the package {name} {version}: update to {name}={version}");
         }
         let wanted = WantedPackages {
             pinned: vec![Package::new(&new.name, &new.version, "")],
@@ -205,17 +202,17 @@ impl Packages {
         // `fill_new` lets the manager choose the changes, and stores their new files. `fill_old` stores the old ones.
         let may_refresh = true;
         let mut changes = store.fill_new(context, &wanted, may_refresh)?;
-        if !changes.iter().any(|change| is_wanted(&change.new)) {
-            return Err(format!(
-                "no repository has a package {} with version {}",
-                new.name, new.version
-            ));
-        }
+        ensure!(
+            changes.iter().any(|change| is_wanted(&change.new)),
+            "no repository has a package {} with version {}",
+            new.name,
+            new.version
+        );
         if let Some(PackageChange { new, .. }) = changes.iter().find(|change| change.is_beside) {
-            return Err(format!(
+            bail!(
                 "{} is installed beside its other versions: use `hearsay patch apply`",
                 new.name
-            ));
+            );
         }
 
         self.fill_old_versions(context, &mut changes)?;
@@ -238,12 +235,7 @@ impl Packages {
 
     /// Marks the release's own package as a dependency, or as requested. A patch has no package of its own, so nothing
     /// is marked.
-    fn mark_own_package(
-        &self,
-        context: &mut StepContext,
-        release: &Release,
-        is_dependency: bool,
-    ) -> Result<(), String> {
+    fn mark_own_package(&self, context: &mut StepContext, release: &Release, is_dependency: bool) -> Result<()> {
         if release.is_patch() {
             return Ok(());
         }
@@ -263,7 +255,7 @@ impl UpdateKind for Packages {
         ticket: &Ticket,
         new: &Release,
         current: Option<&Record>,
-    ) -> Result<Findings, String> {
+    ) -> Result<Findings> {
         // With the variable `DPKG_ROOT`, the agent manages the packages below that folder instead of the machine's.
         if !uses_dpkg_root() {
             require_programs_and_root(new, &self.0.tools())?;
@@ -285,7 +277,7 @@ impl UpdateKind for Packages {
         Ok(findings)
     }
 
-    fn acquire_lock(&self, context: &mut StepContext) -> Result<(), String> {
+    fn acquire_lock(&self, context: &mut StepContext) -> Result<()> {
         // Jobs come first, because one of them may need the package manager to end.
         if context.transaction.is_none() {
             context.transaction = Some(TransactionGuard::begin(context));
@@ -293,18 +285,18 @@ impl UpdateKind for Packages {
         self.0.await_lock(context)
     }
 
-    fn confirm_unchanged(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn confirm_unchanged(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let PackageDetails { changes, .. } = read_details(record)?;
         let installed = self.0.installed_versions(context, &changes)?;
         for change in &changes {
             let found = change.matching_installed(&installed);
             ensure_not_held(&found)?;
             if found.first().map(|first| &first.package) != change.old.as_ref() {
-                return Err(format!(
-                    "{} now, so {}",
+                bail!(
+                    "{} now, so {:#}",
                     describe_versions(&change.new.name, &found),
                     changed_error(record)
-                ));
+                );
             }
         }
 
@@ -314,10 +306,10 @@ impl UpdateKind for Packages {
         }
         self.0
             .simulate(context, &transaction)
-            .map_err(|error| format!("the plan no longer fits this host, so start a new update: {error}"))
+            .context("the plan no longer fits this host, so start a new update")
     }
 
-    fn footprint(&self, context: &mut StepContext, record: &Record) -> Result<Footprint, String> {
+    fn footprint(&self, context: &mut StepContext, record: &Record) -> Result<Footprint> {
         let installed = self
             .0
             .installed_versions(context, &read_details::<PackageDetails>(record)?.changes)?;
@@ -339,7 +331,7 @@ impl UpdateKind for Packages {
         Ok(Footprint { files, folders: Vec::new() })
     }
 
-    fn install(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn install(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let PackageDetails { changes, .. } = read_details(record)?;
 
         let transaction = self.install_transaction(context, record, &changes);
@@ -365,12 +357,12 @@ impl UpdateKind for Packages {
         Ok(())
     }
 
-    fn adopt_installed(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn adopt_installed(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         // The wanted version was installed already, so the package is only marked as requested.
         self.mark_own_package(context, &record.release, false)
     }
 
-    fn commit(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn commit(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         PackageStore::new(self.0, context, &record.ticket).update_pool(
             context,
             &read_details::<PackageDetails>(record)?.changes,
@@ -379,29 +371,31 @@ impl UpdateKind for Packages {
         Ok(())
     }
 
-    fn confirm_restorable(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn confirm_restorable(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let PackageDetails { changes, .. } = read_details(record)?;
         let store = PackageStore::new(self.0, context, &record.ticket);
         if store.old_files(&changes).iter().all(|file| file.exists()) {
             return Ok(());
         }
-        Err("the old packages are not stored: install them with another update".to_owned())
+        Err(anyhow!(
+            "the old packages are not stored: install them with another update"
+        ))
     }
 
-    fn confirm_restore_harmless(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn confirm_restore_harmless(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         self.confirm_restorable(context, record)?;
         self.simulate_restore(context, record)
     }
 
-    fn removed_files(&self, context: &mut StepContext, record: &Record) -> Result<Footprint, String> {
+    fn removed_files(&self, context: &mut StepContext, record: &Record) -> Result<Footprint> {
         self.files_of_added_packages(context, record)
     }
 
-    fn has_leftovers(&self, context: &mut StepContext, record: &Record) -> Result<bool, String> {
+    fn has_leftovers(&self, context: &mut StepContext, record: &Record) -> Result<bool> {
         self.can_restore_more(context, record)
     }
 
-    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let PackageDetails { module, was_dependency, .. } = read_details(record)?;
         let undone = self.restore_packages(context, record)?;
         if was_dependency {
@@ -416,7 +410,7 @@ impl UpdateKind for Packages {
         Ok(())
     }
 
-    fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<(), String> {
+    fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<()> {
         if record.release.is_patch() {
             // The old side is not checked, because a restore may leave packages in place that other packages need.
             return if side == Side::New {
@@ -434,7 +428,7 @@ impl UpdateKind for Packages {
         let installed = self.0.installed(context, &[name])?;
         let is_expected = |found: &InstalledPackage| found.is_complete && self.0.has_version(&found.package, version);
         if !installed.iter().any(is_expected) {
-            return Err(describe_versions(name, &installed));
+            bail!(describe_versions(name, &installed));
         }
 
         let Some(module) = &record.release_of(side).module else {
@@ -445,10 +439,10 @@ impl UpdateKind for Packages {
     }
 }
 
-fn ensure_not_held(installed: &[InstalledPackage]) -> Result<(), String> {
+fn ensure_not_held(installed: &[InstalledPackage]) -> Result<()> {
     let held = installed.iter().find(|found| found.is_held);
     match held.map(|found| &found.package.name) {
-        Some(name) => Err(format!(
+        Some(name) => Err(anyhow!(
             "the package {name} is held: release it with `apt-mark unhold {name}`"
         )),
         None => Ok(()),

@@ -1,6 +1,8 @@
 //! Chooses the package changes of an update that a rollback can undo without breaking a package that was installed
 //! since.
 
+use anyhow::{Result, bail};
+
 use super::manager::PackageChange;
 
 /// A package that a rollback must leave as it is, with the dependency or conflict that is the reason.
@@ -18,8 +20,8 @@ pub(super) struct KeptPackage {
 pub(super) fn split_undoable<'a>(
     name: &str,
     mut undone: Vec<&'a PackageChange>,
-    mut find: impl FnMut(&[&PackageChange]) -> Result<Vec<KeptPackage>, String>,
-) -> Result<(Vec<&'a PackageChange>, Vec<KeptPackage>), String> {
+    mut find: impl FnMut(&[&PackageChange]) -> Result<Vec<KeptPackage>>,
+) -> Result<(Vec<&'a PackageChange>, Vec<KeptPackage>)> {
     let mut kept: Vec<KeptPackage> = Vec::new();
     loop {
         let kept_before = kept.len();
@@ -27,10 +29,10 @@ pub(super) fn split_undoable<'a>(
             if need.package == name {
                 let reasons: Vec<&str> = kept.iter().take(2).chain([&need]).map(|need| &*need.reason).collect();
                 let remedy = "remove or change the other packages, and roll back again";
-                return Err(format!(
+                bail!(
                     "{name} cannot be rolled back, since {}: {remedy}",
                     reasons.join(", and ")
-                ));
+                );
             }
 
             let removed = undone.extract_if(.., |change| change.new.name == need.package).count();

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use anyhow::{Context, Result, anyhow, bail};
 use hearsay_control::installer::Findings;
 use hearsay_control::model::patch::{self, Choice, PACKAGES_MAX, Pending, Scan, Upgrade};
 use hearsay_control::model::release::Release;
@@ -49,7 +50,7 @@ pub(in crate::steps) fn read_pending(data: &Path) -> Option<Pending> {
 }
 
 /// Searches for upgrades, and saves the result. If the list may be incomplete, it saves the result and then fails.
-pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
+pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<()> {
     let Packages(manager) = for_manager(scan.manager)?;
     create_folder(&data.join("components"), 0o755)?;
     // Standard output is the log of the server's task, and there is no update for a ticket to identify.
@@ -71,7 +72,7 @@ pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
     };
     match mark_missing_old_files(*manager, context, &mut pending.packages) {
         Ok(()) => pending.old_files_checked = true,
-        Err(error) => context.shell.log(&format!("cannot look for the old files: {error}")),
+        Err(error) => context.shell.log(&format!("cannot look for the old files: {error:#}")),
     }
 
     // Processes are not searched if the packages are those below `DPKG_ROOT` instead of this machine's.
@@ -80,7 +81,7 @@ pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
     }
     pending.problem = refreshed
         .err()
-        .map(|error| format!("the package lists are not up to date: {error}"));
+        .map(|error| format!("the package lists are not up to date: {error:#}"));
 
     let count = pending.packages.len();
     if count > PACKAGES_MAX {
@@ -96,8 +97,8 @@ pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
 
     let problem = pending.problem.clone();
     let path = scan_path(data);
-    reserved::write(&path, &StoredScan { pending, database, modified }).map_err(cannot("write", &path))?;
-    problem.map_or(Ok(()), Err)
+    reserved::write(&path, &StoredScan { pending, database, modified }).with_context(cannot("write", &path))?;
+    problem.map_or(Ok(()), |problem| Err(anyhow!(problem)))
 }
 
 /// Marks the upgrades that could not be rolled back, because the file of the installed version is nowhere to be found.
@@ -105,7 +106,7 @@ fn mark_missing_old_files(
     manager: &dyn PackageManager,
     context: &mut StepContext,
     upgrades: &mut [Upgrade],
-) -> Result<(), String> {
+) -> Result<()> {
     let is_replaced = |upgrade: &Upgrade, package: &Package| {
         package.is_same_package(&Package::new(&upgrade.name, &upgrade.new, &upgrade.architecture))
             && upgrade.old.as_ref() == Some(&package.version)
@@ -137,12 +138,12 @@ impl Packages {
         store: &PackageStore,
         new: &Release,
         choice: &Choice,
-    ) -> Result<Findings, String> {
+    ) -> Result<Findings> {
         if !choice.no_refresh {
             let remedy = "repair the repository, or use the lists as they are with --no-refresh";
             self.0
                 .refresh(context)
-                .map_err(|error| format!("cannot refresh the package lists: {error}. Either {remedy}"))?;
+                .map_err(|error| anyhow!("cannot refresh the package lists: {error:#}. Either {remedy}"))?;
         }
 
         let pending = if choice.is_only_reboot() {
@@ -165,16 +166,16 @@ impl Packages {
 
         self.fill_old_versions(context, &mut changes)?;
         if let Some(PackageChange { new, .. }) = changes.iter().find(|change| choice.excludes(&change.new.name)) {
-            return Err(format!(
+            bail!(
                 "{} is excluded, and other upgrades need it: exclude those too",
                 new.name
-            ));
+            );
         }
         if changes.len() > PACKAGES_MAX {
-            return Err(format!(
+            bail!(
                 "{} packages would change, and {PACKAGES_MAX} may: patch in parts",
                 changes.len()
-            ));
+            );
         }
 
         let current_record = None;
@@ -209,7 +210,7 @@ impl Packages {
         context: &mut StepContext,
         choice: &Choice,
         pending: &[Upgrade],
-    ) -> Result<WantedPackages, String> {
+    ) -> Result<WantedPackages> {
         let has_names = !choice.packages.is_empty() || !choice.exclude.is_empty();
         // An empty list of names asks for all installed packages.
         let installed = if has_names {
@@ -232,9 +233,9 @@ impl Packages {
             .filter(|offer| choice.includes(offer))
             .partition(|offer| offer.kept_back);
         if let Some(Upgrade { name, .. }) = kept_back.iter().find(|offer| choice.packages.contains(&offer.name)) {
-            return Err(format!(
+            bail!(
                 "{name} cannot be upgraded, since it is held, or its upgrade needs a held package or removes another"
-            ));
+            );
         }
         let mut left_out = Vec::from_iter(
             kept_back
@@ -291,7 +292,7 @@ impl Packages {
 }
 
 /// Reports upgrades that were chosen, and that the patch does not install. That makes the patch incomplete.
-pub(super) fn leave_out(context: &mut StepContext, upgrades: Vec<LeftOut>) -> Result<(), String> {
+pub(super) fn leave_out(context: &mut StepContext, upgrades: Vec<LeftOut>) -> Result<()> {
     for LeftOut { name, version, .. } in &upgrades {
         context.shell.log(&format!("leaving out {name} {version}"));
     }

@@ -3,6 +3,7 @@
 //! A *restore* undoes an update on this host, and a `Record` is the saved state of that update. `Packages` wraps the
 //! host's package manager. A `Footprint` is a set of installed files.
 
+use anyhow::Result;
 use hearsay_control::installer::Record;
 
 use super::manager::Package;
@@ -11,11 +12,7 @@ use crate::steps::kind::{Footprint, StepContext};
 use crate::steps::usage::without_usr_prefix;
 
 impl Packages {
-    pub(super) fn files_of_added_packages(
-        &self,
-        context: &mut StepContext,
-        record: &Record,
-    ) -> Result<Footprint, String> {
+    pub(super) fn files_of_added_packages(&self, context: &mut StepContext, record: &Record) -> Result<Footprint> {
         let (mut changes, _) = self.plan_restore(context, record)?;
         changes.retain(|change| change.old.is_none());
 

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeSet;
 
+use anyhow::{Context, Result};
 use hearsay_control::installer::{Record, Side};
 use hearsay_control::model::release::Kind;
 
@@ -24,7 +25,7 @@ use crate::steps::{cannot, reserved};
 
 impl Packages {
     /// Fails if a restore would break other packages or would not last, or if the manager would refuse it.
-    pub(super) fn simulate_restore(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+    pub(super) fn simulate_restore(&self, context: &mut StepContext, record: &Record) -> Result<()> {
         let (changes, _) = self.plan_restore(context, record)?;
         unfinished::ensure_stays_undone(context, &changes)?;
 
@@ -42,11 +43,7 @@ impl Packages {
     }
 
     /// Restores the old packages and their configuration, and returns the changes that it has undone.
-    pub(super) fn restore_packages(
-        &self,
-        context: &mut StepContext,
-        record: &Record,
-    ) -> Result<Vec<PackageChange>, String> {
+    pub(super) fn restore_packages(&self, context: &mut StepContext, record: &Record) -> Result<Vec<PackageChange>> {
         let (changes, kept) = self.plan_restore(context, record)?;
         for KeptPackage { package, reason } in &kept {
             context.warn(&format!("{package} stays, since {reason}"));
@@ -75,7 +72,7 @@ impl Packages {
         record: &Record,
         undone: &[PackageChange],
         kept: &[KeptPackage],
-    ) -> Result<RestoreScope, String> {
+    ) -> Result<RestoreScope> {
         let PackageDetails { changes, .. } = read_details(record)?;
         let installed = self.0.installed_versions(context, &changes)?;
 
@@ -98,7 +95,7 @@ impl Packages {
     }
 
     /// Returns true if a finished restore has left packages in place, and the reason for leaving one of them is gone.
-    pub(super) fn can_restore_more(&self, context: &mut StepContext, record: &Record) -> Result<bool, String> {
+    pub(super) fn can_restore_more(&self, context: &mut StepContext, record: &Record) -> Result<bool> {
         let store = PackageStore::new(self.0, context, &record.ticket);
         let has_different_files = store.etc_copy().report_again(context);
         if !store.kept_file().exists() {
@@ -137,7 +134,7 @@ impl Packages {
 
     /// Warns of each version that somebody has installed after the update, and that the restore replaces. Returns
     /// whether there is one.
-    fn warn_of_later_versions(&self, context: &mut StepContext, changes: &[PackageChange]) -> Result<bool, String> {
+    fn warn_of_later_versions(&self, context: &mut StepContext, changes: &[PackageChange]) -> Result<bool> {
         let installed = self.0.installed_versions(context, changes)?;
         let mut has_later_versions = false;
         for change in changes {
@@ -165,7 +162,7 @@ impl Packages {
     ///
     /// Such a package is not left out, because the old version of another package may need it, and because an
     /// interrupted transaction may have removed it.
-    fn warn_of_removed_packages(&self, context: &mut StepContext, changes: &[PackageChange]) -> Result<(), String> {
+    fn warn_of_removed_packages(&self, context: &mut StepContext, changes: &[PackageChange]) -> Result<()> {
         let installed = self.0.installed_versions(context, changes)?;
         let removed = changes
             .iter()
@@ -188,7 +185,7 @@ impl Packages {
         record: &Record,
         changes: &[PackageChange],
         is_whole: bool,
-    ) -> Result<Transaction, String> {
+    ) -> Result<Transaction> {
         let installed = self.0.installed_versions(context, changes)?;
         let store = PackageStore::new(self.0, context, &record.ticket);
         let mut transaction = Transaction {
@@ -219,7 +216,7 @@ impl Packages {
         &self,
         context: &mut StepContext,
         record: &Record,
-    ) -> Result<(Vec<PackageChange>, Vec<KeptPackage>), String> {
+    ) -> Result<(Vec<PackageChange>, Vec<KeptPackage>)> {
         let PackageDetails { mut changes, .. } = read_details(record)?;
         let name = &record.release.name;
         let store = PackageStore::new(self.0, context, &record.ticket);
@@ -227,7 +224,7 @@ impl Packages {
         // A repeated restore considers only the packages that the first one left, because somebody may have upgraded
         // the restored packages again since.
         let kept_file = store.kept_file();
-        let kept_before: Option<Vec<String>> = reserved::read(&kept_file).map_err(cannot("read", &kept_file))?;
+        let kept_before: Option<Vec<String>> = reserved::read(&kept_file).with_context(cannot("read", &kept_file))?;
         if let Some(listed) = &kept_before {
             changes.retain(|change| listed.contains(&change.new.name));
         }

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result, anyhow, bail};
 use hearsay_control::installer::{Record, Side};
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::release::{Kind, Release};
@@ -65,7 +66,7 @@ impl PackageStore {
             .collect()
     }
 
-    pub(super) fn create(&self) -> Result<(), String> {
+    pub(super) fn create(&self) -> Result<()> {
         [self.path.clone(), self.folder(Side::New), self.folder(Side::Old)]
             .iter()
             .try_for_each(|folder| create_folder(folder, 0o755))
@@ -78,10 +79,10 @@ impl PackageStore {
         context: &mut StepContext,
         wanted: &WantedPackages,
         may_refresh: bool,
-    ) -> Result<Vec<PackageChange>, String> {
+    ) -> Result<Vec<PackageChange>> {
         let folder = self.folder(Side::New);
         self.manager.resolve(context, wanted, &folder).or_else(|error| {
-            context.shell.log(&error);
+            context.shell.log(&format!("{error:#}"));
             // Another program may be halfway through a change, so wait for its lock and release it again. The lists may
             // also be out of date.
             self.manager.await_lock(context)?;
@@ -102,7 +103,7 @@ impl PackageStore {
         new: &Release,
         current: Option<&Record>,
         changes: &[PackageChange],
-    ) -> Result<(), String> {
+    ) -> Result<()> {
         let mut missing: Vec<&Package> = changes.iter().filter_map(|change| change.old.as_ref()).collect();
         let is_missing = |package: &&Package| !self.file(Side::Old, package).exists();
         missing.retain(|package| !self.link_stored_file(context, current, package));
@@ -128,7 +129,7 @@ impl PackageStore {
             }
 
             if let Err(error) = self.manager.fetch_installed(context, &missing, &self.folder(Side::Old)) {
-                context.shell.log(&error);
+                context.shell.log(&format!("{error:#}"));
             }
             missing.retain(is_missing);
         }
@@ -143,7 +144,7 @@ impl PackageStore {
     }
 
     /// Rebuilds the old files that are still missing from the installed packages.
-    fn repack_missing(&self, context: &mut StepContext, changes: &[PackageChange]) -> Result<(), String> {
+    fn repack_missing(&self, context: &mut StepContext, changes: &[PackageChange]) -> Result<()> {
         for PackageChange { old, new, .. } in changes {
             let Some(old) = old.as_ref().filter(|old| !self.file(Side::Old, old).exists()) else {
                 continue;
@@ -156,14 +157,14 @@ impl PackageStore {
             self.manager
                 .repack(context, old, &self.file(Side::New, new), &self.file(Side::Old, old))
                 .map_err(|error| {
-                    format!("cannot rebuild {name} {version}: {error}. Give its file with --previous FILE instead")
+                    anyhow!("cannot rebuild {name} {version}: {error:#}. Give its file with --previous FILE instead")
                 })?;
         }
         Ok(())
     }
 
     /// Warns of each missing old file, and returns the error with the user's choices.
-    fn refuse_missing(&self, context: &mut StepContext, new: &Release, missing: &[&Package]) -> String {
+    fn refuse_missing(&self, context: &mut StepContext, new: &Release, missing: &[&Package]) -> anyhow::Error {
         let names: Vec<String> = missing
             .iter()
             .map(|package| format!("{} {}", package.name, package.version))
@@ -186,7 +187,7 @@ impl PackageStore {
             Kind::Apt => ("rebuild them from the host with --repack, ", ""),
             _ => ("", ". --repack cannot rebuild RPMs"),
         };
-        format!(
+        anyhow!(
             "a rollback would lack the installed {}{more}: give each file with --previous FILE, {repack}{exclude}or \
              use --no-rollback{limit}",
             names[..names.len().min(NAMED_PACKAGES_MAX)].join(", ")
@@ -202,7 +203,7 @@ impl PackageStore {
             for package in changes.iter().filter_map(|change| change.package_at(side)) {
                 let pooled = pool.join(self.manager.file_name(package));
                 delete(&pooled)?;
-                fs::hard_link(self.file(side, package), &pooled).map_err(cannot("create", &pooled))?;
+                fs::hard_link(self.file(side, package), &pooled).with_context(cannot("create", &pooled))?;
             }
 
             // An empty list of names asks for all installed packages.
@@ -211,7 +212,7 @@ impl PackageStore {
                 .iter()
                 .map(|found| self.manager.file_name(&found.package))
                 .collect();
-            let names = list_names(&pool).map_err(cannot("read", &pool))?;
+            let names = list_names(&pool).with_context(cannot("read", &pool))?;
             names
                 .iter()
                 .filter(|name| !needed.contains(*name))
@@ -221,7 +222,7 @@ impl PackageStore {
         update().unwrap_or_else(|error| {
             context
                 .shell
-                .log(&format!("warning: a later update may lack these files: {error}"));
+                .log(&format!("warning: a later update may lack these files: {error:#}"));
         });
     }
 
@@ -230,7 +231,7 @@ impl PackageStore {
     fn refresh_lists(&self, context: &mut StepContext) {
         context.shell.log("refreshing the package lists");
         if let Err(error) = self.manager.refresh(context) {
-            context.shell.log(&format!("warning: {error}"));
+            context.shell.log(&format!("warning: {error:#}"));
         }
     }
 
@@ -260,7 +261,7 @@ impl PackageStore {
     }
 
     /// Downloads a package file from the Hearsay server into the store, and returns the package that it contains.
-    pub(super) fn download(&self, context: &mut StepContext, artifact: &Digest, side: Side) -> Result<Package, String> {
+    pub(super) fn download(&self, context: &mut StepContext, artifact: &Digest, side: Side) -> Result<Package> {
         let file = context.download(artifact)?;
         move_into_folder(self.manager, context, &file, &self.folder(side))
     }
@@ -289,13 +290,13 @@ pub(super) fn move_into_folder(
     context: &mut StepContext,
     file: &Path,
     folder: &Path,
-) -> Result<Package, String> {
+) -> Result<Package> {
     let package = manager.inspect_file(context, file)?;
     let name = manager.file_name(&package);
     if name.contains('/') || name.starts_with('-') {
-        return Err(format!("{name:?} is not the name of a package"));
+        bail!("{name:?} is not the name of a package");
     }
 
-    fs::rename(file, folder.join(name)).map_err(cannot("move", file))?;
+    fs::rename(file, folder.join(name)).with_context(cannot("move", file))?;
     Ok(package)
 }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Context, Result, bail};
 use hearsay_control::model::patch::{Choice, Upgrade};
 use hearsay_control::model::report::{LeftOut, Omission};
 use hearsay_control::model::version::is_newer;
@@ -25,11 +26,11 @@ impl Packages {
         store: &PackageStore,
         choice: &Choice,
         system: &str,
-    ) -> Result<Vec<PackageChange>, String> {
+    ) -> Result<Vec<PackageChange>> {
         let tested = choice
             .tested
             .get(system)
-            .ok_or_else(|| format!("no host with {system} has tested versions: patch this host without --like"))?;
+            .with_context(|| format!("no host with {system} has tested versions: patch this host without --like"))?;
 
         let pinned = self.tested_upgrades(context, tested)?;
         if pinned.is_empty() {
@@ -42,7 +43,7 @@ impl Packages {
             let may_refresh = false;
             store
                 .fill_new(context, wanted, may_refresh)
-                .map_err(|error| format!("cannot get the tested versions, which a repository must still have: {error}"))
+                .context("cannot get the tested versions, which a repository must still have")
         };
         let mut changes = resolve(&wanted)?;
 
@@ -53,9 +54,7 @@ impl Packages {
             changes = resolve(&wanted)?;
         }
         if let Some(Package { name, version, .. }) = self.stray_versions(&changes, tested).first() {
-            return Err(format!(
-                "the other packages need another version of {name} than the tested {version}"
-            ));
+            bail!("the other packages need another version of {name} than the tested {version}");
         }
 
         for PackageChange { new, .. } in changes.iter().filter(|change| !tested.contains_key(&change.new.name)) {
@@ -74,7 +73,7 @@ impl Packages {
         choice: &Choice,
         pending: &[Upgrade],
         changes: &[PackageChange],
-    ) -> Result<(), String> {
+    ) -> Result<()> {
         let is_installed = |offer: &Upgrade| {
             let mut versions = changes.iter().filter(|change| change.new.name == offer.name);
             versions.any(|change| !is_newer(self.0.kind(), &offer.new, &change.new.version))
@@ -95,11 +94,7 @@ impl Packages {
     }
 
     /// Returns the tested versions of the installed packages that are older. A held package is left out.
-    fn tested_upgrades(
-        &self,
-        context: &mut StepContext,
-        tested: &BTreeMap<String, String>,
-    ) -> Result<Vec<Package>, String> {
+    fn tested_upgrades(&self, context: &mut StepContext, tested: &BTreeMap<String, String>) -> Result<Vec<Package>> {
         let mut upgrades = Vec::new();
         // An empty list of names asks for all installed packages.
         for found in self.0.installed(context, &[])? {

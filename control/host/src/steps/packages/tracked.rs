@@ -4,6 +4,7 @@
 //! A *component* is a piece of software that updates manage, and it has a record of each update. A record *stands* if
 //! its update is installed and has not been undone.
 
+use anyhow::Result;
 use hearsay_control::installer::Side;
 use hearsay_control::model::release::Kind;
 
@@ -18,7 +19,7 @@ pub(super) fn update_recorded_versions(
     context: &mut StepContext,
     changes: &[PackageChange],
     side: Side,
-) -> Result<(), String> {
+) -> Result<()> {
     for change in changes
         .iter()
         .filter(|change| change.new.name != context.component.name())

@@ -6,6 +6,7 @@
 //!
 //! The host has to check this, because the server forgets what is unfinished on a host that is removed and added again.
 
+use anyhow::{Result, bail};
 use hearsay_control::installer::{Record, unfinished};
 use hearsay_control::model::release::Kind;
 
@@ -15,7 +16,7 @@ use crate::steps::component::ComponentFolder;
 use crate::steps::kind::{StepContext, read_details};
 
 /// Fails if the restore of an unfinished update would install one of the `undone` changes again.
-pub(super) fn ensure_stays_undone(context: &StepContext, undone: &[PackageChange]) -> Result<(), String> {
+pub(super) fn ensure_stays_undone(context: &StepContext, undone: &[PackageChange]) -> Result<()> {
     for record in awaiting_restore(context) {
         let PackageDetails { changes, .. } = read_details(&record)?;
         let mut returning = changes.iter().filter_map(|change| change.old.as_ref());
@@ -28,11 +29,13 @@ pub(super) fn ensure_stays_undone(context: &StepContext, undone: &[PackageChange
         } else {
             format!("the update to {}", record.release.title())
         };
-        return Err(format!(
+        bail!(
             "{subject} did not finish here, and its restore would bring {} {} back: repeat this rollback when `hearsay \
              health` no longer shows {} as inconsistent",
-            package.name, package.version, record.release.name
-        ));
+            package.name,
+            package.version,
+            record.release.name
+        );
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ mod reply;
 
 use std::sync::Arc;
 
+use anyhow::{Context, Result, ensure};
 use hearsay_control::engine::Request;
 use hearsay_control::model::account::Role;
 use hearsay_control::model::job::JobId;
@@ -24,7 +25,6 @@ use tokio::sync::Semaphore;
 use crate::api::App;
 use crate::api::access::Account;
 use crate::driver::DriverMessage;
-use crate::error::Error;
 use crate::settings::Model;
 use model::ModelEndpoint;
 use reply::ModelReply;
@@ -44,15 +44,14 @@ pub(crate) struct Adviser {
 }
 
 impl Adviser {
-    pub(crate) fn new(model: &Model) -> Result<Self, Error> {
-        if !(1..=prompt::MODEL_NAME_BYTES_MAX).contains(&model.name.len()) {
-            return Err(Error(format!(
-                "--llm-model needs the name of a model, of at most {} bytes",
-                prompt::MODEL_NAME_BYTES_MAX
-            )));
-        }
+    pub(crate) fn new(model: &Model) -> Result<Self> {
+        ensure!(
+            (1..=prompt::MODEL_NAME_BYTES_MAX).contains(&model.name.len()),
+            "--llm-model needs the name of a model, of at most {} bytes",
+            prompt::MODEL_NAME_BYTES_MAX
+        );
 
-        let endpoint = ModelEndpoint::new(model).map_err(|reason| Error(format!("--llm: {reason}")))?;
+        let endpoint = ModelEndpoint::new(model).context("--llm")?;
         Ok(Self {
             endpoint,
             model_name: model.name.clone(),
@@ -71,8 +70,8 @@ impl Adviser {
         dry_run: bool,
     ) -> Result<Value, Problem> {
         account.require_role_somewhere(Role::Viewer)?;
-        let question =
-            prompt::clean_question(question).map_err(|detail| Problem::new(400, "not valid", detail).at("question"))?;
+        let question = prompt::clean_question(question)
+            .map_err(|detail| Problem::new(400, "not valid", format_args!("{detail:#}")).at("question"))?;
 
         let facts = facts::gather(app, account, job).await?;
         let request = prompt::build_request(&self.model_name, self.endpoint.format, &question, &facts);
@@ -97,7 +96,7 @@ impl Adviser {
             Problem::new(
                 502,
                 "no advice",
-                format!("the model at {} {reason}", self.endpoint.server()),
+                format!("the model at {} {reason:#}", self.endpoint.server()),
             )
         })?;
 
@@ -105,10 +104,8 @@ impl Adviser {
             && let Some(reason) = refusal_reason(app, account, proposed).await?
         {
             // Sanitise the reason, because it may quote the model's output.
-            job = Err(text::clean(
-                &reply::printable(&reason).replace('\n', " "),
-                REASON_BYTES_MAX,
-            ));
+            let line = reply::printable(&reason).replace('\n', " ");
+            job = Err(text::clean(&line, REASON_BYTES_MAX));
         }
 
         Ok(match job {

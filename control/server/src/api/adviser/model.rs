@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail};
 use hearsay_control::model::text;
 use hearsay_service::address::ServiceAddress;
 use hearsay_service::tls;
@@ -40,18 +41,17 @@ pub(super) struct ModelEndpoint {
 }
 
 impl ModelEndpoint {
-    pub(super) fn new(model: &Model) -> Result<Self, String> {
+    pub(super) fn new(model: &Model) -> Result<Self> {
         // The two lists are the default ports without and with TLS, and the options that may follow the URL's `?`.
         let address = ServiceAddress::parse(
             &model.url,
             "http",
             [80, 443],
             &["ca", "format", "api-version", "key-header"],
-        )?;
+        )
+        .map_err(|error| anyhow!(error))?;
         let ([server], None) = (&address.servers[..], &address.login) else {
-            return Err(
-                "name one server without a login, as in https://HOST/v1. HEARSAY_LLM_KEY has the key".to_owned(),
-            );
+            bail!("name one server without a login, as in https://HOST/v1. HEARSAY_LLM_KEY has the key");
         };
 
         let option = |name: &str| address.options.get(name).map(String::as_str);
@@ -59,7 +59,7 @@ impl ModelEndpoint {
             None | Some("json_schema") => ResponseFormat::JsonSchema,
             Some("json_object") => ResponseFormat::JsonObject,
             Some("text") => ResponseFormat::Text,
-            Some(_) => return Err("`format=` is json_schema, json_object or text".to_owned()),
+            Some(_) => bail!("`format=` is json_schema, json_object or text"),
         };
 
         let is_word = |text: &str| {
@@ -71,7 +71,7 @@ impl ModelEndpoint {
         let query = match option("api-version") {
             None => String::new(),
             Some(version) if is_word(version) => format!("?api-version={version}"),
-            Some(_) => return Err("`api-version=` needs a version such as 2024-10-21".to_owned()),
+            Some(_) => bail!("`api-version=` needs a version such as 2024-10-21"),
         };
         let path = format!(
             "{}/chat/completions{query}",
@@ -79,14 +79,14 @@ impl ModelEndpoint {
         );
         let path = path
             .parse()
-            .map_err(|_| "the path of the URL has a space or another character that it cannot have")?;
+            .map_err(|_| anyhow!("the path of the URL has a space or another character that it cannot have"))?;
 
         // Only Azure has an `api-version` in its URLs. It needs the key in `api-key`, because it treats a bearer token
         // as a token of Entra ID.
         let default_header = if query.is_empty() { "authorization" } else { "api-key" };
         let name = option("key-header").unwrap_or(default_header);
-        let name =
-            HeaderName::try_from(name).map_err(|_| "`key-header=` needs the name of a header, such as api-key")?;
+        let name = HeaderName::try_from(name)
+            .map_err(|_| anyhow!("`key-header=` needs the name of a header, such as api-key"))?;
         let key = model.key.as_deref().map(str::trim).filter(|key| !key.is_empty());
         let key = key.map(|key| {
             let header_text = if name == AUTHORIZATION {
@@ -96,12 +96,12 @@ impl ModelEndpoint {
             };
             HeaderValue::try_from(header_text)
                 .map(|value| (key.to_owned(), name, value))
-                .map_err(|_| "HEARSAY_LLM_KEY has a control character")
+                .map_err(|_| anyhow!("HEARSAY_LLM_KEY has a control character"))
         });
 
         Ok(Self {
             server: server.clone(),
-            tls: tls::client_config(&address)?,
+            tls: tls::client_config(&address).map_err(|error| anyhow!(error))?,
             path,
             key: key.transpose()?,
             format,
@@ -114,9 +114,9 @@ impl ModelEndpoint {
 
     /// Requests a chat completion, and returns the body of the response. The text of an error completes the sentence
     /// "the model …".
-    pub(super) async fn complete(&self, request: &Value) -> Result<Bytes, String> {
+    pub(super) async fn complete(&self, request: &Value) -> Result<Bytes> {
         let too_slow = |_| {
-            format!(
+            anyhow!(
                 "has not answered within {} s: use a faster one",
                 EXCHANGE_TIMEOUT.as_secs()
             )
@@ -124,12 +124,12 @@ impl ModelEndpoint {
         let (status, body) = timeout(EXCHANGE_TIMEOUT, self.exchange(request))
             .await
             .map_err(too_slow)?
-            .map_err(|error| format!("cannot be reached: {error}. Start it, or correct the server's --llm"))?;
+            .map_err(|error| anyhow!("cannot be reached: {error}. Start it, or correct the server's --llm"))?;
 
         match status {
             _ if status.is_success() => Ok(body),
             // The body of these errors is not shown, because it may quote a part of the key.
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(format!(
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(anyhow!(
                 "responds with {status}: check the server's HEARSAY_LLM_KEY, and ?key-header= in its --llm"
             )),
             StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY if self.format != ResponseFormat::Text => {
@@ -141,12 +141,12 @@ impl ModelEndpoint {
                 };
                 let remedy =
                     format!("If it refuses the `response_format`, add ?format={simpler_format} to the server's --llm");
-                Err(format!(
+                Err(anyhow!(
                     "responds with {status}: {}. {remedy}",
                     message.trim_end_matches('.')
                 ))
             }
-            _ => Err(format!("responds with {status}: {}", self.error_message(&body))),
+            _ => Err(anyhow!("responds with {status}: {}", self.error_message(&body))),
         }
     }
 
@@ -192,7 +192,7 @@ mod tests {
         ] {
             let model = Model::new(format!("http://127.0.0.1/v1?{query}"), "m".to_owned(), None);
             assert!(
-                ModelEndpoint::new(&model).err().expect(query).contains(reason),
+                format!("{:#}", ModelEndpoint::new(&model).err().expect(query)).contains(reason),
                 "{query}"
             );
         }

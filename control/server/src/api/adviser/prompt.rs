@@ -1,6 +1,7 @@
 //! Builds the request that `hearsay ask` has the server send to a language model. It consists of instructions, facts
 //! about the hosts, and the question. The facts are shortened to fit the size limit. This module does no IO.
 
+use anyhow::{Result, anyhow};
 use hearsay_control::model::text;
 use serde_json::{Value, json};
 
@@ -92,12 +93,14 @@ fn json_length(text: &str) -> usize {
 }
 
 /// Removes unprintable characters from a question, and checks that it is neither empty nor too long.
-pub(super) fn clean_question(text: &str) -> Result<String, String> {
+pub(super) fn clean_question(text: &str) -> Result<String> {
     let question = printable(text).trim().to_owned();
     match json_length(&question) {
-        0 => Err("the question is empty: ask something, such as \"why did job 7 fail?\"".to_owned()),
+        0 => Err(anyhow!(
+            "the question is empty: ask something, such as \"why did job 7 fail?\""
+        )),
         1..=QUESTION_BYTES_MAX => Ok(question),
-        bytes => Err(format!(
+        bytes => Err(anyhow!(
             "the question has {bytes} bytes, and may have {QUESTION_BYTES_MAX}: shorten it"
         )),
     }

@@ -2,6 +2,7 @@
 //! the JSON object with `answer` and `job` that the model is asked for. Its actual output is untrusted and may be
 //! anything. This module does no IO.
 
+use anyhow::{Result, bail};
 use hearsay_control::model::text;
 use serde_json::Value;
 
@@ -21,28 +22,28 @@ pub(super) fn printable(text: &str) -> String {
     text.replace(is_unsafe, "")
 }
 
+/// Why a proposed job was dropped, as the response states it.
+type DropReason = String;
+
 /// A model's advice.
 #[derive(Debug, PartialEq)]
 pub(super) struct ModelReply {
     pub(super) answer: String,
     /// The job that the model has proposed, if any, or the reason why the proposal was dropped.
-    pub(super) job: Result<Option<Value>, String>,
+    pub(super) job: Result<Option<Value>, DropReason>,
 }
 
 /// Parses a chat completion. The text of an error completes the sentence "the model …".
-pub(super) fn parse_completion(response: &[u8]) -> Result<ModelReply, String> {
+pub(super) fn parse_completion(response: &[u8]) -> Result<ModelReply> {
     let response: Value = serde_json::from_slice(response).unwrap_or_default();
     let choice = &response["choices"][0];
     let content = message_text(&choice["message"]);
 
     if let ("", Some(message)) = (content.as_str(), response["error"]["message"].as_str()) {
-        return Err(format!(
-            "responds with an error: {}",
-            text::clean(&printable(message), 300)
-        ));
+        bail!("responds with an error: {}", text::clean(&printable(message), 300));
     }
     if !choice["message"].is_object() && !choice["finish_reason"].is_string() {
-        return Err("does not respond with a chat completion: does --llm end with /v1?".to_owned());
+        bail!("does not respond with a chat completion: does --llm end with /v1?");
     }
 
     let Extraction { advice, text } = extract::find_advice(&content);
@@ -52,10 +53,10 @@ pub(super) fn parse_completion(response: &[u8]) -> Result<ModelReply, String> {
             proposed_job(&advice["job"]),
         ),
         (None, Some("length")) => {
-            return Err("was cut off in its answer: give it a larger context, or ask again".to_owned());
+            bail!("was cut off in its answer: give it a larger context, or ask again");
         }
         (None, Some("content_filter")) => {
-            return Err("was cut off by its content filter: ask in other words, or without --job".to_owned());
+            bail!("was cut off by its content filter: ask in other words, or without --job");
         }
         // The model apparently tried to propose a job, but its JSON is broken.
         (None, _) if text.contains("\"stage\"") => (
@@ -67,7 +68,7 @@ pub(super) fn parse_completion(response: &[u8]) -> Result<ModelReply, String> {
 
     let answer = text::clean(printable(answer).trim(), ANSWER_BYTES_MAX);
     if answer.is_empty() {
-        return Err("has given an empty answer: ask again".to_owned());
+        bail!("has given an empty answer: ask again");
     }
     Ok(ModelReply { answer, job })
 }
@@ -92,7 +93,7 @@ fn message_text(message: &Value) -> String {
 }
 
 /// Checks the `job` field of a reply. Returns `None` if no job is proposed, and the reason if the job must be dropped.
-fn proposed_job(job: &Value) -> Result<Option<Value>, String> {
+fn proposed_job(job: &Value) -> Result<Option<Value>, DropReason> {
     match job {
         Value::Null => Ok(None),
         Value::Object(fields) if fields.is_empty() => Ok(None),
@@ -122,7 +123,7 @@ mod tests {
 
     const ADVICE: &str = r#"{"answer":"a","job":{"name":"n"}}"#;
 
-    fn reply(content: impl Into<Value>, finish_reason: &str) -> Result<ModelReply, String> {
+    fn reply(content: impl Into<Value>, finish_reason: &str) -> Result<ModelReply> {
         let choice = json!({ "message": { "content": content.into() }, "finish_reason": finish_reason });
         parse_completion(json!({ "choices": [choice] }).to_string().as_bytes())
     }
@@ -143,17 +144,20 @@ mod tests {
     #[test]
     fn anything_that_a_model_writes_is_safe_to_show() {
         assert_eq!(
-            reply(r#"{"answer":"a\u001b[2J\r\nb\u202e","job":null}"#, "stop"),
-            Ok(answer_only("a[2J\nb"))
+            reply(r#"{"answer":"a\u001b[2J\r\nb\u202e","job":null}"#, "stop").unwrap(),
+            answer_only("a[2J\nb")
         );
-        assert_eq!(reply("Restart it.", "stop"), Ok(answer_only("Restart it.")));
-        assert_eq!(reply("[1]", "stop"), Ok(answer_only("[1]")));
+        assert_eq!(reply("Restart it.", "stop").unwrap(), answer_only("Restart it."));
+        assert_eq!(reply("[1]", "stop").unwrap(), answer_only("[1]"));
         assert_eq!(
-            parse_completion(br#"{"error":{"message":"quota"}}"#).unwrap_err(),
+            format!(
+                "{:#}",
+                parse_completion(br#"{"error":{"message":"quota"}}"#).unwrap_err()
+            ),
             "responds with an error: quota"
         );
         assert!(reply(r#"{"answer":" "}"#, "stop").is_err() && parse_completion(b"[]").is_err());
-        assert!(parse_completion(b"<html>").unwrap_err().contains("/v1"));
+        assert!(format!("{:#}", parse_completion(b"<html>").unwrap_err()).contains("/v1"));
     }
 
     #[test]
@@ -170,19 +174,19 @@ mod tests {
             "{\"advice\":ADVICE}",
         ] {
             assert_eq!(
-                reply(text.replace("ADVICE", ADVICE), "stop"),
-                Ok(expected_advice()),
+                reply(text.replace("ADVICE", ADVICE), "stop").unwrap(),
+                expected_advice(),
                 "{text}"
             );
         }
 
         assert_eq!(
-            reply(format!("<think>{ADVICE}</think>\nRestart it."), "stop"),
-            Ok(answer_only("Restart it."))
+            reply(format!("<think>{ADVICE}</think>\nRestart it."), "stop").unwrap(),
+            answer_only("Restart it.")
         );
         assert_eq!(
-            reply("The log has <think>.", "stop"),
-            Ok(answer_only("The log has <think>."))
+            reply("The log has <think>.", "stop").unwrap(),
+            answer_only("The log has <think>.")
         );
     }
 
@@ -196,15 +200,18 @@ mod tests {
             { "type": "text", "text": end },
         ]);
 
-        assert_eq!(reply(parts, "stop"), Ok(expected_advice()));
-        assert_eq!(reply(json!([begin, { "text": end }]), "stop"), Ok(expected_advice()));
+        assert_eq!(reply(parts, "stop").unwrap(), expected_advice());
         assert_eq!(
-            reply(json!([{ "type": "refusal", "refusal": "No." }]), "stop"),
-            Ok(answer_only("No."))
+            reply(json!([begin, { "text": end }]), "stop").unwrap(),
+            expected_advice()
         );
         assert_eq!(
-            parse_completion(br#"{"choices":[{"message":{"content":null,"refusal":"No."}}]}"#),
-            Ok(answer_only("No."))
+            reply(json!([{ "type": "refusal", "refusal": "No." }]), "stop").unwrap(),
+            answer_only("No.")
+        );
+        assert_eq!(
+            parse_completion(br#"{"choices":[{"message":{"content":null,"refusal":"No."}}]}"#).unwrap(),
+            answer_only("No.")
         );
     }
 
@@ -219,21 +226,17 @@ mod tests {
             json!(thinking),
         ] {
             assert!(
-                reply(content.clone(), "length").unwrap_err().contains("cut off"),
+                format!("{:#}", reply(content.clone(), "length").unwrap_err()).contains("cut off"),
                 "{content}"
             );
         }
 
-        assert!(
-            reply(Value::Null, "content_filter")
-                .unwrap_err()
-                .contains("content filter")
-        );
+        assert!(format!("{:#}", reply(Value::Null, "content_filter").unwrap_err()).contains("content filter"));
         for content in [Value::Null, json!(thinking)] {
-            assert!(reply(content, "stop").unwrap_err().contains("empty answer"));
+            assert!(format!("{:#}", reply(content, "stop").unwrap_err()).contains("empty answer"));
         }
 
-        assert_eq!(reply(format!("{ADVICE}\n\n\n"), "length"), Ok(expected_advice()));
+        assert_eq!(reply(format!("{ADVICE}\n\n\n"), "length").unwrap(), expected_advice());
     }
 
     #[test]
@@ -246,6 +249,6 @@ mod tests {
             assert!(reply(text, "stop").unwrap().job.unwrap_err().contains(reason), "{text}");
         }
 
-        assert_eq!(reply(r#"{"answer":"a","job":{}}"#, "stop"), Ok(answer_only("a")));
+        assert_eq!(reply(r#"{"answer":"a","job":{}}"#, "stop").unwrap(), answer_only("a"));
     }
 }

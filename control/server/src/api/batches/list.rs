@@ -144,7 +144,7 @@ impl ItemLines {
 
             let text = str::from_utf8(&bytes).map_err(|_| at_line("this is not UTF-8: save it as such"))?;
             if let Some(item) = batch::item_of_line(text) {
-                batch::check_item(item).map_err(|detail| at_line(&detail))?;
+                batch::check_item(item).map_err(|detail| at_line(&format!("{detail:#}")))?;
                 self.item_count += 1;
                 batch::check_count("the list", self.item_count).map_err(invalid_list)?;
                 return Ok(Some(item.to_owned()));
@@ -161,6 +161,6 @@ impl Iterator for ItemLines {
     }
 }
 
-fn invalid_list(detail: String) -> Problem {
-    Problem::new(400, "not valid", detail).at("artifact")
+fn invalid_list(detail: impl std::fmt::Display) -> Problem {
+    Problem::new(400, "not valid", format_args!("{detail:#}")).at("artifact")
 }

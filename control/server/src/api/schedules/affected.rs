@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use anyhow::Result;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
@@ -30,7 +31,7 @@ const NAMES_MAX: usize = 10;
 /// A schedule with the hosts on which it would run now, or with the reason why it would not run.
 struct Outlook {
     schedule: Schedule,
-    hosts: Result<BTreeSet<String>, String>,
+    hosts: Result<BTreeSet<String>>,
 }
 
 /// Adds warnings about schedules to the response, if the request is one that can affect them.
@@ -113,7 +114,7 @@ async fn compare(
         let effect = match hosts {
             Ok(hosts) if hosts.is_superset(earlier) => continue,
             Ok(hosts) => format!("will no longer run on {}", list(&Vec::from_iter(earlier - &hosts))),
-            Err(reason) => format!("cannot run now: {reason}"),
+            Err(reason) => format!("cannot run now: {reason:#}"),
         };
 
         if require_schedule_role(account, Role::Viewer, &schedule).is_ok() {

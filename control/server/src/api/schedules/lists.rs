@@ -63,7 +63,7 @@ pub(super) async fn schedules(
                     let obstacle = hosts.transpose()?.and_then(Result::err);
 
                     let mut view = ScheduleView::read(store, schedule, rights, SUMMARY_DUE_TIMES)?;
-                    view.obstacle = obstacle;
+                    view.obstacle = obstacle.map(|error| format!("{error:#}"));
                     views.push(view);
                 }
             }

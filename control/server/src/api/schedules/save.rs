@@ -95,8 +95,8 @@ pub(super) async fn add(
         .await
 }
 
-pub(super) fn invalid(field: &str, detail: impl Into<String>) -> Problem {
-    Problem::new(400, "not valid", detail.into()).at(field)
+pub(super) fn invalid(field: &str, detail: impl std::fmt::Display) -> Problem {
+    Problem::new(400, "not valid", format_args!("{detail:#}")).at(field)
 }
 
 impl NewSchedule {

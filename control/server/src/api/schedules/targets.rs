@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use anyhow::{Result, anyhow};
 use hearsay_control::model::account::Role;
 use hearsay_control::model::host::Host;
 use hearsay_control::template::JobTemplate;
@@ -48,11 +49,11 @@ impl Inventory {
         &self,
         store: &Store,
         schedule: &Schedule,
-    ) -> store::Result<Result<BTreeSet<String>, String>> {
+    ) -> store::Result<Result<BTreeSet<String>>> {
         match store.schedule_work(&schedule.name) {
             Ok(Some(work)) => self.hosts_of_next_run(store, schedule, &work),
-            Ok(None) => Ok(Err("it was removed".to_owned())),
-            Err(error) if error.is_missing_key() => Ok(Err(error.to_string())),
+            Ok(None) => Ok(Err(anyhow!("it was removed"))),
+            Err(error) if error.is_missing_key() => Ok(Err(error.into())),
             Err(error) => Err(error),
         }
     }
@@ -63,21 +64,21 @@ impl Inventory {
         store: &Store,
         schedule: &Schedule,
         work: &SavedWork,
-    ) -> store::Result<Result<BTreeSet<String>, String>> {
+    ) -> store::Result<Result<BTreeSet<String>>> {
         let Some(owner) = read_owner(store, schedule)? else {
-            return Ok(Err(owner_removed(schedule).detail));
+            return Ok(Err(anyhow!(owner_removed(schedule).detail)));
         };
 
         let mut samples = std::iter::once(work.sample()).chain(work.samples_of_choices(JobTemplate::chooses_setting));
         if let Some(obstacle) = samples.find_map(|sample| self.obstacle_of_secrets(&owner, &sample.ok()?)) {
-            return Ok(Err(obstacle));
+            return Ok(Err(anyhow!(obstacle)));
         }
 
         let hosts = self.possible_hosts(&owner, work);
         let first_run = work.sample().and_then(|sample| self.select(&owner, &sample));
         Ok(match first_run {
             // A schedule without times is still of use while any of its choices is.
-            Err(problem) if hosts.is_empty() || schedule.timing.is_some() => Err(problem.detail),
+            Err(problem) if hosts.is_empty() || schedule.timing.is_some() => Err(anyhow!(problem.detail)),
             _ => Ok(hosts),
         })
     }

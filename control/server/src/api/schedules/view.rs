@@ -243,7 +243,8 @@ impl ScheduleDetails {
             let events = store.schedule_events(&schedule.id, SHOWN_EVENTS_MAX, &account_name)?;
             let obstacle = Inventory::read(store)?
                 .hosts_of_next_run(store, &schedule, &work)?
-                .err();
+                .err()
+                .map(|error| format!("{error:#}"));
             Ok(Self {
                 view: ScheduleView {
                     obstacle,

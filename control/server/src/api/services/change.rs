@@ -332,7 +332,7 @@ impl OperationCall {
             .await?;
         let render = move || Ok(templates.render(&draft).map(|bundle| (draft, bundle)));
         let rendered = run_blocking(render).await.map_err(|error| disk_problem(&error))?;
-        rendered.map_err(|detail| Problem::new(400, "not valid", detail).at("stack"))
+        rendered.map_err(|detail| Problem::new(400, "not valid", format_args!("{detail:#}")).at("stack"))
     }
 
     /// Renders the configuration files, and stores everything that the hosts will fetch as artifacts.

@@ -48,7 +48,7 @@ pub(super) async fn files(
 
     let (_, templates) = app.open_stack(&stack.artifact, "stack").await?;
     let files = templates.render_client(service, &rows.services);
-    let files = files.map_err(|detail| Problem::new(409, "conflict", detail))?;
+    let files = files.map_err(|detail| Problem::new(409, "conflict", format_args!("{detail:#}")))?;
     Ok(Json(ClientFiles { files }))
 }
 

@@ -112,7 +112,7 @@ impl App {
         };
 
         let opened = run_blocking(read).await.map_err(|error| disk_problem(&error))?;
-        opened.map_err(|detail| Problem::new(400, "not valid", detail).at(field))
+        opened.map_err(|detail| Problem::new(400, "not valid", format_args!("{detail:#}")).at(field))
     }
 }
 

@@ -10,6 +10,7 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result, bail, ensure};
 use hearsay_base::atomic::sync_folder;
 use hearsay_control::model::time::Time;
 use rustix::fs::OFlags;
@@ -56,18 +57,18 @@ fn read_plain_file(path: &Path) -> io::Result<Vec<u8>> {
 
 impl DropFolder {
     /// Opens a drop folder, and creates the subfolders that are missing. Existing ones keep their owner and mode.
-    pub(crate) fn open(path: &str) -> Result<Self, String> {
+    pub(crate) fn open(path: &str) -> Result<Self> {
         if path.is_empty() {
-            return Err("the path is empty: name a folder".to_owned());
+            bail!("the path is empty: name a folder");
         }
 
         let root = Self(PathBuf::from(path));
-        fs::create_dir_all(path).map_err(|error| format!("cannot make the folder {path}: {error}"))?;
+        fs::create_dir_all(path).with_context(|| format!("cannot make the folder {path}"))?;
         if !root.0.join("work").exists() && list_names(&root.0.join("out")).is_ok_and(|files| !files.is_empty()) {
-            return Err(format!(
+            bail!(
                 "{path} is new as a drop folder, but results could replace the files in its out/: move those away, or \
                  accept that with mkdir -m 2700 {path}/work"
-            ));
+            );
         }
 
         for (name, mode) in [("in", 0o2770), ("out", 0o2770), ("work", 0o2700)] {
@@ -78,15 +79,14 @@ impl DropFolder {
             };
             let metadata = created.and_then(|()| fs::symlink_metadata(&folder));
             let shown = folder.display();
-            let metadata = metadata.map_err(|error| format!("cannot make the folder {shown}: {error}"))?;
+            let metadata = metadata.with_context(|| format!("cannot make the folder {shown}"))?;
 
-            if !metadata.is_dir() {
-                return Err(format!("{shown} is a file or a link, and must be a folder: remove it"));
-            }
+            ensure!(
+                metadata.is_dir(),
+                "{shown} is a file or a link, and must be a folder: remove it"
+            );
             if name == "work" && metadata.mode() & 0o077 != 0 {
-                return Err(format!(
-                    "{shown} is open to other users, who could change jobs: chmod 2700 {shown}"
-                ));
+                bail!("{shown} is open to other users, who could change jobs: chmod 2700 {shown}");
             }
         }
 

@@ -14,6 +14,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use hearsay_control::model::time::Time;
 use hearsay_web::Problem;
 use serde_json::{Value, json};
@@ -98,7 +99,7 @@ impl DropFolderWatcher {
             return Ok(true);
         }
 
-        let random = secret::generate().map_err(|error| TransientError(error.to_string()))?;
+        let random = secret::generate().map_err(anyhow::Error::from)?;
         let (work, result) = run_blocking(&self.folder, move |folder| {
             Ok(claim_or_refuse(folder, marked_at, random, marked, is_open))
         })
@@ -159,7 +160,7 @@ fn claim_or_refuse(
         let claimed = folder.remove_result(&name).and_then(|()| folder.claim(&file, &work));
         claimed
             .map(|()| work)
-            .map_err(|error| format!("the server cannot take in/{file}: {error}"))
+            .map_err(|error| anyhow!("the server cannot take in/{file}: {error}"))
     });
 
     let answered = match &work {
@@ -167,7 +168,7 @@ fn claim_or_refuse(
         Err(detail) if !is_open => folder.set_result_aside(&name).and_then(|has_earlier| {
             let earlier =
                 has_earlier.then(|| format!(". Earlier results of this name start at out/{name}.json.replaced-1"));
-            let detail = format!("{detail}{}", earlier.unwrap_or_default());
+            let detail = format!("{detail:#}{}", earlier.unwrap_or_default());
             // A draft is a folder in `work/` in which a result is prepared before it appears in `out/`.
             folder
                 .create_draft("refusal")?

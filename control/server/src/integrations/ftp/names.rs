@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Result, anyhow};
 use hearsay_control::model::time::Time;
 
 use crate::integrations::inbox::MessageFormat;
@@ -13,13 +14,13 @@ use crate::integrations::inbox::MessageFormat;
 const NAME_MAX: usize = 150;
 
 /// A marker in `in/`, with the job that it marks as complete.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) struct MarkedUpload {
     pub(super) name: String,
     /// The file name of the marker.
     pub(super) marker: String,
     /// The file name and format of the job, or the reason why the marker has no usable job.
-    pub(super) job: Result<(String, MessageFormat), String>,
+    pub(super) job: Result<(String, MessageFormat)>,
 }
 
 /// A job in `work/`, whose file is named `KEY.NAME.FORMAT`. The key consists of the marker's time and a random number.
@@ -54,12 +55,12 @@ pub(super) fn find_markers(files: &[String]) -> Vec<MarkedUpload> {
         split_names().filter(|(file, (_, suffix))| suffix.eq_ignore_ascii_case("ready") && !file.starts_with('.'));
     let marked = markers.map(|(marker, (name, _))| {
         let job = match &jobs[name][..] {
-            _ if name.len() > NAME_MAX => Err(format!("the name has more than {NAME_MAX} bytes: choose a shorter one")),
+            _ if name.len() > NAME_MAX => Err(anyhow!("the name has more than {NAME_MAX} bytes: choose a shorter one")),
             [job] => Ok(job.clone()),
-            [] => Err(format!(
+            [] => Err(anyhow!(
                 "there is no in/{name}.toml or in/{name}.json: upload the job first, then {marker}"
             )),
-            _ => Err(format!(
+            _ => Err(anyhow!(
                 "in/ has several jobs named {name}: remove all but one, then upload {marker} again"
             )),
         };
@@ -114,11 +115,11 @@ mod tests {
             panic!("{found:?}")
         };
         assert_eq!(
-            (one.name.as_str(), &one.job),
-            ("a.b", &Ok(("a.b.TOML".to_owned(), MessageFormat::Toml)))
+            (one.name.as_str(), one.job.as_ref().unwrap()),
+            ("a.b", &("a.b.TOML".to_owned(), MessageFormat::Toml))
         );
-        assert!(none.job.as_ref().unwrap_err().contains("no in/none.toml"));
-        assert!(two.job.as_ref().unwrap_err().contains("several"));
+        assert!(format!("{:#}", none.job.as_ref().unwrap_err()).contains("no in/none.toml"));
+        assert!(format!("{:#}", two.job.as_ref().unwrap_err()).contains("several"));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow};
 use hearsay_control::engine::{self, Request, Submission};
 use hearsay_control::model::account::Role;
 use hearsay_control::model::job::JobId;
@@ -26,7 +27,6 @@ use crate::api::App;
 use crate::api::access::Account;
 use crate::clock::wall_time;
 use crate::driver;
-use crate::error::Error;
 use crate::store::Store;
 use crate::store::inbox::{InboxAnswer, RESTORED_POSITION, SourcePosition};
 pub(super) use content::{MESSAGE_BYTES_MAX, MessageContent, MessageFormat};
@@ -72,7 +72,7 @@ impl Inbox {
         source: &'static str,
         account: String,
         max_age: Option<Duration>,
-    ) -> Result<Arc<Self>, Error> {
+    ) -> Result<Arc<Self>> {
         let rules = AgeRules {
             first_used_at: wall_time(),
             restored_at: Time(0),
@@ -85,7 +85,7 @@ impl Inbox {
             rules,
             handling_lock: Mutex::new(()),
         };
-        let setup_error = |problem: Problem| Error(format!("cannot set up --{source}: {}", problem.detail));
+        let setup_error = |problem: Problem| anyhow!("cannot set up --{source}: {}", problem.detail);
 
         let positions = inbox.positions().await.map_err(setup_error)?;
         let time = |name| positions.get(name).and_then(|time| time.parse().ok()).map(Time);

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use anyhow::{Result, anyhow};
 use futures_util::future::try_join_all;
 use serde_json::Value;
 
@@ -12,7 +13,6 @@ use super::partition::{FetchOutcome, Partition};
 use super::producer::Producer;
 use super::tasks::message_id_prefix;
 use super::{Log, Status};
-use crate::error::Error;
 use crate::integrations::retry::TransientError;
 
 /// The time for which a fetch waits for new records, in milliseconds. All partitions are read in lockstep, so this is
@@ -67,20 +67,14 @@ impl Sent {
     }
 }
 
-impl From<TransientError> for Error {
-    fn from(error: TransientError) -> Self {
-        Self(error.0)
-    }
-}
-
 impl Client {
     /// Returns a client for a URL in the form of [`Config::kafka`](crate::Config::kafka). It does not connect yet.
     ///
     /// # Errors
     /// The URL is wrong, or its `ca` cannot be read.
-    pub fn new(url: &str) -> Result<Self, Error> {
+    pub fn new(url: &str) -> Result<Self> {
         Ok(Self {
-            cluster: ClusterConfig::parse(url).map_err(Error)?,
+            cluster: ClusterConfig::parse(url)?,
             link: None,
             offsets: Vec::new(),
         })
@@ -90,7 +84,7 @@ impl Client {
     ///
     /// # Errors
     /// No broker responds, or a topic is missing.
-    pub async fn start(&mut self, start: Start) -> Result<(), Error> {
+    pub async fn start(&mut self, start: Start) -> Result<()> {
         let link = self.take_link().await?;
         let mut offsets = Vec::new();
         for partition in &link.partitions {
@@ -112,7 +106,7 @@ impl Client {
     ///
     /// # Errors
     /// No broker responds, or it refuses the message. The message may have arrived nevertheless.
-    pub async fn send(&mut self, message: &Value) -> Result<Sent, Error> {
+    pub async fn send(&mut self, message: &Value) -> Result<Sent> {
         let mut link = self.take_link().await?;
         let (topic, producer) = match message.get("cancel") {
             Some(_) => (Topic::Commands, &mut link.commands),
@@ -136,7 +130,7 @@ impl Client {
     ///
     /// # Errors
     /// No broker responds.
-    pub async fn receive(&mut self) -> Result<Vec<Received>, Error> {
+    pub async fn receive(&mut self) -> Result<Vec<Received>> {
         let link = self.take_link().await?;
 
         // Work on a copy, so that a failed or cancelled call leaves the offsets unchanged.
@@ -181,7 +175,7 @@ impl Client {
         let layout = connection.refresh_layout().await?;
         if let Some(missing) = Topic::ALL.into_iter().find(|topic| !layout.contains_key(topic)) {
             let name = connection.topic_name(missing);
-            return Err(TransientError(format!(
+            return Err(TransientError(anyhow!(
                 "there is no topic {name}: start the server with --kafka and the same prefix"
             )));
         }

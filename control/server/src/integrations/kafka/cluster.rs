@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use anyhow::{Result, anyhow, bail, ensure};
 use hearsay_service::address::ServiceAddress;
 use hearsay_service::tls;
 use tokio_rustls::rustls::ClientConfig;
@@ -36,21 +37,21 @@ impl Topic {
 }
 
 impl ClusterConfig {
-    pub(crate) fn parse(url: &str) -> Result<Self, String> {
+    pub(crate) fn parse(url: &str) -> Result<Self> {
         let plain_port = 9092;
         let tls_port = 9093;
         // The last argument lists the options that the URL may have.
-        let address = ServiceAddress::parse(url, "kafka", [plain_port, tls_port], &["prefix", "ca", "sasl"])?;
-        if !address.path.is_empty() {
-            return Err("the URL has a path: the topics have fixed names, which ?prefix= extends".to_owned());
-        }
+        let address = ServiceAddress::parse(url, "kafka", [plain_port, tls_port], &["prefix", "ca", "sasl"])
+            .map_err(|error| anyhow!(error))?;
+        ensure!(
+            address.path.is_empty(),
+            "the URL has a path: the topics have fixed names, which ?prefix= extends"
+        );
 
         let prefix = address.options.get("prefix").cloned().unwrap_or_default();
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         if prefix.len() > PREFIX_MAX || !prefix.bytes().all(is_allowed) {
-            return Err(format!(
-                "`prefix=` may have up to {PREFIX_MAX} letters, digits, `.`, `_` and `-`"
-            ));
+            bail!("`prefix=` may have up to {PREFIX_MAX} letters, digits, `.`, `_` and `-`");
         }
 
         let find_mechanism = |name: &String| {
@@ -61,11 +62,11 @@ impl ClusterConfig {
         let login = match (address.options.get("sasl").map(find_mechanism), address.login.clone()) {
             (None, None) => None,
             (Some(Some(mechanism)), Some((user, password))) => Some(SaslLogin { mechanism, user, password }),
-            _ => return Err("a login needs USER:PASSWORD@ and ?sasl=plain, scram-sha-256 or scram-sha-512".to_owned()),
+            _ => bail!("a login needs USER:PASSWORD@ and ?sasl=plain, scram-sha-256 or scram-sha-512"),
         };
 
         Ok(Self {
-            tls: tls::client_config(&address)?,
+            tls: tls::client_config(&address).map_err(|error| anyhow!(error))?,
             brokers: address.servers,
             prefix,
             login,
@@ -104,7 +105,7 @@ mod tests {
             "kafka://ci:x@b1?sasl=gssapi",
         ] {
             assert!(
-                ClusterConfig::parse(url).err().unwrap().contains("a login needs"),
+                format!("{:#}", ClusterConfig::parse(url).err().unwrap()).contains("a login needs"),
                 "{url}"
             );
         }

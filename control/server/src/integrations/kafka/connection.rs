@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use anyhow::{Context, anyhow};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use kafka_protocol::ResponseError;
@@ -124,14 +125,14 @@ impl ClusterConnection {
         let _permit = pool.permits.acquire().await;
 
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let timeout_error = || TransientError(format!("no response within {} s", REQUEST_TIMEOUT.as_secs()));
+        let timeout_error = || TransientError(anyhow!("no response within {} s", REQUEST_TIMEOUT.as_secs()));
         // Errors name the broker, unless it is the URL's only one, because callers already name the brokers of the URL.
         let is_only_broker = self.cluster.brokers == [broker];
         let name_broker = |error| {
             if is_only_broker {
                 error
             } else {
-                TransientError(format!("{broker}: {error}"))
+                TransientError(anyhow!("{broker}: {error}"))
             }
         };
 
@@ -180,10 +181,10 @@ impl ClusterConnection {
         while let Some(result) = attempts.next().await {
             match result {
                 Ok(response) => return Ok(response),
-                Err(failure) => errors.push(TransientError::from(failure).0),
+                Err(failure) => errors.push(TransientError::from(failure).to_string()),
             }
         }
-        Err(TransientError(errors.join("; ")))
+        Err(TransientError(anyhow!(errors.join("; "))))
     }
 
     /// Returns the brokers in the order in which to ask them next: those in the URL, and those known from metadata.
@@ -217,7 +218,7 @@ impl ClusterConnection {
             let name = self.protocol_topic_name(topic);
             for topic_metadata in metadata.topics.iter().filter(|it| it.name.as_ref() == Some(&name)) {
                 if topic_metadata.error_code == ResponseError::TopicAuthorizationFailed.code() {
-                    return Err(TransientError(format!(
+                    return Err(TransientError(anyhow!(
                         "the login may not use the topic {}: see the ACLs",
                         name.0
                     )));
@@ -295,7 +296,7 @@ impl ClusterConnection {
                 .with_timeout_ms(BROKER_TIMEOUT_MS)
         };
 
-        let controller = controller.ok_or_else(|| TransientError("the cluster has no controller".to_owned()))?;
+        let controller = controller.context("the cluster has no controller")?;
         let results = self.call(&controller, build).await?.topics;
         results
             .iter()

@@ -23,6 +23,7 @@ mod wire;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::info;
@@ -160,8 +161,8 @@ async fn ensure_topics(connection: &ClusterConnection) -> Result<TopicLayout, Tr
     if names.is_empty() {
         return Ok(layout);
     }
-    let cause = refusal.map_or_else(|| "they have no partitions yet".to_owned(), |TransientError(text)| text);
-    Err(TransientError(format!(
+    let cause = refusal.map_or_else(|| "they have no partitions yet".to_owned(), |error| error.to_string());
+    Err(TransientError(anyhow!(
         "create the topics {}, or allow the server to do so ({cause})",
         names.join(", ")
     )))

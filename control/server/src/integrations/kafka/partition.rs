@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use kafka_protocol::ResponseError::{
     self, KafkaStorageError, LeaderNotAvailable, NotLeaderOrFollower, OffsetNotAvailable, OffsetOutOfRange,
     ReplicaNotAvailable, UnknownTopicOrPartition,
@@ -73,7 +74,7 @@ pub(super) fn check_leader(code: i16, message: Option<&StrBytes>) -> Result<(), 
 
 /// Returns the error for a response that lacks the requested partition.
 pub(super) fn missing_partition() -> TransientError {
-    TransientError("the broker's response lacks the partition".to_owned())
+    TransientError(anyhow!("the broker's response lacks the partition"))
 }
 
 impl Partition {
@@ -92,9 +93,9 @@ impl Partition {
         loop {
             let result = match self.connection.leader(self.topic, self.number) {
                 Some(leader) => self.connection.call(&leader, |_| request()).await.and_then(&read),
-                None => Err(RequestError::TryOtherBroker(TransientError(
-                    "the partition has no leader".to_owned(),
-                ))),
+                None => Err(RequestError::TryOtherBroker(TransientError(anyhow!(
+                    "the partition has no leader"
+                )))),
             };
 
             match result {
@@ -104,7 +105,7 @@ impl Partition {
 
             // The refreshed metadata list the partitions of each topic that exists.
             if !self.connection.refresh_layout().await?.contains_key(&self.topic) {
-                return Err(TransientError(format!(
+                return Err(TransientError(anyhow!(
                     "there is no topic {}",
                     self.connection.topic_name(self.topic)
                 )));

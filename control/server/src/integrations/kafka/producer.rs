@@ -85,10 +85,10 @@ impl Producer {
             self.refresh_cleanup_policy(self.partition_index(Some(job))).await;
         }
 
-        let random = secret::encode(&secret::generate().map_err(|error| TransientError(error.to_string()))?);
+        let random = secret::encode(&secret::generate().map_err(anyhow::Error::from)?);
         let mut by_partition = BTreeMap::<usize, Vec<_>>::new();
         for (sequence, (job, message)) in messages.into_iter().enumerate() {
-            let value = serde_json::to_vec(&message).map_err(|error| TransientError(error.to_string()))?;
+            let value = serde_json::to_vec(&message).map_err(anyhow::Error::from)?;
             let key = record_key(job, self.is_compacted, &format!("{random}.{sequence}"));
             by_partition
                 .entry(self.partition_index(job))
@@ -212,6 +212,6 @@ fn encode_batch(batch: Vec<(String, Vec<u8>)>, timestamp: i64) -> Result<Bytes, 
     let records = batch.into_iter().zip(0..).map(record).collect::<Vec<_>>();
     let mut bytes = Vec::new();
     let options = RecordEncodeOptions { version: 2, compression: Compression::None };
-    RecordBatchEncoder::encode(&mut bytes, &records, &options).map_err(|error| TransientError(error.to_string()))?;
+    RecordBatchEncoder::encode(&mut bytes, &records, &options)?;
     Ok(bytes.into())
 }

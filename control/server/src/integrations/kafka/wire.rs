@@ -6,6 +6,7 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use hearsay_service::tls::{self, Stream};
@@ -82,7 +83,7 @@ pub(super) fn check_error_code(code: i16, message: Option<&StrBytes>) -> Result<
     let message = message
         .filter(|text| !text.is_empty())
         .map_or_default(|text| format!(": {text}"));
-    Err(TransientError(format!("{error}{message}")))
+    Err(TransientError(anyhow!("{error}{message}")))
 }
 
 impl BrokerSocket {
@@ -103,7 +104,7 @@ impl BrokerSocket {
             ""
         };
         let response = socket.call(|_| ApiVersionsRequest::default()).await;
-        let response = response.map_err(|error| TransientError(format!("{error}{hint}")))?;
+        let response = response.map_err(|error| TransientError(anyhow!("{error}{hint}")))?;
         check_error_code(response.error_code, None)?;
         socket.versions = response
             .api_keys
@@ -112,7 +113,7 @@ impl BrokerSocket {
             .collect();
 
         if let Some(login) = &cluster.login {
-            let failed = |error| TransientError(format!("cannot log in with {}: {error}", login.mechanism.name()));
+            let failed = |error| TransientError(anyhow!("cannot log in with {}: {error}", login.mechanism.name()));
             socket.log_in(login).await.map_err(failed)?;
         }
 
@@ -141,13 +142,13 @@ impl BrokerSocket {
         else {
             let name = R::NAME;
             let (min, max) = R::USABLE.into_inner();
-            return Err(TransientError(format!(
+            return Err(TransientError(anyhow!(
                 "the broker takes no {name} of version {min} to {max}: use Kafka 2 to 4"
             )));
         };
 
         let malformed =
-            |error: &dyn Display| TransientError(format!("{} or its response is malformed: {error}", R::NAME));
+            |error: &dyn Display| TransientError(anyhow!("{} or its response is malformed: {error}", R::NAME));
         self.correlation_id = self.correlation_id.wrapping_add(1);
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
@@ -177,20 +178,19 @@ impl BrokerSocket {
 
     /// Writes the length of `frame` into its first four bytes, sends it, and returns the response without its length.
     async fn exchange(&mut self, mut frame: Vec<u8>) -> Result<Bytes, TransientError> {
-        let length =
-            u32::try_from(frame.len() - 4).map_err(|_| TransientError("the request is too long".to_owned()))?;
+        let length = u32::try_from(frame.len() - 4).map_err(|_| TransientError(anyhow!("the request is too long")))?;
         frame[..4].copy_from_slice(&length.to_be_bytes());
         self.stream.write_all(&frame).await?;
         self.stream.flush().await?;
 
-        let closed = || TransientError("the broker has closed the connection".to_owned());
+        let closed = || TransientError(anyhow!("the broker has closed the connection"));
         let length = match self.stream.read_u32().await {
             Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return Err(closed()),
             length => length?,
         };
 
         if length > RESPONSE_BYTES_MAX {
-            return Err(TransientError(format!(
+            return Err(TransientError(anyhow!(
                 "the response claims {length} bytes, more than {RESPONSE_BYTES_MAX}"
             )));
         }
@@ -216,16 +216,16 @@ impl BrokerSocket {
             Some(&format!("the broker offers [{}]", offered.join(", ")).into()),
         )?;
 
-        let nonce = secret::encode(&secret::generate().map_err(|error| TransientError(error.to_string()))?);
+        let nonce = secret::encode(&secret::generate().map_err(anyhow::Error::from)?);
         let challenge = self.authenticate(login.first_message(&nonce)).await?;
         let proof = login
             .prove(&nonce, &challenge)
-            .map_err(|reason| TransientError(reason.to_owned()))?;
+            .map_err(|reason| TransientError(anyhow!(reason)))?;
         // Only SCRAM has a proof, because PLAIN ends after the first message.
         if let Some(proof) = proof {
             let confirmation = self.authenticate(proof.message.clone()).await?;
             if !proof.is_confirmed_by(&confirmation) {
-                return Err(TransientError("the broker has not confirmed the password".to_owned()));
+                return Err(TransientError(anyhow!("the broker has not confirmed the password")));
             }
         }
 

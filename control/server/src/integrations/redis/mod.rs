@@ -10,6 +10,7 @@ mod tasks;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail};
 use hearsay_service::address::ServiceAddress;
 use hearsay_service::tls;
 use redis::aio::MultiplexedConnection;
@@ -38,20 +39,23 @@ pub(super) struct RedisConfig {
 
 impl From<RedisError> for TransientError {
     fn from(error: RedisError) -> Self {
-        Self(error.to_string())
+        // The message already includes its cause.
+        Self(anyhow!("{error}"))
     }
 }
 
 impl RedisConfig {
-    pub(super) fn parse(url: &str) -> Result<Self, String> {
+    pub(super) fn parse(url: &str) -> Result<Self> {
         // The default port is the same with and without TLS. The last argument lists the options that the URL may have.
-        let address = ServiceAddress::parse(url, "redis", [6379; 2], &["prefix", "ca"])?;
+        let address =
+            ServiceAddress::parse(url, "redis", [6379; 2], &["prefix", "ca"]).map_err(|error| anyhow!(error))?;
         let [server] = &address.servers[..] else {
-            return Err("name one server, the primary".to_owned());
+            bail!("name one server, the primary");
         };
 
         let database = address.path.strip_prefix('/').map_or(Ok(0), str::parse::<u32>);
-        let database = database.map_err(|_| "the path of the URL must be the number of a database, such as /0")?;
+        let database =
+            database.map_err(|_| anyhow!("the path of the URL must be the number of a database, such as /0"))?;
 
         let mut login = RedisConnectionInfo::default().set_db(database.into());
         if let Some((user, password)) = &address.login {
@@ -68,7 +72,7 @@ impl RedisConfig {
             .to_owned();
         Ok(Self {
             server: server.clone(),
-            tls: tls::client_config(&address)?,
+            tls: tls::client_config(&address).map_err(|error| anyhow!(error))?,
             login,
             prefix,
         })
@@ -88,7 +92,7 @@ impl RedisConfig {
             MultiplexedConnection::new_with_config(&self.login, stream, config),
         )
         .await;
-        let timeout_error = |_| TransientError("no response: does it need TLS, with rediss://?".to_owned());
+        let timeout_error = |_| TransientError(anyhow!("no response: does it need TLS, with rediss://?"));
         let (connection, driver) = handshake.map_err(timeout_error)??;
 
         // The task ends by itself when the connection is dropped.
@@ -124,7 +128,7 @@ async fn write_status(inbox: &Arc<Inbox>, redis: &RedisConfig, part: &SourcePart
     loop {
         let mut commands = redis::pipe();
         for status in outbox.next_statuses(part).await? {
-            let json = serde_json::to_string(&status).map_err(|error| TransientError(error.to_string()))?;
+            let json = serde_json::to_string(&status).map_err(anyhow::Error::from)?;
             commands.cmd("XADD").arg(redis.prefixed_key("status")).arg((
                 "MAXLEN",
                 "~",

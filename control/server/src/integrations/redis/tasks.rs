@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::fmt;
 
+use anyhow::anyhow;
 use hearsay_control::model::time::Time;
 use redis::Value;
 use redis::aio::MultiplexedConnection;
@@ -32,7 +33,7 @@ impl EntryId {
         let id = text
             .split_once('-')
             .and_then(|(time, count)| Some(Self(time.parse().ok()?, count.parse().ok()?)));
-        id.ok_or_else(|| TransientError(format!("{text:?} is not the ID of an entry")))
+        id.ok_or_else(|| TransientError(anyhow!("{text:?} is not the ID of an entry")))
     }
 }
 
@@ -166,7 +167,7 @@ async fn query_stream_info(
         Value::Int(number) => u64::try_from(*number).ok(),
         _ => None,
     };
-    let lacks = |name| TransientError(format!("XINFO STREAM has no {name}"));
+    let lacks = |name| TransientError(anyhow!("XINFO STREAM has no {name}"));
 
     let first_entry = fields.get("first-entry").and_then(Value::as_sequence);
     Ok(Some(StreamInfo {

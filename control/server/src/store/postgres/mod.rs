@@ -11,6 +11,7 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use anyhow::{Context, anyhow};
 use futures_util::future::join3;
 use hearsay_service::postgres::{self, PostgresTarget};
 use tokio::runtime::{Builder, Runtime};
@@ -55,7 +56,7 @@ impl PostgresConnection {
 
         let encoding = query_text("SHOW server_encoding")?;
         if encoding != "UTF8" {
-            return Err(StoreError::Other(format!(
+            return Err(StoreError::Other(anyhow!(
                 "it has the encoding {encoding}: make one with `createdb --encoding UTF8 --template template0 NAME`"
             )));
         }
@@ -78,7 +79,7 @@ impl PostgresConnection {
             return Err(if holder.is_empty() {
                 error
             } else {
-                StoreError::Other(format!("{holder} uses it: stop that server"))
+                StoreError::Other(anyhow!("{holder} uses it: stop that server"))
             });
         }
 
@@ -94,7 +95,7 @@ impl PostgresConnection {
     fn connect(url: &str, is_reader: bool) -> Result<Self> {
         let target = PostgresTarget::parse(url)?;
         let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| StoreError::Other(format!("cannot start a runtime: {error}")))?;
+        let runtime = runtime.context("cannot start a runtime")?;
 
         let connected = runtime.block_on(async {
             let client = target.connect().await?;
@@ -142,9 +143,7 @@ impl PostgresConnection {
     /// Runs `work` with the client, and blocks until it is done. Fails if the connection is lost.
     fn with_client<T>(&self, work: impl AsyncFnOnce(&Client) -> std::result::Result<T, Error>) -> Result<T> {
         let client = self.client.borrow();
-        let (runtime, client) = client
-            .as_ref()
-            .ok_or_else(|| StoreError::Other("the connection to the database is lost".to_owned()))?;
+        let (runtime, client) = client.as_ref().context("the connection to the database is lost")?;
         Ok(runtime.block_on(work(client))?)
     }
 
@@ -269,7 +268,7 @@ impl Connection for PostgresConnection {
         let ping = self.with_client(async |client| Ok(timeout(WAIT_TIMEOUT, client.simple_query("")).await));
         let checked = match ping {
             Ok(Ok(answer)) => answer.map(drop).map_err(StoreError::from),
-            Ok(Err(_)) => Err(StoreError::Other("no answer from the database".to_owned())),
+            Ok(Err(_)) => Err(StoreError::Other(anyhow!("no answer from the database"))),
             Err(error) => Err(error),
         };
 
@@ -299,12 +298,13 @@ impl From<Error> for StoreError {
 
 impl From<postgres::PostgresError> for StoreError {
     fn from(failure: postgres::PostgresError) -> Self {
-        Self::Other(failure.to_string())
+        Self::Other(failure.into())
     }
 }
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -3,6 +3,7 @@
 //!
 //! The server's lock and settings belong to a session, and such a pooler would hand them to other clients.
 
+use anyhow::anyhow;
 use hearsay_service::postgres::{HANDSHAKE_TIMEOUT, PostgresTarget};
 use tokio::time::timeout;
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
@@ -18,11 +19,10 @@ pub(super) async fn check_single_session(client: &Client, target: &PostgresTarge
     match timeout(HANDSHAKE_TIMEOUT, keeps_session(client, &other)).await {
         Ok(Ok(true)) => Ok(()),
         Ok(Err(error)) => Err(error.into()),
-        Ok(Ok(false)) => Err(StoreError::Other(
+        Ok(Ok(false)) => Err(StoreError::Other(anyhow!(
             "it is behind a pooler in transaction mode: connect directly, or set pool_mode = session in PgBouncer"
-                .into(),
-        )),
-        Err(_) => Err(StoreError::Other(format!(
+        ))),
+        Err(_) => Err(StoreError::Other(anyhow!(
             "it did not answer a statement within {} s",
             HANDSHAKE_TIMEOUT.as_secs()
         ))),

@@ -9,6 +9,7 @@ mod runs;
 
 pub(crate) use runs::RunOrigin;
 
+use anyhow::anyhow;
 use hearsay_control::model::event::Event;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -113,7 +114,7 @@ pub(super) fn sees_schedule_event(account: &str) -> String {
 /// Checks the format of a stored value, and deserialises it.
 fn decode_versioned<T: DeserializeOwned>(Versioned { format, mut value }: Versioned<serde_json::Value>) -> Result<T> {
     if !(1..=FORMAT_VERSION).contains(&format) {
-        return Err(StoreError::Other(format!(
+        return Err(StoreError::Other(anyhow!(
             "a schedule has the format {format}: install the version that wrote it"
         )));
     }
@@ -126,7 +127,7 @@ fn decode_versioned<T: DeserializeOwned>(Versioned { format, mut value }: Versio
     }
 
     // Discard serde's message, because it may quote a secret.
-    serde_json::from_value(value).map_err(|_| StoreError::Other("a schedule has an unexpected value".to_owned()))
+    serde_json::from_value(value).map_err(|_| StoreError::Other(anyhow!("a schedule has an unexpected value")))
 }
 
 fn read_schedule(row: &SqlRow) -> Result<Schedule> {

@@ -64,10 +64,10 @@ impl ViaFlag {
 
     async fn connect(&self, start: Start) -> Result<Client, Error> {
         let client = Client::new(self.via.as_deref().unwrap_or_default());
-        let mut client = client.map_err(|error| Error::Usage(format!("--via: {error}")))?;
+        let mut client = client.map_err(|error| Error::Usage(format!("--via: {error:#}")))?;
         match client.start(start).await {
             Ok(()) => Ok(client),
-            Err(error) => Err(Error::Unanswered(format!("cannot use {client}: {error}"))),
+            Err(error) => Err(Error::Unanswered(format!("cannot use {client}: {error:#}"))),
         }
     }
 
@@ -158,7 +158,7 @@ async fn submit_and_follow(
     )
     .await;
     let Ok((sent, answer, received)) = answered else {
-        let cause = last_error.map_or_default(|error| format!(" ({error})"));
+        let cause = last_error.map_or_default(|error| format!(" ({error:#})"));
         return Err(Error::Unanswered(format!(
             "no server has answered through {client} within {} s{cause}. The job may still start: with --key '{key}' a \
              repetition starts it once",
@@ -205,7 +205,7 @@ async fn send_until_answered(
     client: &mut Client,
     message: &Value,
     key: &str,
-    last_error: &mut Option<hearsay_server::Error>,
+    last_error: &mut Option<anyhow::Error>,
 ) -> (Sent, Status, Vec<Received>) {
     // Sending again is safe, because the idempotency key prevents a second job.
     let sent = loop {
@@ -411,9 +411,9 @@ impl KafkaFollower {
         }
     }
 
-    fn connection_error(&self, error: &hearsay_server::Error) -> Error {
+    fn connection_error(&self, error: &anyhow::Error) -> Error {
         Error::Unanswered(format!(
-            "cannot use {}: {error}. Job {} may still be running",
+            "cannot use {}: {error:#}. Job {} may still be running",
             self.client, self.id
         ))
     }

@@ -1,6 +1,8 @@
 //! Parses inventories in Ansible's INI format. It is not true INI: the line of a host is split into words as a shell
 //! would split it.
 
+use anyhow::{Context, Result, anyhow, bail};
+
 use super::{Diagnostic, Inventory};
 
 /// The kind of a section: `[GROUP]`, `[GROUP:children]` or `[GROUP:vars]`.
@@ -20,7 +22,7 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Diagnost
     let mut references = Vec::new();
 
     for (line, number) in text.lines().map(str::trim).zip(1..) {
-        let at_line = |detail| (number, detail);
+        let at_line = |error: anyhow::Error| (number, format!("{error:#}"));
         if line.is_empty() || line.starts_with(['#', ';']) {
             continue;
         }
@@ -37,11 +39,11 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Diagnost
         match section {
             SectionKind::Hosts => read_host(line, group, inventory).map_err(at_line)?,
             SectionKind::Variables if line.contains('=') => {}
-            SectionKind::Variables => return Err(at_line(format!("[{group}:vars] needs NAME=VALUE on each line"))),
+            SectionKind::Variables => return Err(at_line(anyhow!("[{group}:vars] needs NAME=VALUE on each line"))),
             SectionKind::Children => {
                 let (child, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
                 if !is_blank_or_comment(rest) {
-                    return Err(at_line(format!(
+                    return Err(at_line(anyhow!(
                         "[{group}:children] needs one group on each line. {COMMENT_HINT}"
                     )));
                 }
@@ -77,12 +79,12 @@ fn is_blank_or_comment(rest: &str) -> bool {
 
 /// Parses a heading `[GROUP]` or `[GROUP:KIND]`. Returns `None` for any other line, including a host's line that begins
 /// with `[`.
-fn parse_heading(line: &str) -> Result<Option<(&str, SectionKind)>, String> {
+fn parse_heading(line: &str) -> Result<Option<(&str, SectionKind)>> {
     let Some((inside, rest)) = line.strip_prefix('[').and_then(|line| line.split_once(']')) else {
         return Ok(None);
     };
     if rest.trim_start().starts_with(';') {
-        return Err(format!("[{inside}] is followed by `;`. {COMMENT_HINT}"));
+        bail!("[{inside}] is followed by `;`. {COMMENT_HINT}");
     }
     if !is_blank_or_comment(rest) {
         return Ok(None);
@@ -94,27 +96,23 @@ fn parse_heading(line: &str) -> Result<Option<(&str, SectionKind)>, String> {
         Some((group, "children")) => (group, SectionKind::Children),
         Some((group, "vars")) => (group, SectionKind::Variables),
         Some(_) => {
-            return Err(format!(
-                "[{inside}] is no section: after `:` write `children` or `vars`, in lower case"
-            ));
+            bail!("[{inside}] is no section: after `:` write `children` or `vars`, in lower case");
         }
     };
 
     if group.is_empty() || group.contains(char::is_whitespace) {
-        return Err(format!(
-            "[{inside}] is no section: write the name of a group, without spaces"
-        ));
+        bail!("[{inside}] is no section: write the name of a group, without spaces");
     }
     Ok(Some((group, section)))
 }
 
-fn read_host(line: &str, group: &str, inventory: &mut Inventory) -> Result<(), String> {
-    let words = split_words(line).ok_or("a quote is not closed, or a backslash ends the line")?;
+fn read_host(line: &str, group: &str, inventory: &mut Inventory) -> Result<()> {
+    let words = split_words(line).context("a quote is not closed, or a backslash ends the line")?;
     let Some((pattern, variables)) = words.split_first() else {
         return Ok(());
     };
     if pattern == "---" {
-        return Err("`---` belongs to YAML, but the lines before it do not".to_owned());
+        bail!("`---` belongs to YAML, but the lines before it do not");
     }
 
     let mut address = None;
@@ -123,9 +121,7 @@ fn read_host(line: &str, group: &str, inventory: &mut Inventory) -> Result<(), S
             Some(("ansible_host", value)) => address = Some(value.trim_matches(['"', '\''])),
             Some(_) => {}
             None => {
-                return Err(format!(
-                    "only NAME=VALUE may follow the host `{pattern}`. {COMMENT_HINT}"
-                ));
+                bail!("only NAME=VALUE may follow the host `{pattern}`. {COMMENT_HINT}");
             }
         }
     }

@@ -10,6 +10,7 @@ mod yaml;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anyhow::{Result, anyhow, bail};
 use hearsay_control::model::text;
 
 /// The groups that every inventory has. They do not become labels.
@@ -67,7 +68,7 @@ impl Inventory {
         }
 
         for name in IMPLICIT_GROUPS {
-            self.add_group(name).map_err(|detail| (1, detail))?;
+            self.add_group(name).map_err(|error| (1, format!("{error:#}")))?;
         }
 
         if is_named_yaml || is_yaml(text) {
@@ -79,9 +80,9 @@ impl Inventory {
 
     /// Adds each host to the ancestors of its groups, and drops the implicit groups. Fails if there is no host, or if
     /// the groups form a cycle.
-    pub(super) fn resolve(mut self) -> Result<ResolvedInventory, String> {
+    pub(super) fn resolve(mut self) -> Result<ResolvedInventory> {
         if self.hosts.is_empty() {
-            return Err("the inventory has no host".to_owned());
+            bail!("the inventory has no host");
         }
 
         let ancestors = self.ancestors()?;
@@ -109,7 +110,7 @@ impl Inventory {
     /// Returns the ancestors of each group, or an error if the groups form a cycle.
     ///
     /// This is a topological sort: a group is visited after all its parents, so a group in a cycle is never visited.
-    fn ancestors(&mut self) -> Result<BTreeMap<String, BTreeSet<String>>, String> {
+    fn ancestors(&mut self) -> Result<BTreeMap<String, BTreeSet<String>>> {
         let groups = self.groups.clone();
         let mut parents: BTreeMap<&str, BTreeSet<&str>> =
             groups.keys().map(|name| (name.as_str(), BTreeSet::new())).collect();
@@ -120,9 +121,7 @@ impl Inventory {
         }
 
         if let Some(parent) = parents["all"].first() {
-            return Err(format!(
-                "`all` has every group, so it cannot be a child of `{parent}`: remove it there"
-            ));
+            bail!("`all` has every group, so it cannot be a child of `{parent}`: remove it there");
         }
 
         let mut ready: Vec<&str> = parents
@@ -157,12 +156,12 @@ impl Inventory {
             group = parents[group].first().copied().unwrap_or(group);
         }
         let parent = parents[group].first().copied().unwrap_or(group);
-        Err(format!(
+        Err(anyhow!(
             "the groups form a cycle: `{group}` is a child of `{parent}`, and also has it. Remove one of them"
         ))
     }
 
-    fn add_group(&mut self, name: &str) -> Result<(), String> {
+    fn add_group(&mut self, name: &str) -> Result<()> {
         text::check("the name of the group", name, NAME_BYTES_MAX)?;
         self.groups.entry(name.to_owned()).or_default();
         self.count_work(1)
@@ -177,7 +176,7 @@ impl Inventory {
     }
 
     /// Adds the hosts that a pattern such as `web[1:9]` stands for to a group, which must have been added before.
-    fn add_hosts(&mut self, group: &str, pattern: &str, address: Option<&str>) -> Result<(), String> {
+    fn add_hosts(&mut self, group: &str, pattern: &str, address: Option<&str>) -> Result<()> {
         text::check("the name of the host", pattern, NAME_BYTES_MAX)?;
         if let Some(address) = address {
             text::check("`ansible_host`", address, NAME_BYTES_MAX)?;
@@ -194,18 +193,16 @@ impl Inventory {
         }
 
         if self.hosts.len() > HOSTS_MAX {
-            return Err(format!("the inventory has more than {HOSTS_MAX} hosts: split it"));
+            bail!("the inventory has more than {HOSTS_MAX} hosts: split it");
         }
         Ok(())
     }
 
     /// Counts work against `WORK_MAX`, and fails once the limit is exceeded.
-    fn count_work(&mut self, amount: usize) -> Result<(), String> {
+    fn count_work(&mut self, amount: usize) -> Result<()> {
         self.work_done += amount;
         if self.work_done > WORK_MAX {
-            return Err(format!(
-                "the inventory stands for more than {WORK_MAX} entries and memberships: split it"
-            ));
+            bail!("the inventory stands for more than {WORK_MAX} entries and memberships: split it");
         }
         Ok(())
     }

@@ -5,20 +5,20 @@
 
 use std::net::Ipv6Addr;
 
+use anyhow::{Result, anyhow, bail};
+
 use super::HOSTS_MAX;
 
 /// The letters in the order in which a range takes them.
 const LETTERS: &str = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 
 /// Returns the host names that a pattern stands for, without its port.
-pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
+pub(super) fn expand(pattern: &str) -> Result<Vec<String>> {
     if pattern.is_empty() || pattern.ends_with(':') {
-        return Err(format!(
-            "`{pattern}` is no host: write a name, and after a `:` its port"
-        ));
+        bail!("`{pattern}` is no host: write a name, and after a `:` its port");
     }
 
-    let invalid = || format!("`{pattern}` has an invalid range: write web[1:9], web[01:20], web[0:8:2] or db-[a:f]");
+    let invalid = || anyhow!("`{pattern}` has an invalid range: write web[1:9], web[01:20], web[0:8:2] or db-[a:f]");
     let mut names = vec![String::new()];
     let mut rest = without_port(pattern);
     while let Some((before, after)) = rest.split_once('[') {
@@ -27,9 +27,7 @@ pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
             .filter(|values| !values.is_empty())
             .ok_or_else(invalid)?;
         if names.len().saturating_mul(values.len()) > HOSTS_MAX {
-            return Err(format!(
-                "`{pattern}` stands for more than {HOSTS_MAX} hosts: narrow its range"
-            ));
+            bail!("`{pattern}` stands for more than {HOSTS_MAX} hosts: narrow its range");
         }
         names = names
             .iter()

@@ -1,5 +1,6 @@
 //! Tests the reading of Ansible inventories in INI and YAML format, including invalid and damaged files.
 
+use anyhow::{Result, anyhow};
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 
@@ -42,12 +43,12 @@ empty:
 ";
 
 /// Parses and resolves an inventory in either format. An error from parsing begins with its line number.
-fn read(text: &str) -> Result<ResolvedInventory, String> {
+fn read(text: &str) -> Result<ResolvedInventory> {
     let mut inventory = Inventory::default();
     let is_named_yaml = false;
     inventory
         .read(text, is_named_yaml)
-        .map_err(|(line, detail)| format!("{line}: {detail}"))?;
+        .map_err(|(line, detail)| anyhow!("{line}: {detail}"))?;
     inventory.resolve()
 }
 
@@ -109,7 +110,7 @@ fn mistakes_have_a_line_and_a_remedy_and_no_value() {
     ] {
         let error = read(text).unwrap_err();
         assert!(
-            error.contains(expected) && !error.contains("secret"),
+            format!("{:#}", format!("{error:#}")).contains(expected) && !error.contains("secret"),
             "{text:.100}: {error}"
         );
     }

@@ -174,7 +174,7 @@ impl InventoryLoader<'_> {
                     };
                     self.inventory
                         .count_work(source.len() + 1)
-                        .map_err(|detail| (key.line, detail))?;
+                        .map_err(|error| (key.line, format!("{error:#}")))?;
                     merged.extend(YamlMapping::clone(source));
                 }
             } else if let Some(first) = entries.insert(name, YamlNode { line: key.line, ..node.clone() }) {
@@ -191,7 +191,9 @@ impl InventoryLoader<'_> {
 
     /// Adds a group to the inventory, with its hosts and, recursively, its child groups.
     fn load_group(&mut self, name: &str, group: &YamlNode) -> Result<(), Diagnostic> {
-        self.inventory.add_group(name).map_err(|detail| (group.line, detail))?;
+        self.inventory
+            .add_group(name)
+            .map_err(|error| (group.line, format!("{error:#}")))?;
         let sections = match &group.value {
             YamlValue::Null => return Ok(()),
             YamlValue::Map(sections) => sections,
@@ -204,14 +206,16 @@ impl InventoryLoader<'_> {
         };
 
         for (key, section) in sections.iter() {
-            self.inventory.count_work(1).map_err(|detail| (section.line, detail))?;
+            self.inventory
+                .count_work(1)
+                .map_err(|error| (section.line, format!("{error:#}")))?;
             match &**key {
                 "hosts" => {
                     for (pattern, host) in section_entries(key, section)?.iter() {
                         let address = host_address(pattern, host)?;
                         self.inventory
                             .add_hosts(name, pattern, address)
-                            .map_err(|detail| (host.line, detail))?;
+                            .map_err(|error| (host.line, format!("{error:#}")))?;
                     }
                 }
                 "children" => {

@@ -18,6 +18,7 @@ mod info;
 use std::fs;
 use std::path::Path;
 
+use anyhow::{Context, Result, anyhow, bail};
 use hearsay_control::model::step::service::ServiceStep;
 use hearsay_control::services::OldData;
 use hearsay_control::services::lineage::{Extent, Look, Mark, Note, Since, VARIABLE};
@@ -67,10 +68,10 @@ pub(super) fn is_side_file(name: &str) -> bool {
 
 impl RedisState {
     /// Reads the member's files, and queries its server if `is_running` is true.
-    pub(super) fn read(folder: &MemberFolder, is_running: bool) -> Result<Self, String> {
+    pub(super) fn read(folder: &MemberFolder, is_running: bool) -> Result<Self> {
         let storage = folder.storage();
         let is_primary = folder.present_role() == "primary";
-        let note = files::read_note(&storage).map_err(cannot("read", &storage))?;
+        let note = files::read_note(&storage).with_context(cannot("read", &storage))?;
         // `reserved` handles JSON files that can be replaced even on a full disk.
         let mark = reserved::read(&folder.state_file(MARK_FILE))
             .ok()
@@ -85,7 +86,7 @@ impl RedisState {
         // A replica is queried before its files are read, and a primary afterwards. In this order, writes between the
         // two readings never make a replica seem ahead.
         let queried_early = (!is_primary).then(query);
-        let files = files::summarise(&storage).map_err(cannot("read", &storage))?;
+        let files = files::summarise(&storage).with_context(cannot("read", &storage))?;
         let look = Look {
             is_primary,
             is_running,
@@ -98,7 +99,7 @@ impl RedisState {
 
     /// Saves a note in the storage, after syncing the log that it describes. Does nothing if the note is unchanged, or
     /// if there is no log.
-    fn save_note(&self, note: &Note) -> Result<(), String> {
+    fn save_note(&self, note: &Note) -> Result<()> {
         if *note == self.note || note.log.is_none() {
             return Ok(());
         }
@@ -106,12 +107,12 @@ impl RedisState {
         let storage = self.folder.storage();
         files::sync_log(&storage)
             .and_then(|()| files::write_note(&storage, note))
-            .map_err(cannot("write in", &storage))
+            .with_context(cannot("write in", &storage))
     }
 
     /// Saves the replication position of a member that is running, or has just stopped. Saves nothing for a primary
     /// whose files have gone back to an older state.
-    pub(super) fn save_position(&self, has_stopped: bool) -> Result<(), String> {
+    pub(super) fn save_position(&self, has_stopped: bool) -> Result<()> {
         if self.mark.is_rewound(&self.observed) {
             return Ok(());
         }
@@ -129,13 +130,13 @@ impl RedisState {
         if mark == self.mark {
             Ok(())
         } else {
-            reserved::write(&path, &mark).map_err(cannot("write", &path))
+            reserved::write(&path, &mark).with_context(cannot("write", &path))
         }
     }
 
     /// Sets aside a snapshot that somebody has restored while the server was running, because the server overwrites it
     /// as it exits.
-    pub(super) fn before_stop(&self, site: &mut MemberSite) -> Result<(), String> {
+    pub(super) fn before_stop(&self, site: &mut MemberSite) -> Result<()> {
         let is_replaced = self.mark.is_rewound(&self.observed) && self.observed.files.snapshot.is_some();
         if is_replaced || self.note.has_foreign_snapshot(&self.observed) {
             self.set_aside(site, &[files::SNAPSHOT_FILE])?;
@@ -145,7 +146,7 @@ impl RedisState {
 
     /// Prepares the storage for a start: records the files as they are now, and arranges for Redis to load a restored
     /// snapshot.
-    pub(super) fn before_start(&self, site: &mut MemberSite) -> Result<(), String> {
+    pub(super) fn before_start(&self, site: &mut MemberSite) -> Result<()> {
         let storage = self.folder.storage();
         let mut note = Note {
             since: Since::Unknown,
@@ -161,35 +162,31 @@ impl RedisState {
         }
         if self.observed.files.log.is_none() && self.observed.files.snapshot.is_some() {
             site.say(&format!("loading the snapshot {}", files::SNAPSHOT_FILE));
-            files::adopt_snapshot(&storage).map_err(cannot("load", &storage.join(files::SNAPSHOT_FILE)))?;
-            note.log = files::summarise(&storage).map_err(cannot("read", &storage))?.log;
+            files::adopt_snapshot(&storage).with_context(cannot("load", &storage.join(files::SNAPSHOT_FILE)))?;
+            note.log = files::summarise(&storage).with_context(cannot("read", &storage))?.log;
         }
 
         // A failure to save the note is only a warning, so that Redis also starts on a full disk.
         self.save_note(&note)
-            .unwrap_or_else(|error| site.say(&format!("warning: {error}")));
+            .unwrap_or_else(|error| site.say(&format!("warning: {error:#}")));
         delete(&self.folder.state_file(MARK_FILE))
     }
 
     /// Fails if it is unsafe to start this member without first comparing its data with that of the other members.
-    pub(super) fn check_safe_to_start(&self) -> Result<(), String> {
+    pub(super) fn check_safe_to_start(&self) -> Result<()> {
         let remedy = format!("`hearsay service start {}` compares the members", self.folder.service());
         if self.mark.is_rewound(&self.observed) {
-            return Err(format!(
-                "this primary has lost data, and would erase it on its replicas: {remedy}"
-            ));
+            bail!("this primary has lost data, and would erase it on its replicas: {remedy}");
         }
         if self.mark.after(&self.observed).is_promoted {
-            return Err(format!(
-                "this replica was promoted, and the primary would erase its data: {remedy}"
-            ));
+            bail!("this replica was promoted, and the primary would erase its data: {remedy}");
         }
 
         self.check_snapshot()
     }
 
     /// Fails if the primary has a snapshot that Redis would ignore and overwrite.
-    fn check_snapshot(&self) -> Result<(), String> {
+    fn check_snapshot(&self) -> Result<()> {
         let storage = self.folder.storage();
         let files = &self.observed.files;
         let runs_without_log = self.observed.is_primary && self.observed.live.is_some() && files.log.is_none();
@@ -199,7 +196,7 @@ impl RedisState {
             return Ok(());
         }
 
-        Err(format!(
+        Err(anyhow!(
             "Redis would ignore and overwrite dump.rdb in {}, which is the newest data if appendonly was switched \
              off. To load it, stop the service, and move all other files there to a safe place. To go on without it, \
              move it away",
@@ -209,7 +206,7 @@ impl RedisState {
 
     /// Writes the primary's extent (how far its data goes) to the file `result`, from which the replicas get it. Fails
     /// if the primary's data may be incomplete and a replica cannot be compared with it.
-    pub(super) fn survey(&self, site: &mut MemberSite, step: &ServiceStep, result: &Path) -> Result<(), String> {
+    pub(super) fn survey(&self, site: &mut MemberSite, step: &ServiceStep, result: &Path) -> Result<()> {
         self.check_snapshot()?;
         let extent = self.note.extent(&self.observed, &self.mark);
         self.check_former_role(site, step, &extent)?;
@@ -219,23 +216,23 @@ impl RedisState {
         if let Some(host) = step.unasked.first()
             && (is_new || self.mark.is_rewound(&self.observed))
         {
-            return Err(format!(
+            bail!(
                 "this primary's storage is new, empty or restored, and the replica on {host} may have newer data: \
                  connect an up-to-date agent there, or stop its Redis and run `hearsay host rm {host}`"
-            ));
+            );
         }
 
         if self.observed.is_running {
             let has_stopped = false;
             self.save_position(has_stopped)
-                .unwrap_or_else(|error| site.say(&format!("warning: {error}")));
+                .unwrap_or_else(|error| site.say(&format!("warning: {error:#}")));
         }
-        fs::write(result, serde_json::json!(extent).to_string()).map_err(cannot("write", result))
+        fs::write(result, serde_json::json!(extent).to_string()).with_context(cannot("write", result))
     }
 
     /// Fails if the primary would erase data of this replica. With `--accept-loss`, it sets the replica's files aside
     /// instead.
-    pub(super) fn compare(&self, site: &mut MemberSite, step: &ServiceStep) -> Result<(), String> {
+    pub(super) fn compare(&self, site: &mut MemberSite, step: &ServiceStep) -> Result<()> {
         // The result of the primary's survey arrives in an environment variable.
         let primary: Option<Extent> = std::env::var(VARIABLE)
             .ok()
@@ -267,10 +264,10 @@ impl RedisState {
                     self.folder.storage().display()
                 )
             };
-            return Err(format!(
+            bail!(
                 "the replica on {host} {problem}. To keep the replica's data, {remedy}. --accept-loss sets it aside, \
                  and uses the primary's"
-            ));
+            );
         }
 
         site.stop()?;
@@ -287,7 +284,7 @@ impl RedisState {
 
     /// Refuses a new member if a removed service has left data on this host under the other role, and the primary lacks
     /// that data. If the user has given that up, it only logs where the data is.
-    fn check_former_role(&self, site: &mut MemberSite, step: &ServiceStep, primary: &Extent) -> Result<(), String> {
+    fn check_former_role(&self, site: &mut MemberSite, step: &ServiceStep, primary: &Extent) -> Result<()> {
         let role = if self.observed.is_primary { "replica" } else { "primary" };
         let other = MemberFolder::new(self.folder.data(), self.folder.service(), role);
         let storage = other.storage();
@@ -310,16 +307,16 @@ impl RedisState {
             site.say(&format!("{problem}. It stays there"));
             return Ok(());
         }
-        Err(format!(
+        Err(anyhow!(
             "{problem}: move the primary's files to a safe place and copy these in, or go on without them with \
              --accept-loss"
         ))
     }
 
     /// Moves the named files of the storage into a new folder `set-aside-N`, and logs its path.
-    fn set_aside(&self, site: &mut MemberSite, names: &[&str]) -> Result<(), String> {
+    fn set_aside(&self, site: &mut MemberSite, names: &[&str]) -> Result<()> {
         let storage = self.folder.storage();
-        let folder = files::set_aside(&storage, names).map_err(cannot("set aside the files in", &storage))?;
+        let folder = files::set_aside(&storage, names).with_context(cannot("set aside the files in", &storage))?;
         site.say(&format!(
             "data that would be erased is set aside in {}",
             folder.display()

@@ -9,6 +9,8 @@ use std::io::ErrorKind;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result};
+
 use super::{in_root, qualified_name, query_installed, uses_dpkg_root};
 use crate::steps::cannot;
 use crate::steps::component::list_names;
@@ -49,7 +51,7 @@ impl Conffile {
 }
 
 /// Returns the files that dpkg keeps for an installed package, by their extension, such as `list` or `postinst`.
-pub(super) fn info_files(package: &Package) -> Result<BTreeMap<String, PathBuf>, String> {
+pub(super) fn info_files(package: &Package) -> Result<BTreeMap<String, PathBuf>> {
     let folder = in_root("var/lib/dpkg/info");
     // Only a package that can be installed for several architectures at once has the architecture in these names.
     let qualified = qualified_name(package);
@@ -59,7 +61,7 @@ pub(super) fn info_files(package: &Package) -> Result<BTreeMap<String, PathBuf>,
         &package.name
     };
 
-    let names = list_names(&folder).map_err(cannot("read", &folder))?;
+    let names = list_names(&folder).with_context(cannot("read", &folder))?;
     let own_file = |name: &String| {
         let (owner, extension) = name.rsplit_once('.')?;
         (owner == stem).then(|| (extension.to_owned(), folder.join(name)))
@@ -68,27 +70,27 @@ pub(super) fn info_files(package: &Package) -> Result<BTreeMap<String, PathBuf>,
 }
 
 /// Returns the text of all maintainer scripts of an installed package.
-pub(super) fn scripts(package: &Package) -> Result<String, String> {
+pub(super) fn scripts(package: &Package) -> Result<String> {
     let files = info_files(package)?;
     let mut text = String::new();
     for file in SCRIPT_NAMES.iter().filter_map(|name| files.get(*name)) {
-        text += &String::from_utf8_lossy(&fs::read(file).map_err(cannot("read", file))?);
+        text += &String::from_utf8_lossy(&fs::read(file).with_context(cannot("read", file))?);
     }
     Ok(text)
 }
 
 /// Reads a file that has a path in each line.
-pub(super) fn read_paths(file: &Path) -> Result<Vec<PathBuf>, String> {
+pub(super) fn read_paths(file: &Path) -> Result<Vec<PathBuf>> {
     let text = match fs::read(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-        text => text.map_err(cannot("read", file))?,
+        text => text.with_context(cannot("read", file))?,
     };
     let lines = text.split(|&byte| byte == b'\n').filter(|line| !line.is_empty());
     Ok(lines.map(|line| OsStr::from_bytes(line).into()).collect())
 }
 
 /// Returns the places to which the files of a package are diverted, by their paths in the package.
-pub(super) fn diversions(package: &Package) -> Result<BTreeMap<PathBuf, PathBuf>, String> {
+pub(super) fn diversions(package: &Package) -> Result<BTreeMap<PathBuf, PathBuf>> {
     let lines = read_paths(&in_root("var/lib/dpkg/diversions"))?;
     // A diversion has three lines. It applies to all packages but the one that has made it.
     let (diversions, _) = lines.as_chunks::<3>();
@@ -101,7 +103,7 @@ pub(super) fn diversions(package: &Package) -> Result<BTreeMap<PathBuf, PathBuf>
 
 /// Returns the configuration files that dpkg remembers although no installed version has them. If one is deleted, dpkg
 /// takes that for the administrator's wish, and does not install it again.
-pub(super) fn remembered_conffiles(context: &mut StepContext) -> Result<BTreeSet<PathBuf>, String> {
+pub(super) fn remembered_conffiles(context: &mut StepContext) -> Result<BTreeSet<PathBuf>> {
     let listing = query_installed(context, "${db:Status-Status}\n${Conffiles}\n", &[])?;
 
     let mut remembered = BTreeSet::new();
@@ -128,7 +130,7 @@ pub(super) fn forget_in_ucf(context: &mut StepContext, deleted: &[PathBuf]) {
     for path in known.filter(|path| deleted.iter().any(|file| file == Path::new(path))) {
         let mut purge = tool_command("ucf", &["--purge", path]);
         if let Err(error) = context.shell.run("ucf", purge.env("DEBIAN_FRONTEND", "noninteractive")) {
-            context.warn(&format!("a later upgrade may not create {path} again: {error}"));
+            context.warn(&format!("a later upgrade may not create {path} again: {error:#}"));
         }
     }
 }

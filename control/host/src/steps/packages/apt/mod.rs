@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result};
 use hearsay_control::model::patch::Upgrade;
 use hearsay_control::model::release::Kind;
 
@@ -49,11 +50,11 @@ impl PackageManager for Apt {
         in_root("")
     }
 
-    fn database_path(&self, _: &mut StepContext) -> Result<PathBuf, String> {
+    fn database_path(&self, _: &mut StepContext) -> Result<PathBuf> {
         Ok(database_path())
     }
 
-    fn await_lock(&self, context: &mut StepContext) -> Result<(), String> {
+    fn await_lock(&self, context: &mut StepContext) -> Result<()> {
         if context.package_lock.is_none() {
             let take = || Ok(lock::try_take(&in_root(FRONTEND_LOCK))?.filter(|_| !lock::is_held(&in_root(DPKG_LOCK))));
             context.package_lock = Some(context.shell.await_lock("dpkg", take)?);
@@ -70,21 +71,21 @@ impl PackageManager for Apt {
         format!("{name}_{}_{architecture}.deb", version.replace(':', "%3a"))
     }
 
-    fn inspect_file(&self, context: &mut StepContext, file: &Path) -> Result<Package, String> {
+    fn inspect_file(&self, context: &mut StepContext, file: &Path) -> Result<Package> {
         let fields = query_file(context, file, "${Package}\t${Version}\t${Architecture}");
-        let fields = fields.map_err(|error| format!("the file is not a Debian package: {error}"))?;
+        let fields = fields.context("the file is not a Debian package")?;
 
         let mut fields = fields.split('\t');
         let mut next = || fields.next().unwrap_or_default();
         Ok(Package::new(next(), next(), next()))
     }
 
-    fn installed(&self, context: &mut StepContext, names: &[&str]) -> Result<Vec<InstalledPackage>, String> {
+    fn installed(&self, context: &mut StepContext, names: &[&str]) -> Result<Vec<InstalledPackage>> {
         let text = query_installed(context, "${Package}\t${Version}\t${Architecture}\t${Status}\n", names)?;
         Ok(text.lines().filter_map(output::parse_installed).collect())
     }
 
-    fn owned_paths(&self, context: &mut StepContext, packages: &[&Package]) -> Result<String, String> {
+    fn owned_paths(&self, context: &mut StepContext, packages: &[&Package]) -> Result<String> {
         let mut paths = String::new();
         // The packages are listed in small groups, because `Shell` keeps only the end of a long output.
         for group in packages.chunks(20) {
@@ -96,7 +97,7 @@ impl PackageManager for Apt {
         Ok(paths)
     }
 
-    fn scripts(&self, _: &mut StepContext, package: &Package) -> Result<String, String> {
+    fn scripts(&self, _: &mut StepContext, package: &Package) -> Result<String> {
         database::scripts(package)
     }
 
@@ -112,7 +113,7 @@ impl PackageManager for Apt {
         needrestart::restarts_daemons(context)
     }
 
-    fn refresh(&self, context: &mut StepContext) -> Result<(), String> {
+    fn refresh(&self, context: &mut StepContext) -> Result<()> {
         context
             .shell
             .await_lock("apt", || Ok((!lock::is_held(&in_root(LISTS_LOCK))).then_some(())))?;
@@ -128,23 +129,18 @@ impl PackageManager for Apt {
         .map(drop)
     }
 
-    fn pending_upgrades(&self, context: &mut StepContext) -> Result<Vec<Upgrade>, String> {
+    fn pending_upgrades(&self, context: &mut StepContext) -> Result<Vec<Upgrade>> {
         resolve::pending_upgrades(context)
     }
 
-    fn resolve(
-        &self,
-        context: &mut StepContext,
-        wanted: &WantedPackages,
-        folder: &Path,
-    ) -> Result<Vec<PackageChange>, String> {
+    fn resolve(&self, context: &mut StepContext, wanted: &WantedPackages, folder: &Path) -> Result<Vec<PackageChange>> {
         Ok(resolve::fetch(context, wanted, folder)?
             .into_iter()
             .map(PackageChange::adding)
             .collect())
     }
 
-    fn fetch_installed(&self, context: &mut StepContext, packages: &[&Package], folder: &Path) -> Result<(), String> {
+    fn fetch_installed(&self, context: &mut StepContext, packages: &[&Package], folder: &Path) -> Result<()> {
         // Returns whether the copy has succeeded. A partial copy is removed.
         let copy_from_cache = |package: &Package| {
             let name = self.file_name(package);
@@ -161,11 +157,7 @@ impl PackageManager for Apt {
         resolve::download_available(context, &uncached, folder)
     }
 
-    fn unobtainable<'a>(
-        &self,
-        context: &mut StepContext,
-        packages: &[&'a Package],
-    ) -> Result<Vec<&'a Package>, String> {
+    fn unobtainable<'a>(&self, context: &mut StepContext, packages: &[&'a Package]) -> Result<Vec<&'a Package>> {
         let mut missing = packages.to_vec();
         missing.retain(|package| !in_root(ARCHIVE_CACHE).join(self.file_name(package)).exists());
 
@@ -174,29 +166,23 @@ impl PackageManager for Apt {
         Ok(missing)
     }
 
-    fn repack(
-        &self,
-        context: &mut StepContext,
-        package: &Package,
-        successor: &Path,
-        target: &Path,
-    ) -> Result<(), String> {
+    fn repack(&self, context: &mut StepContext, package: &Package, successor: &Path, target: &Path) -> Result<()> {
         repack::repack(context, package, successor, target)
     }
 
-    fn simulate(&self, context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
+    fn simulate(&self, context: &mut StepContext, transaction: &Transaction) -> Result<()> {
         transaction::rehearse(context, transaction)
     }
 
-    fn run(&self, context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
+    fn run(&self, context: &mut StepContext, transaction: &Transaction) -> Result<()> {
         transaction::run(context, transaction)
     }
 
-    fn undo(&self, context: &mut StepContext, changes: &[PackageChange], plan: &UndoPlanner<'_>) -> Result<(), String> {
+    fn undo(&self, context: &mut StepContext, changes: &[PackageChange], plan: &UndoPlanner<'_>) -> Result<()> {
         transaction::undo(context, changes, plan)
     }
 
-    fn mark(&self, context: &mut StepContext, packages: &[&Package], is_dependency: bool) -> Result<(), String> {
+    fn mark(&self, context: &mut StepContext, packages: &[&Package], is_dependency: bool) -> Result<()> {
         let mut mark = tool_command("apt-mark", &[if is_dependency { "auto" } else { "manual" }, "--"]);
         context
             .shell
@@ -222,7 +208,7 @@ impl PackageManager for Apt {
         context: &mut StepContext,
         changes: &[&PackageChange],
         old: &[PathBuf],
-    ) -> Result<Vec<KeptPackage>, String> {
+    ) -> Result<Vec<KeptPackage>> {
         let format = format!("--showformat=${{db:Status-Status}} {}", relations::RELATIONS_FORMAT);
         let listing = context
             .shell
@@ -256,7 +242,7 @@ impl PackageManager for Apt {
                     .execute("dpkg", compare.args(comparison), OutputMode::Captured)
                     .map(|ended| ended.status.success())
             };
-            *answers.entry(comparison.join(" ")).or_insert_with(ask) == Ok(true)
+            matches!(answers.entry(comparison.join(" ")).or_insert_with(ask), Ok(true))
         });
 
         answers.into_values().find_map(Result::err).map_or(Ok(kept), Err)
@@ -282,7 +268,7 @@ pub(super) fn database_path() -> PathBuf {
 
 /// Returns fields of the known packages with these names, in a format of `dpkg-query`. Without names, it lists all
 /// packages.
-fn query_installed(context: &mut StepContext, format: &str, names: &[&str]) -> Result<String, String> {
+fn query_installed(context: &mut StepContext, format: &str, names: &[&str]) -> Result<String> {
     let mut query = tool_command("dpkg-query", &["--show", "--showformat", format, "--"]);
     let ended = context
         .shell
@@ -296,7 +282,7 @@ fn query_installed(context: &mut StepContext, format: &str, names: &[&str]) -> R
 }
 
 /// Returns fields of a package file, in a format of `dpkg-deb`.
-fn query_file(context: &mut StepContext, file: &Path, format: &str) -> Result<String, String> {
+fn query_file(context: &mut StepContext, file: &Path, format: &str) -> Result<String> {
     context.shell.capture(
         "dpkg-deb",
         tool_command("dpkg-deb", &["--show", "--showformat", format]).arg(file),

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Context, Result};
+
 use crate::steps::packages::manager::{InstalledPackage, Package};
 use crate::steps::shell::CommandOutput;
 
@@ -48,13 +50,13 @@ pub(super) fn parse_installed(line: &str) -> Option<InstalledPackage> {
 }
 
 /// Parses the output of `apt-get --simulate`.
-pub(super) fn parse_simulation(text: &str) -> Result<Simulation, String> {
+pub(super) fn parse_simulation(text: &str) -> Result<Simulation> {
     let mut simulation = Simulation::default();
     for line in text.lines() {
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["Inst", name, ..] => {
                 let unpacked =
-                    parse_install_line(name, line).ok_or_else(|| format!("cannot read apt's line {line:?}"))?;
+                    parse_install_line(name, line).with_context(|| format!("cannot read apt's line {line:?}"))?;
                 simulation.installed.push(unpacked);
             }
             ["Remv" | "Purg", name, ..] => simulation.removed.push(name.to_owned()),
@@ -120,7 +122,7 @@ pub(super) fn parse_policies(text: &str) -> BTreeMap<&str, PackagePolicy> {
 
 /// Returns the output of apt or dpkg if the command has succeeded, and otherwise its first error. The last line of a
 /// failed command is only a summary, and does not give the cause.
-pub(super) fn check_success(ended: CommandOutput) -> Result<String, String> {
+pub(super) fn check_success(ended: CommandOutput) -> Result<String> {
     let text = format!("{}\n{}", ended.stdout, ended.stderr);
     let cause = first_error(&text).or_else(|| unmet_dependency(&text));
     let cause = cause.or_else(|| {
@@ -129,7 +131,9 @@ pub(super) fn check_success(ended: CommandOutput) -> Result<String, String> {
             text.lines().find_map(|line| line.strip_prefix("E: "))?
         ))
     });
-    ended.into_result("apt").map_err(|error| cause.unwrap_or(error))
+    ended
+        .into_result("apt")
+        .map_err(|error| cause.map_or(error, anyhow::Error::msg))
 }
 
 /// Returns dpkg's first error, joined with the indented line that gives its cause.

@@ -133,6 +133,8 @@ pub(super) fn packages_to_keep(
 
 #[cfg(test)]
 mod tests {
+    use anyhow::Result;
+
     use super::*;
     use crate::steps::packages::manager::{Package, PackageChange};
     use crate::steps::packages::needs::split_undoable;
@@ -150,7 +152,7 @@ mod tests {
     }
 
     /// Returns the packages that a rollback of `client` undoes after the package `later` was installed.
-    fn undone_packages(later: PackageRelations<'_>) -> Result<String, String> {
+    fn undone_packages(later: PackageRelations<'_>) -> Result<String> {
         let new = [
             entry("client", "2", "readline, perl"),
             entry("readline", "2", "common"),
@@ -200,6 +202,6 @@ mod tests {
         let breaking = PackageRelations { breaks: "base (<< 2),", ..entry("later", "1", "") };
         assert_eq!(undone_packages(breaking).unwrap(), "client readline common perl");
 
-        assert!(needing("client").unwrap_err().contains("since later needs client"));
+        assert!(format!("{:#}", needing("client").unwrap_err()).contains("since later needs client"));
     }
 }

@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind, Read as _, Seek as _, Write};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result, bail};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use hearsay_base::atomic::AtomicFile;
@@ -34,17 +35,12 @@ const STATUS_FIELDS: [&str; 5] = [
 const MEMBER_HEADER_BYTES: u64 = 60;
 
 /// Writes the package file `target`. `successor` is the file of the version that is to replace the package.
-pub(super) fn repack(
-    context: &mut StepContext,
-    package: &Package,
-    successor: &Path,
-    target: &Path,
-) -> Result<(), String> {
+pub(super) fn repack(context: &mut StepContext, package: &Package, successor: &Path, target: &Path) -> Result<()> {
     let mut query = tool_command("dpkg-query", &["--status", "--", &qualified_name(package)]);
     let (control, conffiles) = split_status(&context.shell.capture("dpkg-query", &mut query)?)?;
 
     let mut info_files = database::info_files(package)?;
-    let list = info_files.remove("list").ok_or("dpkg has no list of its files")?;
+    let list = info_files.remove("list").context("dpkg has no list of its files")?;
     info_files.remove("conffiles");
 
     let mut contents = PackageContents {
@@ -84,7 +80,7 @@ pub(super) fn repack(
         write_tar_member(file, "data.tar.gz", |archive| contents.append_to(archive, &mut missing))?;
         draft.commit()
     };
-    write().map_err(cannot("write", target))?;
+    write().with_context(cannot("write", target))?;
 
     // Documentation is often left out with dpkg's `path-exclude`, or deleted from images.
     missing.retain(|path| !path.starts_with("/usr/share"));
@@ -100,7 +96,7 @@ pub(super) fn repack(
 }
 
 /// Splits the entry of a package in dpkg's database into the text of its control file, and its configuration files.
-fn split_status(status: &str) -> Result<(String, Vec<Conffile>), String> {
+fn split_status(status: &str) -> Result<(String, Vec<Conffile>)> {
     let mut control = String::new();
     let mut conffiles = Vec::new();
     let mut field = "";
@@ -111,7 +107,7 @@ fn split_status(status: &str) -> Result<(String, Vec<Conffile>), String> {
 
         match field {
             "Status" if !line.ends_with(" ok installed") && !line.contains(" ok triggers-") => {
-                return Err("it is not completely installed: run `dpkg --configure --pending`".to_owned());
+                bail!("it is not completely installed: run `dpkg --configure --pending`");
             }
             "Conffiles" => conffiles.extend(Conffile::parse(line)),
             _ if STATUS_FIELDS.contains(&field) => {}
@@ -125,12 +121,7 @@ fn split_status(status: &str) -> Result<(String, Vec<Conffile>), String> {
 ///
 /// That must never be the content of an edited file. dpkg would record it as the package's own, and the next upgrade
 /// would overwrite the edits without asking.
-fn shipped_content(
-    context: &mut StepContext,
-    conffile: &Conffile,
-    place: &Path,
-    successor: &Path,
-) -> Result<Vec<u8>, String> {
+fn shipped_content(context: &mut StepContext, conffile: &Conffile, place: &Path, successor: &Path) -> Result<Vec<u8>> {
     let mut is_original = |file: &Path| {
         let mut sum = tool_command("sh", &["-c", "md5sum <\"$1\"", "sh"]);
         let ended = context.shell.execute("md5sum", sum.arg(file), OutputMode::Captured);
@@ -140,7 +131,7 @@ fn shipped_content(
     // When dpkg keeps an edited file, it puts the package's version beside it.
     for file in [place.to_owned(), place.with_added_extension("dpkg-dist")] {
         if is_original(&file) {
-            return fs::read(&file).map_err(cannot("read", &file));
+            return fs::read(&file).with_context(cannot("read", &file));
         }
     }
 
@@ -153,7 +144,7 @@ fn shipped_content(
     let content = fs::read(&extracted);
     let _ = fs::remove_file(&extracted);
     if ended.stdout.starts_with(&conffile.checksum) {
-        return content.map_err(cannot("read", &extracted));
+        return content.with_context(cannot("read", &extracted));
     }
 
     // The original is lost. With one more line than the host's file has, dpkg still sees that file as edited.

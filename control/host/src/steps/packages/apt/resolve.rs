@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
+use anyhow::{Context, Result, bail};
 use hearsay_control::model::patch::Upgrade;
 use rustix::fs::statvfs;
 
@@ -28,7 +29,7 @@ pub(super) const COMMON_OPTIONS: [&str; 4] = [
 /// Lets apt offer the upgrades that a distribution is still phasing in.
 const INCLUDE_PHASED_OPTION: &str = "--option=APT::Get::Always-Include-Phased-Updates=true";
 
-fn simulate_upgrade(context: &mut StepContext, more_options: &[&str]) -> Result<Simulation, String> {
+fn simulate_upgrade(context: &mut StepContext, more_options: &[&str]) -> Result<Simulation> {
     let mut upgrade = tool_command(
         "apt-get",
         &["upgrade", "--simulate", "--with-new-pkgs", "--verbose-versions"],
@@ -42,7 +43,7 @@ fn simulate_upgrade(context: &mut StepContext, more_options: &[&str]) -> Result<
 }
 
 /// Returns the upgrades that the repositories offer, including those that are kept back or still being phased in.
-pub(super) fn pending_upgrades(context: &mut StepContext) -> Result<Vec<Upgrade>, String> {
+pub(super) fn pending_upgrades(context: &mut StepContext) -> Result<Vec<Upgrade>> {
     // Depending on its version, apt lists phased upgrades as kept back, under a heading of their own, or not at all.
     // Comparing a simulation that includes them with one that does not finds them with every version.
     let Simulation { installed, kept_back, .. } = simulate_upgrade(context, &[INCLUDE_PHASED_OPTION])?;
@@ -107,7 +108,7 @@ fn filter_by_policy<'a>(
     context: &mut StepContext,
     packages: &[&'a Package],
     test: impl Fn(&Package, &PackagePolicy) -> bool,
-) -> Result<Vec<&'a Package>, String> {
+) -> Result<Vec<&'a Package>> {
     if packages.is_empty() {
         return Ok(Vec::new());
     }
@@ -132,13 +133,13 @@ fn filter_by_policy<'a>(
 
 /// Downloads the wanted packages and their missing dependencies into a folder, and returns them all. If apt cannot
 /// resolve a pinned version, it tries again with the other packages of the same source pinned too.
-pub(super) fn fetch(context: &mut StepContext, wanted: &WantedPackages, folder: &Path) -> Result<Vec<Package>, String> {
+pub(super) fn fetch(context: &mut StepContext, wanted: &WantedPackages, folder: &Path) -> Result<Vec<Package>> {
     let packages = match simulate_install(context, wanted, None) {
         Err(error) if !wanted.pinned.is_empty() => {
             let preferences = folder.with_file_name("preferences");
-            let pins = sibling_pins(context, wanted).map_err(|_| &error)?;
+            let pins = sibling_pins(context, wanted).map_err(|_| error)?;
             let host_preferences = fs::read_to_string(in_root("etc/apt/preferences")).unwrap_or_default();
-            fs::write(&preferences, pins + &host_preferences).map_err(cannot("write", &preferences))?;
+            fs::write(&preferences, pins + &host_preferences).with_context(cannot("write", &preferences))?;
             simulate_install(context, wanted, Some(&preferences))?
         }
         packages => packages?,
@@ -157,7 +158,7 @@ fn simulate_install(
     context: &mut StepContext,
     wanted: &WantedPackages,
     preferences: Option<&Path>,
-) -> Result<Vec<Package>, String> {
+) -> Result<Vec<Package>> {
     // Held packages are allowed here, because the caller refuses them with a clearer message.
     let options = [
         "install",
@@ -191,7 +192,7 @@ fn simulate_install(
 
 /// Returns apt preferences that pin the siblings of each pinned package (the packages built from the same source) to
 /// its version. apt then changes the siblings too where that is needed.
-fn sibling_pins(context: &mut StepContext, wanted: &WantedPackages) -> Result<String, String> {
+fn sibling_pins(context: &mut StepContext, wanted: &WantedPackages) -> Result<String> {
     let mut pins = String::new();
     for package in &wanted.pinned {
         let fields = match &wanted.file {
@@ -225,7 +226,7 @@ fn sibling_pins(context: &mut StepContext, wanted: &WantedPackages) -> Result<St
 }
 
 /// Fails unless `/usr` has room for the growth of all packages, and for the largest package beside its old version.
-fn check_disk_space(context: &mut StepContext, packages: &[Package], folder: &Path) -> Result<(), String> {
+fn check_disk_space(context: &mut StepContext, packages: &[Package], folder: &Path) -> Result<()> {
     let number = |text: &str| text.trim().parse::<u64>().unwrap_or(0);
     let size = |package| {
         query_file(context, &folder.join(Apt.file_name(package)), "${Installed-Size}").map(|text| number(&text))
@@ -245,33 +246,29 @@ fn check_disk_space(context: &mut StepContext, packages: &[Package], folder: &Pa
     let largest = sizes.iter().copied().max().unwrap_or(0);
     let kibibytes = new_size.min(growth + largest);
     if statvfs(in_root("usr")).is_ok_and(|disk| disk.f_bavail * disk.f_frsize / 1024 < kibibytes) {
-        return Err(format!(
+        bail!(
             "the packages need {} MiB, which /usr does not have: make room",
             kibibytes >> 10
-        ));
+        );
     }
     Ok(())
 }
 
 /// Downloads those of the packages that a repository has. The others are filtered out first, because apt downloads
 /// nothing if it does not know one of the packages.
-pub(super) fn download_available(
-    context: &mut StepContext,
-    packages: &[&Package],
-    folder: &Path,
-) -> Result<(), String> {
+pub(super) fn download_available(context: &mut StepContext, packages: &[&Package], folder: &Path) -> Result<()> {
     let available = available(context, packages)?;
     download(context, &available, folder)
 }
 
 /// Returns those of the packages that a repository has, according to the package lists.
-pub(super) fn available<'a>(context: &mut StepContext, packages: &[&'a Package]) -> Result<Vec<&'a Package>, String> {
+pub(super) fn available<'a>(context: &mut StepContext, packages: &[&'a Package]) -> Result<Vec<&'a Package>> {
     filter_by_policy(context, packages, |package, policy| {
         policy.available.contains(&package.version)
     })
 }
 
-fn download(context: &mut StepContext, packages: &[&Package], folder: &Path) -> Result<(), String> {
+fn download(context: &mut StepContext, packages: &[&Package], folder: &Path) -> Result<()> {
     if packages.is_empty() {
         return Ok(());
     }

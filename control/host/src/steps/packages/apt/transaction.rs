@@ -4,6 +4,8 @@
 use std::fs;
 use std::process::Command;
 
+use anyhow::{Result, anyhow};
+
 use super::resolve::COMMON_OPTIONS;
 use super::{Apt, in_root, needrestart, output, qualified_name};
 use crate::steps::kind::StepContext;
@@ -49,7 +51,7 @@ fn install_command(transaction: &Transaction, options: &[&str]) -> Command {
 }
 
 /// Simulates a transaction, and fails if apt would remove an unexpected package or leave out a planned one.
-pub(super) fn rehearse(context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
+pub(super) fn rehearse(context: &mut StepContext, transaction: &Transaction) -> Result<()> {
     let ended = context.shell.execute(
         "apt-get",
         &mut install_command(transaction, &["--simulate"]),
@@ -69,12 +71,12 @@ pub(super) fn rehearse(context: &mut StepContext, transaction: &Transaction) -> 
 
     let is_unpacked = |package: &Package| simulation.installed.iter().any(|found| found.package == *package);
     match transaction.installed.iter().find(|(package, _)| !is_unpacked(package)) {
-        Some((package, _)) => Err(format!("apt would not install {} {}", package.name, package.version)),
+        Some((package, _)) => Err(anyhow!("apt would not install {} {}", package.name, package.version)),
         None => Ok(()),
     }
 }
 
-pub(super) fn run(context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
+pub(super) fn run(context: &mut StepContext, transaction: &Transaction) -> Result<()> {
     run_noninteractive(context, "apt-get", &mut install_command(transaction, &[]))
 }
 
@@ -82,7 +84,7 @@ pub(super) fn run(context: &mut StepContext, transaction: &Transaction) -> Resul
 /// with dpkg first.
 ///
 /// `plan` returns the transaction that the present state needs, or with `true` a transaction with all old files.
-pub(super) fn undo(context: &mut StepContext, changes: &[PackageChange], plan: &UndoPlanner<'_>) -> Result<(), String> {
+pub(super) fn undo(context: &mut StepContext, changes: &[PackageChange], plan: &UndoPlanner<'_>) -> Result<()> {
     let undo_with_apt = |context: &mut StepContext, is_whole| match plan(context, is_whole)? {
         transaction if transaction.is_empty() => Ok(()),
         transaction => rehearse(context, &transaction).and_then(|()| run(context, &transaction)),
@@ -108,7 +110,7 @@ pub(super) fn undo(context: &mut StepContext, changes: &[PackageChange], plan: &
 
     context
         .shell
-        .log(&format!("{error}. Repairing the interrupted run with dpkg"));
+        .log(&format!("{error:#}. Repairing the interrupted run with dpkg"));
     let transaction = plan(context, true)?;
     let install = |context: &mut StepContext| {
         let options = [
@@ -147,7 +149,7 @@ pub(super) fn undo(context: &mut StepContext, changes: &[PackageChange], plan: &
 }
 
 /// Runs apt or dpkg without prompts, for a step that already holds dpkg's frontend lock.
-fn run_noninteractive(context: &mut StepContext, name: &str, command: &mut Command) -> Result<(), String> {
+fn run_noninteractive(context: &mut StepContext, name: &str, command: &mut Command) -> Result<()> {
     command
         .env("DPKG_FRONTEND_LOCKED", "1")
         .env("DEBIAN_FRONTEND", "noninteractive")

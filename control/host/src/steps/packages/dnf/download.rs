@@ -4,6 +4,8 @@
 use std::ffi::OsString;
 use std::path::Path;
 
+use anyhow::{Context, Result, anyhow};
+
 use super::output::obsoleted_package;
 use super::{Dnf, Frontend, RPM_UPGRADE_OPTIONS, full_name, is_install_only, query_file, transaction};
 use crate::steps::cannot;
@@ -15,11 +17,7 @@ use crate::steps::shell::{OutputMode, tool_command};
 
 /// Downloads the wanted packages and their missing dependencies into a folder, and returns their changes without the
 /// old versions. Fails if a package would be removed, or if rpm finds that the files cannot be installed.
-pub(super) fn resolve(
-    context: &mut StepContext,
-    wanted: &WantedPackages,
-    folder: &Path,
-) -> Result<Vec<PackageChange>, String> {
+pub(super) fn resolve(context: &mut StepContext, wanted: &WantedPackages, folder: &Path) -> Result<Vec<PackageChange>> {
     // `pinned` has the versions that a user wrote, and `offered` the upgrades that the package manager has offered.
     // `file` is the file of the only pinned package, if the user gave one.
     let WantedPackages { pinned, file, offered } = wanted;
@@ -81,7 +79,7 @@ pub(super) fn fetch(
     verb: &str,
     specs: &[OsString],
     folder: &Path,
-) -> Result<(Vec<Package>, String), String> {
+) -> Result<(Vec<Package>, String)> {
     let incoming = folder.join("incoming");
     let frontend = Frontend::detect();
     delete(&incoming)?;
@@ -98,7 +96,7 @@ pub(super) fn fetch(
         .run(frontend.name(), command.arg(destination).args(specs))?;
 
     let mut packages = Vec::new();
-    let names = list_names(&incoming).map_err(cannot("read", &incoming))?;
+    let names = list_names(&incoming).with_context(cannot("read", &incoming))?;
     for name in names.iter().filter(|name| name.ends_with(".rpm")) {
         let file = incoming.join(name);
         // yum and dnf 5 check signatures only when they install from a repository, so the check is made here. A file
@@ -125,7 +123,7 @@ fn destination_option(frontend: Frontend) -> &'static str {
 
 /// Fails unless a package file has a valid signature. With dnf 5, it also passes if its repositories require no
 /// signature.
-fn check_signature(context: &mut StepContext, frontend: Frontend, file: &Path) -> Result<(), String> {
+fn check_signature(context: &mut StepContext, frontend: Frontend, file: &Path) -> Result<()> {
     let ended = context.shell.execute(
         "rpm",
         tool_command("rpm", &["--checksig"]).arg(file),
@@ -148,7 +146,7 @@ fn check_signature(context: &mut StepContext, frontend: Frontend, file: &Path) -
         }
     }
 
-    Err(format!(
+    Err(anyhow!(
         "{package} has no valid signature: import the key of its repository with `rpm --import`"
     ))
 }

@@ -12,6 +12,7 @@ mod transaction;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result, bail};
 use hearsay_control::model::patch::Upgrade;
 use hearsay_control::model::release::Kind;
 
@@ -66,7 +67,7 @@ impl PackageManager for Dnf {
         [Frontend::detect().name(), "rpm"]
     }
 
-    fn database_path(&self, context: &mut StepContext) -> Result<PathBuf, String> {
+    fn database_path(&self, context: &mut StepContext) -> Result<PathBuf> {
         let folder = PathBuf::from(
             context
                 .shell
@@ -82,7 +83,7 @@ impl PackageManager for Dnf {
 
     /// Waits until rpm's lock is free, without taking it. rpm takes the lock itself, and without a terminal it fails
     /// instead of waiting for it.
-    fn await_lock(&self, context: &mut StepContext) -> Result<(), String> {
+    fn await_lock(&self, context: &mut StepContext) -> Result<()> {
         let path = context
             .shell
             .capture("rpm", &mut tool_command("rpm", &["--eval", "%{_rpmlock_path}"]))?;
@@ -102,15 +103,14 @@ impl PackageManager for Dnf {
         format!("{}.rpm", full_name(package))
     }
 
-    fn inspect_file(&self, context: &mut StepContext, file: &Path) -> Result<Package, String> {
-        let text = query_file(context, file, PACKAGE_FORMAT)
-            .map_err(|error| format!("the file is not an RPM package: {error}"))?;
+    fn inspect_file(&self, context: &mut StepContext, file: &Path) -> Result<Package> {
+        let text = query_file(context, file, PACKAGE_FORMAT).context("the file is not an RPM package")?;
         text.lines()
             .find_map(parse_package)
-            .ok_or_else(|| "the file is not an RPM package".to_owned())
+            .context("the file is not an RPM package")
     }
 
-    fn installed(&self, context: &mut StepContext, names: &[&str]) -> Result<Vec<InstalledPackage>, String> {
+    fn installed(&self, context: &mut StepContext, names: &[&str]) -> Result<Vec<InstalledPackage>> {
         let mut query = tool_command(
             "rpm",
             &["--query", PACKAGE_FORMAT, if names.is_empty() { "--all" } else { "--" }],
@@ -144,7 +144,7 @@ impl PackageManager for Dnf {
         Ok(packages.iter().map(installed).collect())
     }
 
-    fn owned_paths(&self, context: &mut StepContext, packages: &[&Package]) -> Result<String, String> {
+    fn owned_paths(&self, context: &mut StepContext, packages: &[&Package]) -> Result<String> {
         let mut paths = String::new();
         // The packages are listed in small groups, because `Shell` keeps only the end of a long output.
         for group in packages.chunks(20) {
@@ -156,12 +156,12 @@ impl PackageManager for Dnf {
         Ok(paths)
     }
 
-    fn scripts(&self, context: &mut StepContext, package: &Package) -> Result<String, String> {
+    fn scripts(&self, context: &mut StepContext, package: &Package) -> Result<String> {
         let mut query = tool_command("rpm", &["--query", "--scripts", "--", &full_name(package)]);
         context.shell.capture("rpm", &mut query)
     }
 
-    fn refresh(&self, context: &mut StepContext) -> Result<(), String> {
+    fn refresh(&self, context: &mut StepContext) -> Result<()> {
         let name = Frontend::detect().name();
         context
             .shell
@@ -170,7 +170,7 @@ impl PackageManager for Dnf {
         context.shell.run(name, &mut makecache).map(drop)
     }
 
-    fn pending_upgrades(&self, context: &mut StepContext) -> Result<Vec<Upgrade>, String> {
+    fn pending_upgrades(&self, context: &mut StepContext) -> Result<Vec<Upgrade>> {
         let offered = check_update(context, &[])?;
         // Without names, this lists all installed packages.
         let installed = self.installed(context, &[])?;
@@ -193,16 +193,11 @@ impl PackageManager for Dnf {
             .collect())
     }
 
-    fn resolve(
-        &self,
-        context: &mut StepContext,
-        wanted: &WantedPackages,
-        folder: &Path,
-    ) -> Result<Vec<PackageChange>, String> {
+    fn resolve(&self, context: &mut StepContext, wanted: &WantedPackages, folder: &Path) -> Result<Vec<PackageChange>> {
         download::resolve(context, wanted, folder)
     }
 
-    fn fetch_installed(&self, context: &mut StepContext, packages: &[&Package], folder: &Path) -> Result<(), String> {
+    fn fetch_installed(&self, context: &mut StepContext, packages: &[&Package], folder: &Path) -> Result<()> {
         let labels: Vec<OsString> = packages.iter().map(|package| full_name(package).into()).collect();
         // Some frontends download nothing if one package is missing, so after a failure each package is tried alone.
         if download::fetch(context, "reinstall", &labels, folder).is_err() && labels.len() > 1 {
@@ -213,13 +208,9 @@ impl PackageManager for Dnf {
         Ok(())
     }
 
-    fn unobtainable<'a>(
-        &self,
-        context: &mut StepContext,
-        packages: &[&'a Package],
-    ) -> Result<Vec<&'a Package>, String> {
+    fn unobtainable<'a>(&self, context: &mut StepContext, packages: &[&'a Package]) -> Result<Vec<&'a Package>> {
         if Frontend::detect() == Frontend::Yum {
-            return Err("yum has no query for the files in its repositories".to_owned());
+            bail!("yum has no query for the files in its repositories");
         }
 
         let format = "--queryformat=%{name}-%{evr}.%{arch}\n";
@@ -238,19 +229,19 @@ impl PackageManager for Dnf {
         is_install_only(name, &provided)
     }
 
-    fn simulate(&self, context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
+    fn simulate(&self, context: &mut StepContext, transaction: &Transaction) -> Result<()> {
         transaction::rehearse(context, transaction)
     }
 
-    fn run(&self, context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
+    fn run(&self, context: &mut StepContext, transaction: &Transaction) -> Result<()> {
         transaction::run(context, transaction)
     }
 
-    fn undo(&self, context: &mut StepContext, changes: &[PackageChange], plan: &UndoPlanner<'_>) -> Result<(), String> {
+    fn undo(&self, context: &mut StepContext, changes: &[PackageChange], plan: &UndoPlanner<'_>) -> Result<()> {
         transaction::undo(context, changes, plan)
     }
 
-    fn mark(&self, context: &mut StepContext, packages: &[&Package], is_dependency: bool) -> Result<(), String> {
+    fn mark(&self, context: &mut StepContext, packages: &[&Package], is_dependency: bool) -> Result<()> {
         let mut mark = match (Frontend::detect(), is_dependency) {
             (Frontend::Yum, _) if !is_on_path("yumdb") => return Ok(()),
             (Frontend::Yum, _) => tool_command("yumdb", &["set", "reason", if is_dependency { "dep" } else { "user" }]),
@@ -285,7 +276,7 @@ impl PackageManager for Dnf {
         context: &mut StepContext,
         changes: &[&PackageChange],
         old_files: &[PathBuf],
-    ) -> Result<Vec<KeptPackage>, String> {
+    ) -> Result<Vec<KeptPackage>> {
         let added: Vec<PackageChange> = changes
             .iter()
             .copied()
@@ -350,7 +341,7 @@ impl PackageManager for Dnf {
 }
 
 /// Returns the upgrades that `check-update` lists with these options.
-fn check_update(context: &mut StepContext, options: &[&str]) -> Result<Vec<Package>, String> {
+fn check_update(context: &mut StepContext, options: &[&str]) -> Result<Vec<Package>> {
     let name = Frontend::detect().name();
     let ended = context.shell.execute(
         name,
@@ -366,7 +357,7 @@ fn check_update(context: &mut StepContext, options: &[&str]) -> Result<Vec<Packa
 }
 
 /// Queries a package file with rpm. Without `--nomanifest`, rpm would read a text file as a list of packages.
-fn query_file(context: &mut StepContext, file: &Path, option: &str) -> Result<String, String> {
+fn query_file(context: &mut StepContext, file: &Path, option: &str) -> Result<String> {
     context.shell.capture(
         "rpm",
         tool_command("rpm", &["--query", "--package", "--nomanifest", option]).arg(file),

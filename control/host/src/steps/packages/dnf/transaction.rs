@@ -6,6 +6,7 @@
 use std::fs;
 use std::process::Command;
 
+use anyhow::{Context, Result, anyhow};
 use hearsay_control::installer::Side;
 use hearsay_control::model::release::Kind;
 use hearsay_control::model::version::is_newer;
@@ -48,7 +49,7 @@ pub(super) fn offline_command(arguments: &[&str]) -> Command {
 fn verb_and_added_packages(
     context: &mut StepContext,
     transaction: &Transaction,
-) -> Result<(&'static str, Vec<Package>), String> {
+) -> Result<(&'static str, Vec<Package>)> {
     let changes: Vec<PackageChange> = transaction
         .installed
         .iter()
@@ -82,7 +83,7 @@ fn verb_and_added_packages(
 ///
 /// A transaction with removals is not simulated. Only a restore has removals, and `PackageManager::packages_to_keep`
 /// has already checked them together with the restore's files.
-pub(super) fn rehearse(context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
+pub(super) fn rehearse(context: &mut StepContext, transaction: &Transaction) -> Result<()> {
     if !transaction.removed.is_empty() {
         return Ok(());
     }
@@ -112,14 +113,14 @@ pub(super) fn rehearse(context: &mut StepContext, transaction: &Transaction) -> 
         .stdout
         .lines()
         .find(|line| line.contains("nothing provides") || line.contains("Problem"));
-    Err(format!(
+    Err(anyhow!(
         "{name} cannot resolve the transaction: {}",
         cause.unwrap_or("see the log").trim()
     ))
 }
 
 /// Runs a transaction, and marks the packages that it adds as dependencies.
-pub(super) fn run(context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
+pub(super) fn run(context: &mut StepContext, transaction: &Transaction) -> Result<()> {
     let frontend = Frontend::detect();
     let (verb, added) = verb_and_added_packages(context, transaction)?;
     let removed: Vec<String> = transaction.removed.iter().map(full_name).collect();
@@ -142,7 +143,7 @@ pub(super) fn run(context: &mut StepContext, transaction: &Transaction) -> Resul
             let files = transaction.files();
             let files = Vec::from_iter(files.map(|file| format!("'{}'", file.display()))).join(" ");
             let text = format!("{verb} {files}\nremove {}\nrun\n", removed.join(" "));
-            fs::write(&script, text).map_err(cannot("write", &script))?;
+            fs::write(&script, text).with_context(cannot("write", &script))?;
             let mut shell = offline_command(&["shell"]);
             shell.arg(script);
             vec![shell]
@@ -165,7 +166,7 @@ pub(super) fn run(context: &mut StepContext, transaction: &Transaction) -> Resul
 /// Undoes changes with dnf if they were installed completely, and otherwise with rpm.
 ///
 /// `plan` returns the transaction that the present state needs, or with `true` a transaction with all old files.
-pub(super) fn undo(context: &mut StepContext, changes: &[PackageChange], plan: &UndoPlanner<'_>) -> Result<(), String> {
+pub(super) fn undo(context: &mut StepContext, changes: &[PackageChange], plan: &UndoPlanner<'_>) -> Result<()> {
     let installed = Dnf.installed_versions(context, changes)?;
     if changes.iter().all(|change| change.is_at(Side::New, &installed)) {
         let transaction = plan(context, false)?;
@@ -196,7 +197,7 @@ pub(super) fn undo(context: &mut StepContext, changes: &[PackageChange], plan: &
     erase(context, &remaining, &[])
 }
 
-fn erase(context: &mut StepContext, packages: &[Package], options: &[&str]) -> Result<(), String> {
+fn erase(context: &mut StepContext, packages: &[Package], options: &[&str]) -> Result<()> {
     if packages.is_empty() {
         return Ok(());
     }
@@ -213,14 +214,14 @@ fn erase(context: &mut StepContext, packages: &[Package], options: &[&str]) -> R
 }
 
 /// Runs dnf or rpm, and also fails if a `%post` or `%posttrans` scriptlet has failed, of which rpm only warns.
-pub(super) fn run_checked(context: &mut StepContext, name: &str, command: &mut Command) -> Result<(), String> {
+pub(super) fn run_checked(context: &mut StepContext, name: &str, command: &mut Command) -> Result<()> {
     // The scripts of packages may create databases, which would get the C locale that `tool_command` sets. Without
     // `LC_ALL`, rpm's warnings remain in English, because every step runs with `LANG=C.UTF-8`.
     let ended = context
         .shell
         .execute(name, command.env_remove("LC_ALL"), OutputMode::Logged)?;
     match failed_scriptlet(&ended.stdout) {
-        Some(line) => Err(format!("{name}: {line}")),
+        Some(line) => Err(anyhow!("{name}: {line}")),
         None => ended.into_result(name).map(drop),
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use anyhow::Result;
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
@@ -55,12 +56,7 @@ impl StartedDaemons {
     }
 
     /// Adds the daemons that were started or reloaded between two moments.
-    pub(super) fn add_between(
-        &mut self,
-        shell: &mut Shell,
-        since: &BootMoment,
-        until: &BootMoment,
-    ) -> Result<(), String> {
+    pub(super) fn add_between(&mut self, shell: &mut Shell, since: &BootMoment, until: &BootMoment) -> Result<()> {
         if since.boot != until.boot {
             return Ok(());
         }
@@ -95,7 +91,7 @@ impl StartedDaemons {
                     .log(&format!("giving {name} the restored configuration: systemctl {verb}"));
                 let mut command = tool_command("systemctl", &["--no-ask-password", verb, "--", name]);
                 if let Err(error) = context.shell.run("systemctl", &mut command) {
-                    context.warn(&format!("{name} may lack the restored configuration: {error}"));
+                    context.warn(&format!("{name} may lack the restored configuration: {error:#}"));
                 }
             }
         }

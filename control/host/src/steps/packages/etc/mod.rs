@@ -23,6 +23,8 @@ mod snapshot;
 
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result};
+
 use super::manager::{Package, PackageManager};
 use crate::steps::cannot;
 use crate::steps::component::create_folder;
@@ -57,8 +59,8 @@ impl EtcCopy {
     pub(super) fn record(
         &self,
         context: &mut StepContext,
-        install: impl FnOnce(&mut StepContext) -> Result<(), String>,
-    ) -> Result<(), String> {
+        install: impl FnOnce(&mut StepContext) -> Result<()>,
+    ) -> Result<()> {
         context.transaction.iter().for_each(TransactionGuard::start_afresh);
         let root = self.manager.root();
         let file = self.journal_file();
@@ -67,7 +69,7 @@ impl EtcCopy {
             ..Journal::default()
         };
         create_folder(&self.folder, 0o700)?;
-        journal.write(&file).map_err(cannot("copy /etc to", &file))?;
+        journal.write(&file).with_context(cannot("copy /etc to", &file))?;
 
         // After a failure, the scripts of packages may still be running. So the restore makes the comparison then.
         begin_changes(context);
@@ -75,7 +77,7 @@ impl EtcCopy {
 
         journal.compare(&snapshot::read(&root), i64::MAX);
         journal.progress.has_met_job = has_met_job(context);
-        journal.write(&file).map_err(cannot("write", &file))?;
+        journal.write(&file).with_context(cannot("write", &file))?;
         end_changes(context);
 
         if journal.progress.has_met_job && !(journal.before.is_empty() && journal.after.is_empty()) {
@@ -89,14 +91,14 @@ impl EtcCopy {
         &self,
         context: &mut StepContext,
         scope: &RestoreScope,
-        undo: &dyn Fn(&mut StepContext) -> Result<(), String>,
-    ) -> Result<(), String> {
+        undo: &dyn Fn(&mut StepContext) -> Result<()>,
+    ) -> Result<()> {
         let file = self.journal_file();
         let problem = match Journal::read(&file) {
             Ok(Some(journal)) => return Restoration::begin(self, context, journal, scope)?.run(context, undo),
             // An agent of release 0.1.3 made no copy. Neither did an installation that ended before its transaction.
             Ok(None) => "this update has saved no copy of /etc".to_owned(),
-            Err(error) => cannot("read", &file)(error),
+            Err(error) => format!("cannot read {}: {error}", file.display()),
         };
 
         if !scope.downgraded.is_empty() || !scope.removed.is_empty() {

@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use anyhow::Result;
 use hearsay_control::model::report::DifferentFile;
 
 use super::daemons::BootMoment;
@@ -45,7 +46,7 @@ impl<'a> Restoration<'a> {
         context: &mut StepContext,
         mut journal: Journal,
         scope: &RestoreScope,
-    ) -> Result<Self, String> {
+    ) -> Result<Self> {
         let root = copy.manager.root();
         let present = snapshot::read(&root);
         let interrupted_at = journal::end_of_work(&copy.journal_file());
@@ -92,7 +93,7 @@ impl<'a> Restoration<'a> {
         self.note_daemons(context, since, &until);
     }
 
-    fn find_claims(&mut self, context: &mut StepContext, scope: &RestoreScope) -> Result<(), String> {
+    fn find_claims(&mut self, context: &mut StepContext, scope: &RestoreScope) -> Result<()> {
         let manager = self.copy.manager;
         // Returns the paths that a package owns or names, or `None` if it cannot have made any configuration.
         let mut configuration_of = |package: &Package| {
@@ -103,7 +104,7 @@ impl<'a> Restoration<'a> {
                 .filter(|file| file.starts_with("/etc/"))
                 .map(PathBuf::from);
             let paths = Vec::from_iter(own_files.chain(plan::named_paths(&scripts)));
-            Ok::<_, String>((!scripts.is_empty() || !paths.is_empty()).then_some(paths))
+            anyhow::Ok((!scripts.is_empty() || !paths.is_empty()).then_some(paths))
         };
 
         let progress = &mut self.journal.progress;
@@ -135,8 +136,8 @@ impl<'a> Restoration<'a> {
     pub(super) fn run(
         mut self,
         context: &mut StepContext,
-        undo: &dyn Fn(&mut StepContext) -> Result<(), String>,
-    ) -> Result<(), String> {
+        undo: &dyn Fn(&mut StepContext) -> Result<()>,
+    ) -> Result<()> {
         let file = self.copy.journal_file();
         begin_changes(context);
         let undone = journal::with_heartbeat(&file, || self.undo_packages(context, undo));
@@ -164,8 +165,8 @@ impl<'a> Restoration<'a> {
     fn undo_packages(
         &mut self,
         context: &mut StepContext,
-        undo: &dyn Fn(&mut StepContext) -> Result<(), String>,
-    ) -> Result<(), String> {
+        undo: &dyn Fn(&mut StepContext) -> Result<()>,
+    ) -> Result<()> {
         let present = snapshot::read(&self.root);
         let plans = self.plan(&present, None);
         let changed = self.change(context, &present, wanted_states(&plans));
@@ -179,7 +180,7 @@ impl<'a> Restoration<'a> {
 
         // The new packages' scripts run during a downgrade too, and may need the new configuration.
         context.shell.log(&format!(
-            "{error}. Trying again with the configuration of the new packages"
+            "{error:#}. Trying again with the configuration of the new packages"
         ));
         let states = changed.iter().map(|path| (&**path, present.get(path))).collect();
         let changed = self.change(context, &snapshot::read(&self.root), states);
@@ -263,7 +264,7 @@ impl<'a> Restoration<'a> {
         if self.has_systemd() && paths.iter().any(is_unit) {
             let mut reload = tool_command("systemctl", &["--no-ask-password", "daemon-reload"]);
             if let Err(error) = context.shell.run("systemctl daemon-reload", &mut reload) {
-                context.warn(&error);
+                context.warn(&format!("{error:#}"));
             }
         }
     }
@@ -276,7 +277,7 @@ impl<'a> Restoration<'a> {
                 .daemons
                 .add_between(&mut context.shell, since, until)
         {
-            context.warn(&format!("daemons may lack the restored configuration: {error}"));
+            context.warn(&format!("daemons may lack the restored configuration: {error:#}"));
         }
     }
 
