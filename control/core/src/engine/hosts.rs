@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 
-use super::{Answer, Change, Effect, Engine, Enrolment, HostEntry, Problem, Refusal, TaskPlace, Timer, refuse};
+use super::{
+    Answer, Change, Effect, Engine, EngineEvent, Enrolment, HostEntry, Problem, Refusal, TaskPlace, Timer, refuse,
+};
 use crate::model::action::Action;
 use crate::model::event;
 use crate::model::host::LABELS_MAX;
@@ -100,6 +102,7 @@ impl Engine {
 
         self.save(Change::Host(row.clone()));
         self.record_event(now, &name, event::HOST_ENROLLED, None, Some(&name), String::new());
+        self.emit(EngineEvent::HostEnrolled(name.clone()));
         self.hosts.insert(name, HostEntry::new(now, row));
         Ok(Answer::Done)
     }
@@ -108,6 +111,7 @@ impl Engine {
         self.find_host(name)?;
         self.drop_host(now, name, "was removed");
         self.record_event(now, who, event::HOST_REMOVED, None, Some(name), String::new());
+        self.emit(EngineEvent::HostRemoved(name.to_owned()));
         Ok(Answer::Done)
     }
 
@@ -149,6 +153,7 @@ impl Engine {
             changes.join(", ")
         };
         self.record_event(now, who, event::HOST_LABELLED, None, Some(name), detail);
+        self.emit(EngineEvent::HostLabelled(name.to_owned()));
         Ok(Answer::Done)
     }
 
@@ -196,6 +201,7 @@ impl Engine {
         row.cluster = cluster;
         self.save_host(name);
         self.record_event(now, who, event::HOST_LABELLED, None, Some(name), detail);
+        self.emit(EngineEvent::HostLabelled(name.to_owned()));
         Ok(Answer::Done)
     }
 
@@ -216,6 +222,7 @@ impl Engine {
         if let Some(host) = self.hosts.remove(name) {
             self.timers.stop(&Timer::DeadHost(name.to_owned()));
             self.save(Change::RemoveHost(name.to_owned()));
+            self.emit(EngineEvent::HostDropped(name.to_owned()));
             if host.session.is_some() {
                 self.effects.push_back(Effect::Close {
                     host: name.to_owned(),

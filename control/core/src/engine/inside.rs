@@ -1,8 +1,4 @@
-//! The functions of the engine that only the [fleet](crate::fleet) uses. The fleet wraps the engine, and builds
-//! updates, services and batches from its jobs.
-//!
-//! A *step* is an action that the agent's own program carries out, such as an installation. A task is *due* when its
-//! turn has come and it waits for a session, the connection of its host's agent.
+//! The functions of the engine that only the [fleet](crate::fleet) uses.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,11 +11,6 @@ use crate::model::step::Step;
 use crate::model::time::Now;
 
 impl Engine {
-    /// Returns the effect at this index of the queue that the driver has yet to take, without removing it.
-    pub(crate) fn peek_effect(&self, index: usize) -> Option<&Effect> {
-        self.effects.get(index)
-    }
-
     /// Queues the answer to a request that the fleet has handled.
     pub(crate) fn queue_answer(&mut self, id: u64, answer: Result<Answer, Refusal>) {
         self.effects.push_back(Effect::Answer { id, answer });
@@ -76,12 +67,7 @@ impl Engine {
     /// Returns the open jobs that have a stage with the action `reboot`.
     pub(crate) fn jobs_with_reboots(&self) -> impl Iterator<Item = JobId> {
         let open = self.jobs.values().filter(|job| job.row.state.is_open());
-        open.filter(|job| {
-            job.stages
-                .iter()
-                .any(|stage| matches!(stage.row.action, Action::Reboot(_)))
-        })
-        .map(|job| job.row.id)
+        open.filter(|job| job.has_reboots()).map(|job| job.row.id)
     }
 
     /// Returns the hosts that the action `reboot` of a job is restarting now.

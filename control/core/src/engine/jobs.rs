@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Answer, Change, Effect, Engine, JobEntry, Problem, Refusal, StageEntry, TaskPlace, refuse};
+use super::{Answer, Engine, JobEntry, Problem, Refusal, StageEntry, TaskPlace, refuse};
 use crate::model::event;
 use crate::model::job::{self, JobId, State, Task};
 use crate::model::reason;
@@ -231,8 +231,8 @@ impl Engine {
 
             if stage.row.state == State::Pending {
                 stage.row.state = State::Running;
-                let change = Change::Stage(Box::new(stage.row.clone()));
-                self.save(change);
+                let row = stage.row.clone();
+                self.save_stage(row);
                 self.skip_dropped_hosts(now, id);
             } else if stage.stops_job(job.keep_going) {
                 return self.stop_job(now, id);
@@ -243,9 +243,9 @@ impl Engine {
                 return;
             } else {
                 stage.row.state = stage.outcome(job.keep_going);
-                let change = Change::Stage(Box::new(stage.row.clone()));
+                let row = stage.row.clone();
                 job.leave_stage();
-                self.save(change);
+                self.save_stage(row);
             }
         }
     }
@@ -322,10 +322,14 @@ impl Engine {
     /// Sets the state of those stages of a job that `predicate` accepts, and saves them.
     fn end_stages(&mut self, id: JobId, state: State, predicate: impl Fn(&job::Stage) -> bool) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
+        let mut ended = Vec::new();
         for stage in job.stages.iter_mut().filter(|stage| predicate(&stage.row)) {
             stage.row.state = state;
-            self.effects
-                .push_back(Effect::Save(Change::Stage(Box::new(stage.row.clone()))));
+            ended.push(stage.row.clone());
+        }
+
+        for stage in ended {
+            self.save_stage(stage);
         }
     }
 
@@ -400,7 +404,7 @@ impl Engine {
             && change(&mut job.row)
         {
             let row = job.row.clone();
-            self.save(Change::Job(row));
+            self.save_job(row);
         }
     }
 }

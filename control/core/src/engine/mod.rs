@@ -1,20 +1,17 @@
 //! The engine: a state machine that decides which task runs where and when.
 //!
-//! A job is a list of stages, and a task is one stage's action on one host. An *order* is the numbered message that
-//! tells a host to run a task, and a *session* is the connection of a host's agent to the server. The *driver* is the
-//! caller that does the engine's IO. A *batch* runs one command for each of many *items*, each in a job of its own.
-//!
 //! ```text
 //!  requests · sessions · membership · time ─▶ Engine::handle ─▶ Effect::Save ────▶ one transaction
-//!                                                            └▶ every other one, after the transaction
+//!                                                            ├▶ every other effect, after the transaction
+//!                                                            └▶ EngineEvent ─────▶ the fleet
 //! ```
 //!
-//! The module `inside` has the functions that only the *fleet* uses, the layer above the engine that builds updates,
-//! services and batches from jobs. `tests/states/` has a test case for each rule.
+//! `tests/states/` has a test case for each rule.
 
 mod agents;
 mod api;
 mod clones;
+mod events;
 mod hosts;
 mod inside;
 mod items;
@@ -30,6 +27,7 @@ pub use api::{
     Answer, Change, Effect, Enrolment, Former, Input, OPEN_TASKS_MAX, Plan, Problem, Refusal, Request, Saved, SavedJob,
     Submission,
 };
+pub use events::EngineEvent;
 
 pub(crate) use submit::{StageHosts, list_hosts};
 
@@ -37,6 +35,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
 use std::time::Duration;
 
+use crate::model::action::Action;
 use crate::model::event::Event;
 use crate::model::host;
 use crate::model::job::{self, JobId, Task};
@@ -49,7 +48,7 @@ use timers::{Timer, Timers};
 ///
 /// # How to drive it
 /// 1. Call [`handle`](Self::handle) with every input that waits.
-/// 2. Take all effects with [`poll_effect`](Self::poll_effect).
+/// 2. Take all events with [`poll_event`](Self::poll_event), and all effects with [`poll_effect`](Self::poll_effect).
 /// 3. Write every [`Effect::Save`] in one transaction, in their order.
 /// 4. Only then carry out the other effects, in their order.
 /// 5. Wait for an input, or for the time that [`poll_timeout`](Self::poll_timeout) returns.
@@ -84,6 +83,7 @@ pub struct Engine {
     last_event: u64,
     timers: Timers,
     effects: VecDeque<Effect>,
+    events: VecDeque<EngineEvent>,
 }
 
 /// A host's database row, and its state in memory.
@@ -126,6 +126,14 @@ struct JobEntry {
     keep_going: bool,
     /// The hosts that failed in an earlier stage, with the number of that stage. It is used with `keep_going`.
     dropped_hosts: BTreeMap<String, u32>,
+}
+
+impl JobEntry {
+    fn has_reboots(&self) -> bool {
+        self.stages
+            .iter()
+            .any(|stage| matches!(stage.row.action, Action::Reboot(_)))
+    }
 }
 
 #[derive(Debug)]
@@ -191,6 +199,11 @@ impl Engine {
         self.effects.pop_front()
     }
 
+    /// Returns the next event.
+    pub fn poll_event(&mut self) -> Option<EngineEvent> {
+        self.events.pop_front()
+    }
+
     /// Returns the time on the steady clock at which to call [`handle`](Self::handle) with [`Input::Timeout`], unless
     /// another input comes first.
     #[must_use]
@@ -244,6 +257,38 @@ impl Engine {
 
     fn save(&mut self, change: Change) {
         self.effects.push_back(Effect::Save(change));
+    }
+
+    fn emit(&mut self, event: EngineEvent) {
+        self.events.push_back(event);
+    }
+
+    /// Saves a job, and emits its change.
+    fn save_job(&mut self, job: job::Job) {
+        self.save(Change::Job(job.clone()));
+        if job.state.is_open() {
+            self.emit(EngineEvent::JobChanged(job));
+        } else {
+            self.emit(EngineEvent::JobEnded(job));
+        }
+    }
+
+    /// Saves a stage, and emits its success.
+    fn save_stage(&mut self, stage: job::Stage) {
+        if stage.state == job::State::Successful {
+            self.emit(EngineEvent::StageSucceeded { job: stage.job, stage: stage.number });
+        }
+        self.save(Change::Stage(Box::new(stage)));
+    }
+
+    /// Saves a task, and emits its change.
+    fn save_task(&mut self, task: Task) {
+        self.save(Change::Task(task.clone()));
+        if task.state.is_open() {
+            self.emit(EngineEvent::TaskChanged(task));
+        } else {
+            self.emit(EngineEvent::TaskEnded(task));
+        }
     }
 
     fn save_host(&mut self, name: &str) {

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use super::hosts::ORDER_NUMBER_MAX;
-use super::{Answer, Change, Engine, Former, HostSession, OPEN_TASKS_MAX, Problem, Refusal, refuse};
+use super::{Answer, Engine, EngineEvent, Former, HostSession, OPEN_TASKS_MAX, Problem, Refusal, refuse};
 use crate::model::event;
 use crate::model::job::State;
 use crate::model::step::Step;
@@ -119,6 +119,7 @@ impl Engine {
 
         self.save_host(name);
         self.record_event(now, name, event::HOST_CONNECTED, None, Some(name), String::new());
+        self.emit(EngineEvent::HostConnected(name.to_owned()));
         // A host with a session is not given up as dead, whatever gossip says, so this stops the host's timer.
         self.update_dead_timer(now, name);
 
@@ -202,6 +203,7 @@ impl Engine {
 
         self.save_host(name);
         self.record_event(now, name, event::HOST_DISCONNECTED, None, Some(name), String::new());
+        self.emit(EngineEvent::HostDisconnected(name.to_owned()));
         self.update_dead_timer(now, name);
     }
 
@@ -269,7 +271,7 @@ impl Engine {
                 }
                 let detail = format!("{name} came back: {description}");
                 self.record_event(now, name, event::TASK_LATE, Some(task.job), Some(name), detail);
-                self.save(Change::Task(task));
+                self.save_task(task);
             }
         } else {
             // The database does not have this order, so there is no log to complete.

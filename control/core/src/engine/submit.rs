@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::tasks::format_time;
 use super::{
-    Answer, Change, Engine, HostEntry, JobEntry, OPEN_TASKS_MAX, Plan, Problem, Refusal, SavedJob, StageEntry,
-    Submission, refuse,
+    Answer, Change, Engine, EngineEvent, HostEntry, JobEntry, OPEN_TASKS_MAX, Plan, Problem, Refusal, SavedJob,
+    StageEntry, Submission, refuse,
 };
 use crate::model::event;
 use crate::model::job::{self, JobId, NewJob, State, Task};
@@ -283,7 +283,9 @@ impl Engine {
             job.stages.push(StageEntry::new(stage, tasks));
         }
 
+        let has_reboots = job.has_reboots();
         self.save(Change::NewJob(Box::new(saved)));
+        self.emit(EngineEvent::JobSubmitted { job: id, has_reboots });
         self.record_event(
             now,
             &job.row.author,

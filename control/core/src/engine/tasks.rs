@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::jobs::PUT_OFF;
-use super::{Change, Engine, TaskPlace, Timer};
+use super::{Engine, TaskPlace, Timer};
 use crate::model::action::{Action, Reboot};
 use crate::model::event;
 use crate::model::job::{NewStage, State, Task};
@@ -43,8 +43,8 @@ impl Engine {
         if host.session.is_some() {
             self.start_task(now, place);
         } else {
-            let change = Change::Task(task.clone());
-            self.save(change);
+            let task = task.clone();
+            self.save_task(task);
             self.timers.set(Timer::Task(place), now.steady + wait);
         }
     }
@@ -87,7 +87,7 @@ impl Engine {
             Some(&task.host),
             detail,
         );
-        self.save(Change::Task(task));
+        self.save_task(task);
         self.send_order(place, number, action);
     }
 
@@ -204,7 +204,7 @@ impl Engine {
         if has_session {
             self.send(&task.host, ToHost::Cancel(number));
         }
-        self.save(Change::Task(task));
+        self.save_task(task);
     }
 
     /// Ends an open task whose command must not continue. Its deadline is moved to now, so the command is cancelled if
@@ -273,7 +273,7 @@ impl Engine {
             );
         }
 
-        self.save(Change::Task(task));
+        self.save_task(task);
     }
 
     /// Changes the row of a task in memory, and returns a copy.

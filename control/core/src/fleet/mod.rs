@@ -2,12 +2,9 @@
 //! jobs. The server drives it, and does its IO.
 //!
 //! An update is one exclusive job: prepare on all hosts, install on the canaries, install on the rest, and verify on
-//! all hosts. The fleet follows the job by reading the rows that the engine saves. If the job fails, each host that was
-//! told to install *owes* a restore of its old version, and gets restore jobs until one succeeds or too many have
-//! failed. A task runs at most once, but an owed restore outlasts the task that attempted it.
-//!
-//! A *component* is a named piece of software that updates install. A batch runs one command for each of its *items*.
-//! An *order* is the numbered message that tells a host to run a task.
+//! all hosts. The fleet follows the job by the engine's events. If the job fails, each host that was told to install
+//! *owes* a restore of its old version, and gets restore jobs until one succeeds or too many have failed.
+//! A task runs at most once, but an owed restore outlasts the task that attempted it.
 //!
 //! `api` and `driving` have the types that the fleet exchanges with its driver, the caller that does its IO. `rollout`
 //! follows an open update, and `patches` processes the hosts' reports about it. `restores` runs the restores, and
@@ -48,9 +45,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::from_fn;
 use std::time::Duration;
 
-use crate::engine::{self, Effect, Engine};
-use crate::model::action::Action;
-use crate::model::event::{self, Event};
+use crate::engine::{self, Effect, Engine, EngineEvent};
+use crate::model::event::Event;
 use crate::model::job::{self, JobId};
 use crate::model::time::Now;
 use batches::Wanted;
@@ -74,8 +70,6 @@ use rollout::Rollout;
 #[derive(Debug, Default)]
 pub struct Fleet {
     engine: Engine,
-    /// The number of the engine's queued effects that the fleet has already read.
-    effects_read: usize,
     /// The open updates, by the number of their job.
     rollouts: BTreeMap<JobId, Rollout>,
     /// For each open restore job, the update to which it belongs.
@@ -127,9 +121,8 @@ impl Fleet {
         for update in updates {
             fleet.add_update(update);
         }
-        fleet.advance_all(now);
-
         fleet.add_batches(batches, last_batch);
+
         fleet.advance_all(now);
         fleet
     }
@@ -159,7 +152,7 @@ impl Fleet {
 
         let mut saves = Vec::new();
         let mut effects = Vec::new();
-        while let Some(effect) = self.next_effect() {
+        while let Some(effect) = self.engine.poll_effect() {
             match effect {
                 Effect::Save(change) => saves.push(Save::Engine(change)),
                 effect => effects.push(effect),
@@ -263,21 +256,14 @@ impl Fleet {
         self.engine.queue_answer(id, update.map(engine::Answer::Job));
     }
 
-    /// Takes the next effect from the engine, and shifts the fleet's two read positions in the effect queue to match.
-    fn next_effect(&mut self) -> Option<Effect> {
-        self.effects_read = self.effects_read.saturating_sub(1);
-        self.batches.effects_read = self.batches.effects_read.saturating_sub(1);
-        self.engine.poll_effect()
-    }
-
     fn next_change(&mut self) -> Option<Change> {
         self.changes
             .pop_front()
             .or_else(|| self.batches.poll_change().map(Change::Batch))
     }
 
-    /// Advances each update, service operation and batch that the current input has affected. This may give the engine
-    /// more to save, which is then read in turn.
+    /// Advances each update, service operation and batch that the current input has affected. This may cause further
+    /// events in the engine, which are dispatched in turn.
     fn advance_all(&mut self, now: Now) {
         let due = self
             .rollouts
@@ -286,7 +272,7 @@ impl Fleet {
         self.updates_to_advance.extend(due.map(|(&id, _)| id));
 
         loop {
-            self.read_effects(now);
+            self.dispatch_events(now);
             if self.advance_services(now) {
                 self.wake_updates();
                 continue;
@@ -301,61 +287,46 @@ impl Fleet {
         self.settle_batches(now);
     }
 
-    /// Reacts to the rows that the engine has queued for saving since the last call.
-    fn read_effects(&mut self, now: Now) {
-        loop {
-            self.read_service_effect(now, self.effects_read);
-            let Some(effect) = self.engine.peek_effect(self.effects_read) else {
-                return;
-            };
-            self.effects_read += 1;
+    /// Passes each of the engine's events to services, updates and batches, once.
+    fn dispatch_events(&mut self, now: Now) {
+        while let Some(event) = self.engine.poll_event() {
+            self.notify_services(now, &event);
+            self.notify_updates(now, &event);
+            self.notify_batches(now, &event);
+        }
+    }
 
-            let Effect::Save(change) = effect else { continue };
-            match change {
-                engine::Change::Job(job) if self.rollouts.contains_key(&job.id) => self.on_update_job(&job.clone()),
-                engine::Change::Task(task) if self.rollouts.contains_key(&task.job) => {
-                    self.on_update_task(&task.clone());
+    fn notify_updates(&mut self, now: Now, event: &EngineEvent) {
+        use EngineEvent::{JobChanged, JobEnded, TaskChanged, TaskEnded};
+
+        match event {
+            JobChanged(job) | JobEnded(job) if self.rollouts.contains_key(&job.id) => self.on_update_job(job),
+            JobEnded(job) if self.reboot_jobs.contains_key(&job.id) => self.on_reboot_ended(job.id),
+            JobEnded(job) => {
+                if let Some(id) = self.update_checked_by(job.id) {
+                    self.on_rollback_check_ended(id, job);
                 }
-                engine::Change::Task(task) if self.restore_jobs.contains_key(&task.job) && !task.state.is_open() => {
-                    self.on_restore_ended(now, &task.clone());
-                }
-                engine::Change::Task(task) if self.reboot_jobs.contains_key(&task.job) && !task.state.is_open() => {
-                    self.on_reboot_task_ended(&task.clone());
-                }
-                engine::Change::Job(job) if self.reboot_jobs.contains_key(&job.id) && !job.state.is_open() => {
-                    self.on_reboot_ended(job.id);
-                }
-                engine::Change::NewJob(saved)
-                    if saved
-                        .stages
-                        .iter()
-                        .any(|stage| matches!(stage.action, Action::Reboot(_))) =>
-                {
-                    self.jobs_with_reboots.insert(saved.job.id);
-                }
-                engine::Change::Task(task) if self.jobs_with_reboots.contains(&task.job) => self.wake_updates(),
-                engine::Change::Task(task) if task.state == job::State::Failed => {
-                    if let Some(id) = self.update_checked_by(task.job) {
-                        self.on_rollback_objection(id, task.reason_with_host());
-                    }
-                }
-                engine::Change::Job(job) if !job.state.is_open() => {
-                    if let Some(id) = self.update_checked_by(job.id) {
-                        self.on_rollback_check_ended(id, &job.clone());
-                    }
-                }
-                engine::Change::Event(event) => {
-                    let handler: fn(&mut Self, Now, &str) = match event.what.as_str() {
-                        event::HOST_CONNECTED | event::HOST_DISCONNECTED => Self::on_session_changed,
-                        event::HOST_ENROLLED => Self::on_host_enrolled,
-                        event::HOST_REMOVED => Self::on_host_removed,
-                        _ => continue,
-                    };
-                    let host = event.host.clone().unwrap_or_default();
-                    handler(self, now, &host);
-                }
-                _ => {}
             }
+
+            TaskChanged(task) | TaskEnded(task) if self.rollouts.contains_key(&task.job) => self.on_update_task(task),
+            TaskEnded(task) if self.restore_jobs.contains_key(&task.job) => self.on_restore_ended(now, task),
+            TaskEnded(task) if self.reboot_jobs.contains_key(&task.job) => self.on_reboot_task_ended(task),
+            TaskChanged(task) | TaskEnded(task) if self.jobs_with_reboots.contains(&task.job) => self.wake_updates(),
+            TaskEnded(task) if task.state == job::State::Failed => {
+                if let Some(id) = self.update_checked_by(task.job) {
+                    self.on_rollback_objection(id, task.reason_with_host());
+                }
+            }
+
+            EngineEvent::JobSubmitted { job, has_reboots: true } => {
+                self.jobs_with_reboots.insert(*job);
+            }
+            EngineEvent::HostConnected(host) | EngineEvent::HostDisconnected(host) => {
+                self.on_session_changed(now, host);
+            }
+            EngineEvent::HostEnrolled(host) => self.on_host_enrolled(now, host),
+            EngineEvent::HostRemoved(host) => self.on_host_removed(host),
+            _ => {}
         }
     }
 

@@ -165,7 +165,7 @@ impl Fleet {
         }
     }
 
-    pub(super) fn on_host_removed(&mut self, _: Now, host: &str) {
+    pub(super) fn on_host_removed(&mut self, host: &str) {
         for id in self.open_updates_of(host) {
             self.change_update_host(id, host, |row| {
                 if !matches!(row.state, HostState::Untouched | HostState::Restored) {

@@ -23,9 +23,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::Fleet;
-use crate::engine::{self, Effect};
+use crate::engine::EngineEvent;
 use crate::model::batch::{Batch, BatchId, Item, Progress};
-use crate::model::event;
 use crate::model::job::{JobId, State};
 use crate::model::time::Now;
 
@@ -35,8 +34,6 @@ pub(super) struct Batches {
     open: BTreeMap<BatchId, BatchRun>,
     /// The highest number of a batch that ever existed.
     last_id: BatchId,
-    /// The number of the engine's queued effects that have already been read for batches.
-    pub(super) effects_read: usize,
     /// Running items, by their job.
     running: BTreeMap<JobId, (BatchId, Item)>,
     /// The jobs of running items, by their host.
@@ -158,9 +155,9 @@ impl BatchRun {
 }
 
 impl Fleet {
-    /// Resumes the open batches that were saved. It must be called before the driver has taken any effect.
+    /// Resumes the open batches that were saved. It must be called before the engine's events are dispatched,
+    /// because loading the engine may have ended tasks of items.
     pub(super) fn add_batches(&mut self, batches: Vec<SavedBatch>, last: BatchId) {
-        // Loading the engine may have ended tasks of items, so the engine's effects are read again from the start.
         self.batches = Batches { last_id: last, ..Batches::default() };
 
         for SavedBatch { batch, progress, open_items } in batches {
@@ -207,47 +204,38 @@ impl Fleet {
             self.abandon_items_if_absent(now, &host);
         }
 
-        self.read_item_effects(now);
+        self.dispatch_events(now);
         if self.batches.must_check_all_hosts {
             self.batches.to_advance.extend(self.batches.open.keys());
         }
 
         self.dispatch_items(now);
-        self.read_item_effects(now);
+        self.dispatch_events(now);
 
         while let Some(id) = self.batches.to_advance.pop_first() {
             self.advance_batch(now, id);
         }
     }
 
-    /// Reacts to the rows that the engine has queued for saving since the last call.
-    fn read_item_effects(&mut self, now: Now) {
-        while let Some(effect) = self.engine.peek_effect(self.batches.effects_read) {
-            self.batches.effects_read += 1;
-            let Effect::Save(change) = effect else { continue };
-
-            match change {
-                engine::Change::Task(task) if !task.state.is_open() => {
-                    self.batches.must_check_all_hosts |= std::mem::take(&mut self.batches.hit_task_limit);
-                    if self.batches.running.contains_key(&task.job) {
-                        self.on_item_ended(now, &task.clone());
-                    }
-                }
-                engine::Change::Job(job) if job.exclusive => self.batches.must_check_all_hosts = true,
-                engine::Change::RemoveHost(host) => {
-                    self.batches.processors.remove(host);
-                    self.batches.must_check_all_hosts = true;
-                }
-                engine::Change::Event(event) => match (event.what.as_str(), &event.host) {
-                    (event::HOST_CONNECTED | event::HOST_LABELLED, _) => self.batches.must_check_all_hosts = true,
-                    (event::HOST_DISCONNECTED, Some(host)) => {
-                        self.batches.must_check_all_hosts = true;
-                        self.set_absence_alarm(&host.clone());
-                    }
-                    _ => {}
-                },
-                _ => {}
+    pub(super) fn notify_batches(&mut self, now: Now, event: &EngineEvent) {
+        match event {
+            EngineEvent::TaskEnded(task) => {
+                self.batches.must_check_all_hosts |= std::mem::take(&mut self.batches.hit_task_limit);
+                self.on_item_ended(now, task);
             }
+            EngineEvent::JobChanged(job) | EngineEvent::JobEnded(job) if job.exclusive => {
+                self.batches.must_check_all_hosts = true;
+            }
+            EngineEvent::HostDropped(host) => {
+                self.batches.processors.remove(host);
+                self.batches.must_check_all_hosts = true;
+            }
+            EngineEvent::HostConnected(_) | EngineEvent::HostLabelled(_) => self.batches.must_check_all_hosts = true,
+            EngineEvent::HostDisconnected(host) => {
+                self.batches.must_check_all_hosts = true;
+                self.set_absence_alarm(host);
+            }
+            _ => {}
         }
     }
 

@@ -31,7 +31,7 @@ use std::time::Duration;
 pub(super) use placement::Placement;
 
 use super::Fleet;
-use crate::engine;
+use crate::engine::EngineEvent;
 use crate::model::event_detail::MemberSubject;
 use crate::model::host::Host;
 use crate::model::job::{self, Job, JobId, Task};
@@ -251,13 +251,9 @@ impl Fleet {
         }
     }
 
-    /// Reacts to the engine's queued effect at `index`, if it saves a row that concerns services.
-    pub(super) fn read_service_effect(&mut self, now: Now, index: usize) {
-        let Some(engine::Effect::Save(change)) = self.engine.peek_effect(index) else {
-            return;
-        };
-        match change {
-            engine::Change::Job(job) => {
+    pub(super) fn notify_services(&mut self, now: Now, event: &EngineEvent) {
+        match event {
+            EngineEvent::JobChanged(job) | EngineEvent::JobEnded(job) => {
                 let Some(id) = self.services.operation_of_job(job.id) else {
                     return;
                 };
@@ -267,18 +263,18 @@ impl Fleet {
                 }
             }
 
-            engine::Change::Stage(stage) if stage.state == job::State::Successful => {
+            EngineEvent::StageSucceeded { job, stage } => {
                 let switch = self
                     .services
                     .open_operations
-                    .get(&stage.job)
+                    .get(job)
                     .and_then(|open| open.row.switch.as_ref());
-                if switch.is_some_and(|switch| switch.stage == stage.number) {
-                    self.services.apply_switch(stage.job);
+                if switch.is_some_and(|switch| switch.stage == *stage) {
+                    self.services.apply_switch(*job);
                 }
             }
 
-            engine::Change::Task(task) => {
+            EngineEvent::TaskChanged(task) | EngineEvent::TaskEnded(task) => {
                 let Some(Step::Service(step)) = self.engine.step_of(task) else {
                     return;
                 };
@@ -300,7 +296,8 @@ impl Fleet {
                 }
             }
 
-            engine::Change::Event(event) => self.services.on_event(event),
+            EngineEvent::HostConnected(host) => self.services.on_host_connected(host),
+            EngineEvent::HostDisconnected(host) | EngineEvent::HostRemoved(host) => self.services.wake_rollbacks(host),
             _ => {}
         }
     }

@@ -7,12 +7,11 @@
 use std::time::Duration;
 
 use super::{Fleet, Services, service_key, stages};
-use crate::model::event::{self, Event};
 use crate::model::job::{self, JobId, Task};
 use crate::model::step::LATER;
 use crate::model::time::Now;
 use crate::model::update::State;
-use crate::services::Debt;
+use crate::services::{Debt, Service};
 
 /// The initial delay before a rollback job is repeated. The delay doubles each time, up to `RETRY_DELAY_MAX`.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -63,38 +62,33 @@ impl Services {
         open.rollback_attempts = open.rollback_attempts.saturating_add(1);
     }
 
-    /// Re-examines waiting rollbacks when a member's host connects, disconnects or is removed. A rollback may be
-    /// waiting for that host, either because the host owes a restore or because the quorum needs it.
-    pub(super) fn on_event(&mut self, event: &Event) {
+    /// Ends the delay of the rollbacks that may wait for a host that has connected.
+    pub(super) fn on_host_connected(&mut self, host: &str) {
         // A new session entitles the host to another catch-up job, which applies a promotion or removal that it missed.
-        if event.what == event::HOST_CONNECTED {
-            self.catch_ups_started
-                .retain(|(host, _)| Some(host) != event.host.as_ref());
-        }
+        self.catch_ups_started.retain(|(started, _)| started != host);
 
-        if !matches!(
-            event.what.as_str(),
-            event::HOST_CONNECTED | event::HOST_DISCONNECTED | event::HOST_REMOVED
-        ) {
-            return;
-        }
-
-        for (&id, open) in self
-            .open_operations
-            .iter_mut()
-            .filter(|(_, open)| open.row.state == State::RollingBack)
-        {
-            let members = self
-                .rows
-                .get(&service_key(&open.row))
-                .map_or(&[][..], |service| &service.members);
-            if members.iter().any(|member| Some(&member.host) == event.host.as_ref()) {
-                if event.what == event::HOST_CONNECTED {
-                    open.retry_at = Duration::ZERO;
-                }
-                self.to_advance.insert(id);
+        for id in self.rollbacks_with_member_on(host) {
+            if let Some(open) = self.open_operations.get_mut(&id) {
+                open.retry_at = Duration::ZERO;
             }
+            self.to_advance.insert(id);
         }
+    }
+
+    /// Re-examines the rollbacks that may wait for a host, because it owes a restore or because the quorum needs it.
+    pub(super) fn wake_rollbacks(&mut self, host: &str) {
+        let rollbacks = self.rollbacks_with_member_on(host);
+        self.to_advance.extend(rollbacks);
+    }
+
+    fn rollbacks_with_member_on(&self, host: &str) -> Vec<JobId> {
+        let has_member = |service: &Service| service.members.iter().any(|member| member.host == host);
+        self.open_operations
+            .iter()
+            .filter(|(_, open)| open.row.state == State::RollingBack)
+            .filter(|(_, open)| self.rows.get(&service_key(&open.row)).is_some_and(has_member))
+            .map(|(&id, _)| id)
+            .collect()
     }
 }
 
