@@ -119,7 +119,7 @@ impl Transfer for TransferService {
         }))))
     }
 
-    async fn upload(&self, request: Request<Streaming<UploadRequest>>) -> Result<Response<UploadReply>, Status> {
+    async fn upload(self, request: Request<Streaming<UploadRequest>>) -> Result<Response<UploadReply>, Status> {
         let host = self.authenticate_host(request.metadata()).await?;
         let mut incoming = request.into_inner();
         let mut message = next_upload_message(&mut incoming).await?;

@@ -47,36 +47,6 @@ impl App {
             .map(drop)
     }
 
-    /// Reads an account that was just added or changed, for the response.
-    async fn account_response(self: &Arc<Self>, name: String) -> AccountResponse {
-        let mut found = self.read(move |store| store.accounts(Some(&name))).await?;
-        let gone = || Problem::new(404, "not found", "somebody has just removed the account");
-        found.pop().map(Json).ok_or_else(gone)
-    }
-
-    /// Returns the headers of a response that warns of those `clusters` that have no host. A cluster exists only as a
-    /// name, so this is the only sign of a typing error.
-    pub(super) async fn warn_of_empty_clusters(
-        self: &Arc<Self>,
-        clusters: &BTreeSet<String>,
-    ) -> Result<HeaderMap, Problem> {
-        let mut empty = clusters.clone();
-        let find_empty = move |store: &Store| {
-            for cluster in store.clusters_with_hosts()? {
-                empty.remove(&cluster);
-            }
-            Ok(empty)
-        };
-        let empty = self.read(find_empty).await?;
-
-        let mut headers = HeaderMap::new();
-        for cluster in empty.iter().filter(|cluster| *cluster != ALL).take(WARNED_CLUSTERS_MAX) {
-            let text = format!("the cluster {cluster} has no host: check its name with `hearsay host ls`");
-            warnings::add(&mut headers, &text);
-        }
-        Ok(headers)
-    }
-
     /// Returns the token with which the account has sent its request.
     async fn own_token(self: &Arc<Self>, account: &Account) -> Result<TokenRow, Problem> {
         let hash = account.token_hash.clone();
@@ -84,6 +54,33 @@ impl App {
             .await?
             .ok_or_else(no_token)
     }
+}
+
+/// Returns the headers of a response that warns of those `clusters` that have no host. A cluster exists only as a
+/// name, so this is the only sign of a typing error.
+pub(super) async fn warn_of_empty_clusters(app: &Arc<App>, clusters: &BTreeSet<String>) -> Result<HeaderMap, Problem> {
+    let mut empty = clusters.clone();
+    let find_empty = move |store: &Store| {
+        for cluster in store.clusters_with_hosts()? {
+            empty.remove(&cluster);
+        }
+        Ok(empty)
+    };
+    let empty = app.read(find_empty).await?;
+
+    let mut headers = HeaderMap::new();
+    for cluster in empty.iter().filter(|cluster| *cluster != ALL).take(WARNED_CLUSTERS_MAX) {
+        let text = format!("the cluster {cluster} has no host: check its name with `hearsay host ls`");
+        warnings::add(&mut headers, &text);
+    }
+    Ok(headers)
+}
+
+/// Reads an account that was just added or changed, for the response.
+async fn account_response(app: &Arc<App>, name: String) -> AccountResponse {
+    let mut found = app.read(move |store| store.accounts(Some(&name))).await?;
+    let gone = || Problem::new(404, "not found", "somebody has just removed the account");
+    found.pop().map(Json).ok_or_else(gone)
 }
 
 /// Validates a new password, if one is given, and returns its hash.
@@ -165,9 +162,7 @@ pub(super) async fn add(
     text::check_name("the account", &name).map_err(invalid_name)?;
     let Roles(roles_by_cluster) = &roles;
     check_clusters(roles_by_cluster.keys())?;
-    let headers = app
-        .warn_of_empty_clusters(&roles_by_cluster.keys().cloned().collect())
-        .await?;
+    let headers = warn_of_empty_clusters(&app, &roles_by_cluster.keys().cloned().collect()).await?;
 
     let change = AccessChange::AddAccount {
         name: name.clone(),
@@ -176,7 +171,7 @@ pub(super) async fn add(
         at: wall_time(),
     };
     app.save_access_change(account, change).await?;
-    Ok((StatusCode::CREATED, headers, app.account_response(name).await?))
+    Ok((StatusCode::CREATED, headers, account_response(&app, name).await?))
 }
 
 /// The body of a request that changes an account.
@@ -221,7 +216,7 @@ pub(super) async fn change(
     check_clusters(roles.keys())?;
     let granted = roles.iter().filter(|(_, role)| role.is_some());
     let granted = granted.map(|(cluster, _)| cluster.clone()).collect();
-    let headers = app.warn_of_empty_clusters(&granted).await?;
+    let headers = warn_of_empty_clusters(&app, &granted).await?;
 
     let password = hash_new_password(password).await?;
     let has_password = password.is_some();
@@ -242,7 +237,7 @@ pub(super) async fn change(
         let _ = tokio::fs::remove_file(app.data_folder.join(FIRST_PASSWORD_FILE)).await;
     }
 
-    Ok((headers, app.account_response(name).await?))
+    Ok((headers, account_response(&app, name).await?))
 }
 
 /// `DELETE /api/accounts/{name}`

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::access::Account;
 use super::streams::{HEARTBEAT_INTERVAL, NDJSON, abort_error, streaming_response};
 use super::{App, AppState, LIST_LENGTH_MAX, list_limit};
+use crate::api::streams::admit_stream;
 use crate::store::readers::ReadKind;
 use crate::store::{EventFilter, Store};
 
@@ -60,7 +61,7 @@ pub(super) async fn list(
     // Read once more at the start, because events may have arrived between the query and the subscription.
     changed.mark_changed();
 
-    let _permit = app.admit_stream()?;
+    let _permit = admit_stream(&app)?;
     let stream = EventStream {
         app,
         account,

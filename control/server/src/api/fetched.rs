@@ -18,6 +18,7 @@ use serde::Deserialize;
 use super::access::Account;
 use super::jobs::parse_job_id;
 use super::{App, AppState, streams};
+use crate::api::streams::admit_stream;
 use crate::files::{disk_problem, fetched, read_chunk, run_blocking};
 use crate::store::Store;
 
@@ -65,7 +66,7 @@ pub(super) async fn download(
 ) -> Result<Response, Problem> {
     let offset = query.offset;
     let folder = app.fetched_folder(&account, &id, query).await?;
-    let permit = app.admit_stream()?;
+    let permit = admit_stream(&app)?;
 
     let open = move || {
         let (mut file, metadata) = fetched::open(&folder)?;

@@ -37,11 +37,7 @@ pub(super) struct JobListRow {
 impl App {
     /// Reads a job, and returns as much of it as `visibility` allows. The caller must have checked the account's
     /// access.
-    pub(crate) async fn job_view(
-        self: &Arc<Self>,
-        id: JobId,
-        visibility: Visibility,
-    ) -> Result<Json<JobView>, Problem> {
+    pub(crate) async fn job_view(self: &Arc<Self>, id: JobId, visibility: Visibility) -> Result<JobView, Problem> {
         let read = move |store: &Store| {
             let Some(saved) = store.job(id)? else { return Ok(None) };
 
@@ -61,7 +57,7 @@ impl App {
             });
         };
 
-        Ok(Json(view))
+        Ok(view)
     }
 
     /// Returns how much of a job the account may read, by its roles or as a grantee of the job's schedule. A job that
@@ -220,5 +216,5 @@ pub(super) async fn show(
 ) -> Result<Json<JobView>, Problem> {
     let id = parse_job_id(&id)?;
     let visibility = app.check_job_output(&account, id).await?;
-    app.job_view(id, visibility).await
+    app.job_view(id, visibility).await.map(Json)
 }

@@ -66,13 +66,16 @@ impl App {
         let answer = self.ask_driver(|reply| DriverMessage::Request(request, reply)).await?;
         Ok((answer, earlier.is_some()))
     }
+}
 
-    /// Responds with status 202 and the job that the driver's answer names, or with the job `asked` if the answer names
-    /// none.
-    async fn accepted_response(self: &Arc<Self>, answer: Answer, asked: JobId) -> JobResponse {
-        let id = if let Answer::Job(id) = answer { id } else { asked };
-        Ok((StatusCode::ACCEPTED, self.job_view(id, Visibility::Operator).await?))
-    }
+/// Responds with status 202 and the job that the driver's answer names, or with the job `asked` if the answer names
+/// none.
+async fn accepted_response(app: &Arc<App>, answer: Answer, asked: JobId) -> JobResponse {
+    let id = if let Answer::Job(id) = answer { id } else { asked };
+    Ok((
+        StatusCode::ACCEPTED,
+        Json(app.job_view(id, Visibility::Operator).await?),
+    ))
 }
 
 /// The query parameters of a route that supports a dry run.
@@ -110,7 +113,7 @@ pub(super) async fn submit(
         (Answer::Plan(plan), _) => Ok(Json(plan).into_response()),
         (answer, replayed) => {
             // The answer to a submission always names its job, so the fallback number 0 is not used.
-            let (status, mut job) = app.accepted_response(answer, 0).await?;
+            let (status, mut job) = accepted_response(&app, answer, 0).await?;
             job.replayed = replayed;
             Ok((status, job).into_response())
         }
@@ -128,7 +131,7 @@ pub(super) async fn cancel(
     let answer = app
         .ask_driver(|reply| DriverMessage::Request(Request::Cancel { who: account.name, job }, reply))
         .await?;
-    app.accepted_response(answer, job).await
+    accepted_response(&app, answer, job).await
 }
 
 /// `POST /api/jobs/{id}/retry`
@@ -144,7 +147,7 @@ pub(super) async fn retry(
     app.read(move |store| store.job(job)).await?;
 
     let answer = app.retry_job(account, job).await?;
-    app.accepted_response(answer, job).await
+    accepted_response(&app, answer, job).await
 }
 
 /// `DELETE /api/jobs/{id}`

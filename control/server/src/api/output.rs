@@ -28,6 +28,7 @@ use super::job_view::{StageView, TaskView};
 use super::jobs::parse_job_id;
 use super::streams::{HEARTBEAT_INTERVAL, NDJSON, abort_error, streaming_response};
 use super::{App, AppState, internal_error, refusal_to_problem};
+use crate::api::streams::admit_stream;
 use crate::feed::JobSubscriber;
 use crate::follower::{FollowItem, FollowUntil, JobFollower};
 use crate::store::unknown_job;
@@ -224,7 +225,7 @@ impl OutputStream {
     async fn new(app: Arc<App>, account: Account, job: JobId, host: Option<String>) -> Result<Self, Problem> {
         let subscriber = app.shared.feed.subscribe(job, host);
         let visibility = app.check_job_output(&account, job).await?;
-        let _permit = app.admit_stream()?;
+        let _permit = admit_stream(&app)?;
         Ok(Self {
             app,
             account,

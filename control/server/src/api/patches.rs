@@ -124,7 +124,7 @@ async fn start(
     let started = app
         .start_update(account, patch.into(), jobs::idempotency_key(&headers)?, dry_run)
         .await?;
-    let status = started.status();
+    let status = super::updates::status_of(&started);
     let body = if let StartedUpdate::Update(view) = started {
         patch_json(*view)
     } else {

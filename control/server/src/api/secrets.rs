@@ -20,6 +20,7 @@ use serde_json::Value;
 use super::access::Account;
 use super::accounts::check_clusters;
 use super::{App, AppState, Routes, warnings};
+use crate::api::accounts::warn_of_empty_clusters;
 use crate::clock::wall_time;
 use crate::driver::DriverMessage;
 use crate::driver::secrets::SecretRequest;
@@ -91,9 +92,9 @@ async fn set(
         problem
     })?;
 
-    let mut headers = app.warn_of_empty_clusters(&clusters).await?;
+    let mut headers = warn_of_empty_clusters(&app, &clusters).await?;
     if let Some(former) = &former_clusters {
-        app.warn_of_services(&mut headers, &name, former, &clusters).await?;
+        warn_of_services(&app, &mut headers, &name, former, &clusters).await?;
     }
 
     let status = if former_clusters.is_some() {
@@ -129,8 +130,7 @@ async fn remove(
     require_admin(&account, &row.clusters)?;
 
     let mut headers = HeaderMap::new();
-    app.warn_of_services(&mut headers, &name, &row.clusters, &BTreeSet::new())
-        .await?;
+    warn_of_services(&app, &mut headers, &name, &row.clusters, &BTreeSet::new()).await?;
 
     app.change_secret(account, SecretChange::Remove(name), Some(row.clusters))
         .await?;
@@ -141,44 +141,6 @@ impl App {
     async fn read_secret(self: &Arc<Self>, name: &str) -> Result<Option<SecretRow>, Problem> {
         let name = name.to_owned();
         self.read(move |store| store.secret(&name)).await
-    }
-
-    /// Adds warnings about the services that use a secret whose clusters change from `old` to `new`. Their members keep
-    /// the value with which they have started, so a change would otherwise go unnoticed until their next operation.
-    async fn warn_of_services(
-        self: &Arc<Self>,
-        headers: &mut HeaderMap,
-        name: &str,
-        old: &BTreeSet<String>,
-        new: &BTreeSet<String>,
-    ) -> Result<(), Problem> {
-        let mut keeping = Vec::new();
-        let mut losing = Vec::new();
-        for service in self.read_in(ReadKind::List, Store::services).await? {
-            let is_user = service.version().recipe.secrets.values().any(|used| used == name);
-            if is_user && secret::covers(old, &service.cluster) {
-                let group = if secret::covers(new, &service.cluster) {
-                    &mut keeping
-                } else {
-                    &mut losing
-                };
-                group.push(format!("{} in {}", service.name, service.cluster));
-            }
-        }
-
-        for (services, consequence) in [
-            (keeping, "get the new value only with `hearsay service restart`"),
-            (losing, "keep running, but cannot be started or changed without it"),
-        ] {
-            if !services.is_empty() {
-                let services = services.join(", ");
-                warnings::add(
-                    headers,
-                    &format!("the services that use the secret {name} {consequence}: {services}"),
-                );
-            }
-        }
-        Ok(())
     }
 
     /// Has the driver, the thread that writes to the database, save a change. It refuses if the secret no longer has
@@ -194,6 +156,44 @@ impl App {
             .await
             .map(drop)
     }
+}
+
+/// Adds warnings about the services that use a secret whose clusters change from `old` to `new`. Their members keep
+/// the value with which they have started, so a change would otherwise go unnoticed until their next operation.
+async fn warn_of_services(
+    app: &Arc<App>,
+    headers: &mut HeaderMap,
+    name: &str,
+    old: &BTreeSet<String>,
+    new: &BTreeSet<String>,
+) -> Result<(), Problem> {
+    let mut keeping = Vec::new();
+    let mut losing = Vec::new();
+    for service in app.read_in(ReadKind::List, Store::services).await? {
+        let is_user = service.version().recipe.secrets.values().any(|used| used == name);
+        if is_user && secret::covers(old, &service.cluster) {
+            let group = if secret::covers(new, &service.cluster) {
+                &mut keeping
+            } else {
+                &mut losing
+            };
+            group.push(format!("{} in {}", service.name, service.cluster));
+        }
+    }
+
+    for (services, consequence) in [
+        (keeping, "get the new value only with `hearsay service restart`"),
+        (losing, "keep running, but cannot be started or changed without it"),
+    ] {
+        if !services.is_empty() {
+            let services = services.join(", ");
+            warnings::add(
+                headers,
+                &format!("the services that use the secret {name} {consequence}: {services}"),
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether the account is an operator in one of the secret's clusters.

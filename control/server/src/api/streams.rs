@@ -26,14 +26,12 @@ pub(crate) fn stream_permits() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(STREAMS_MAX))
 }
 
-impl App {
-    /// Returns a permit to hold for the life of a stream, or a 503 error if too many streams are open.
-    pub(super) fn admit_stream(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        let detail = || format!("{STREAMS_MAX} clients follow jobs or events already: try again later");
-        Arc::clone(&self.stream_permits)
-            .try_acquire_owned()
-            .map_err(|_| Problem::new(503, "too many streams", detail()))
-    }
+/// Returns a permit to hold for the life of a stream, or a 503 error if too many streams are open.
+pub(super) fn admit_stream(app: &App) -> Result<OwnedSemaphorePermit, Problem> {
+    let detail = || format!("{STREAMS_MAX} clients follow jobs or events already: try again later");
+    Arc::clone(&app.stream_permits)
+        .try_acquire_owned()
+        .map_err(|_| Problem::new(503, "too many streams", detail()))
 }
 
 /// Returns a streaming response, with headers that keep proxies from buffering or caching it.

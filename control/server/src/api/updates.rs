@@ -68,13 +68,13 @@ impl StartedUpdate {
             None
         }
     }
+}
 
-    pub(super) fn status(&self) -> StatusCode {
-        if matches!(self, Self::Update(_)) {
-            StatusCode::ACCEPTED
-        } else {
-            StatusCode::OK
-        }
+/// Returns the status of the response to a request that starts an update.
+pub(super) fn status_of(started: &StartedUpdate) -> StatusCode {
+    match started {
+        StartedUpdate::Update(_) => StatusCode::ACCEPTED,
+        StartedUpdate::Preview(_) => StatusCode::OK,
     }
 }
 
@@ -349,7 +349,7 @@ pub(super) async fn start(
     let started = app
         .start_update(account, update, idempotency_key(&headers)?, dry_run)
         .await?;
-    Ok((started.status(), Json(started)).into_response())
+    Ok((status_of(&started), Json(started)).into_response())
 }
 
 /// Handles a `POST /api/updates` that the agent of `host` has relayed. The update applies only to that host, and runs

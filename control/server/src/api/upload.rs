@@ -53,7 +53,8 @@ pub(super) async fn put(
     let length = body.size_hint().exact();
     let mut body = body.into_data_stream();
     let result = async {
-        app.upload(
+        upload(
+            &app,
             &account,
             parse_artifact_name(&account, &text)?,
             section,
@@ -126,52 +127,52 @@ impl App {
             Problem::new(409, "conflict", detail)
         })
     }
+}
 
-    /// Receives one request's section of a file. Once the file is complete, verifies its checksum and adds it as an
-    /// artifact.
-    async fn upload(
-        self: &Arc<Self>,
-        account: &Account,
-        sha256: Digest,
-        section: UploadSection,
-        length: Option<u64>,
-        body: &mut BodyDataStream,
-    ) -> Result<UploadStatus, Problem> {
-        let size = section.checked_file_size(length)?;
-        let claim = self.claim_upload(account, &sha256)?;
+/// Receives one request's section of a file. Once the file is complete, verifies its checksum and adds it as an
+/// artifact.
+async fn upload(
+    app: &Arc<App>,
+    account: &Account,
+    sha256: Digest,
+    section: UploadSection,
+    length: Option<u64>,
+    body: &mut BodyDataStream,
+) -> Result<UploadStatus, Problem> {
+    let size = section.checked_file_size(length)?;
+    let claim = app.claim_upload(account, &sha256)?;
 
-        // An empty body at the end of an artifact that the account already has only renews its retention time.
-        if let Some(size) = size.filter(|&size| section.offset == Some(size) && length == Some(0))
-            && self.usable_artifact_size(account, &sha256).await? == Some(size)
-        {
-            self.change_artifact(ArtifactChange::Renew(sha256.clone(), wall_time()))
-                .await?;
-            return Ok(UploadStatus { sha256, size, received: size });
-        }
-
-        let part = open_part(claim, section.offset, size).await?;
-        let mut part = receive_body(part, size, body).await?;
-        let received = part.sink.length();
-        if let Some(size) = size.filter(|&size| received < size) {
-            return Ok(UploadStatus { sha256, size, received });
-        }
-
-        let found = part.sink.digest();
-        if found != sha256 {
-            // A part that cannot be resumed is deleted when it is dropped.
-            part.is_resumable = false;
-            // Deleting a large file takes a while.
-            let _ = spawn_blocking(move || drop(part)).await;
-            return Err(invalid(
-                "sha256",
-                format!("the content has the SHA-256 {found}, so it was dropped: send it again"),
-            ));
-        }
-
-        self.add_artifact(part, sha256, account.name.clone()).await?;
-        info!(account = account.name, sha256 = %found, size = received, "added an artifact");
-        Ok(UploadStatus { sha256: found, size: received, received })
+    // An empty body at the end of an artifact that the account already has only renews its retention time.
+    if let Some(size) = size.filter(|&size| section.offset == Some(size) && length == Some(0))
+        && app.usable_artifact_size(account, &sha256).await? == Some(size)
+    {
+        app.change_artifact(ArtifactChange::Renew(sha256.clone(), wall_time()))
+            .await?;
+        return Ok(UploadStatus { sha256, size, received: size });
     }
+
+    let part = open_part(claim, section.offset, size).await?;
+    let mut part = receive_body(part, size, body).await?;
+    let received = part.sink.length();
+    if let Some(size) = size.filter(|&size| received < size) {
+        return Ok(UploadStatus { sha256, size, received });
+    }
+
+    let found = part.sink.digest();
+    if found != sha256 {
+        // A part that cannot be resumed is deleted when it is dropped.
+        part.is_resumable = false;
+        // Deleting a large file takes a while.
+        let _ = spawn_blocking(move || drop(part)).await;
+        return Err(invalid(
+            "sha256",
+            format!("the content has the SHA-256 {found}, so it was dropped: send it again"),
+        ));
+    }
+
+    app.add_artifact(part, sha256, account.name.clone()).await?;
+    info!(account = account.name, sha256 = %found, size = received, "added an artifact");
+    Ok(UploadStatus { sha256: found, size: received, received })
 }
 
 /// Opens the partial file at `offset`, which must equal the number of bytes received so far. Without an offset the

@@ -179,12 +179,12 @@ impl App {
             _ => Err(internal_error("the batch has no number")),
         }
     }
+}
 
-    /// Sends a request about a batch to the driver, and responds with status 202 and the batch.
-    async fn accept_batch(self: &Arc<Self>, message: batches::BatchMessage) -> BatchResponse {
-        let id = self.change_batch(message).await?;
-        Ok((StatusCode::ACCEPTED, Json(self.read_batch(id).await?.into())))
-    }
+/// Sends a request about a batch to the driver, and responds with status 202 and the batch.
+async fn accept_batch(app: &Arc<App>, message: batches::BatchMessage) -> BatchResponse {
+    let id = app.change_batch(message).await?;
+    Ok((StatusCode::ACCEPTED, Json(app.read_batch(id).await?.into())))
 }
 
 /// `GET /api/batches`
@@ -268,9 +268,8 @@ async fn start(
     let mut start = Start::new(account.name, batch);
     start.list = list;
     start.key = key;
-    let (status, mut view) = app
-        .accept_batch(batches::BatchMessage::Request(Request::Start(Box::new(start))))
-        .await?;
+    let (status, mut view) =
+        accept_batch(&app, batches::BatchMessage::Request(Request::Start(Box::new(start)))).await?;
     view.replayed = earlier_batch.is_some();
     Ok((status, view))
 }
@@ -278,18 +277,17 @@ async fn start(
 /// `POST /api/batches/{id}/cancel`
 async fn cancel(State(app): AppState, Extension(account): Extension<Account>, Segment(id): Segment) -> BatchResponse {
     let batch = app.check_batch(&account, &id, Role::Operator).await?.batch.id;
-    app.accept_batch(batches::BatchMessage::Request(Request::Cancel {
-        who: account.name,
-        batch,
-    }))
+    accept_batch(
+        &app,
+        batches::BatchMessage::Request(Request::Cancel { who: account.name, batch }),
+    )
     .await
 }
 
 /// `POST /api/batches/{id}/retry`
 async fn retry(State(app): AppState, Extension(account): Extension<Account>, Segment(id): Segment) -> BatchResponse {
     let batch = app.check_batch(&account, &id, Role::Operator).await?.batch.id;
-    app.accept_batch(batches::BatchMessage::Retry(account.name, batch))
-        .await
+    accept_batch(&app, batches::BatchMessage::Retry(account.name, batch)).await
 }
 
 /// `DELETE /api/batches/{id}`. This deletes the record of what ran, so it needs the role admin.

@@ -91,7 +91,7 @@ pub(super) async fn add(
     // Checking the values of many parameters against their patterns would delay all other requests.
     let new = spawn_blocking(|| new.validate()).await.map_err(internal_error)??;
     Arc::clone(&app)
-        .change_schedules(async move { app.add_schedule(account, new, options).await })
+        .change_schedules(async move { add_schedule(&app, account, new, options).await })
         .await
 }
 
@@ -202,86 +202,6 @@ pub(super) fn describe_runs(schedule: &Schedule) -> String {
 }
 
 impl App {
-    /// Saves a schedule, unless this is a dry run. The caller must hold the scheduler's lock.
-    async fn add_schedule(
-        self: &Arc<Self>,
-        account: Account,
-        ValidSchedule { name, timing, keeps_times, catch_up, work }: ValidSchedule,
-        SaveScheduleQuery { replace, dry_run }: SaveScheduleQuery,
-    ) -> Result<(StatusCode, Json<ScheduleDetails>), Problem> {
-        let mut old = self.check_schedule_name(&account, &name, replace).await?;
-        let (timing, catch_up) = match &old {
-            Some(old) if keeps_times => (old.timing.clone(), old.catch_up),
-            _ => (timing, catch_up),
-        };
-        check_runs_unattended(timing.as_ref(), &work)?;
-        // A replacement is also the repair of work that cannot be read.
-        if let Some(old) = old.as_ref().filter(|old| old.takes_parameters)
-            && let Ok(old_work) = self.read_schedule_work(old).await
-        {
-            refuse_return_to_default(&old_work, &work)?;
-        }
-
-        let requested_at = wall_time();
-        if let Some(old) = old.as_mut().filter(|old| old.timing != timing && !dry_run) {
-            // A time that has just become due would be lost with the old expression.
-            self.run_if_due(old).await?;
-        }
-
-        // Hold this lock, so that no artifact is deleted between its check and the saving of the schedule that keeps
-        // it.
-        let _catalogue = self.artifacts.catalogue_lock.lock().await;
-        let CheckedWork { clusters, warning } = self.check_work(&account, &work).await?;
-
-        let removed = || Problem::new(403, "not allowed", "the account was removed");
-        // The account's creation time tells the owner from a later account with the same name.
-        let owner_since = self.account_created_at(&account.name).await?.ok_or_else(removed)?;
-        let now = wall_time();
-        let id = match &old {
-            Some(old) => old.id.clone(),
-            None => secret::encode(&secret::generate().map_err(internal_error)?),
-        };
-        let mut schedule = Schedule {
-            name,
-            id,
-            kind: work.kind(),
-            takes_parameters: work.template().is_some(),
-            owner: account.name.clone(),
-            owner_since,
-            clusters,
-            paused: timing.is_some() && old.as_ref().is_some_and(|old| old.paused),
-            timing,
-            catch_up,
-            saved_at: now,
-            progress: old.as_ref().map_or_else(Progress::default, |old| old.progress.clone()),
-        };
-        match &old {
-            None => schedule.progress.begin(now),
-            Some(old) if old.timing != schedule.timing => schedule.progress.change_calendar(requested_at),
-            Some(_) => {}
-        }
-
-        if !dry_run {
-            let what = if old.is_some() {
-                "schedule.changed"
-            } else {
-                "schedule.added"
-            };
-            let note = ScheduleNote::new(&account.name, what, describe_runs(&schedule));
-            self.save_schedule(&schedule, ScheduleChange::Work(work.clone()), vec![note])
-                .await?;
-        }
-
-        let mut details = ScheduleDetails::read(self, &account, schedule, work).await?;
-        details.warning = warning;
-        let status = if dry_run || old.is_some() {
-            StatusCode::OK
-        } else {
-            StatusCode::CREATED
-        };
-        Ok((status, Json(details)))
-    }
-
     /// Checks that `owner` could run the work now, also with each choice that selects hosts or a setting.
     pub(super) async fn check_work(
         self: &Arc<Self>,
@@ -339,4 +259,84 @@ impl App {
             )),
         }
     }
+}
+
+/// Saves a schedule, unless this is a dry run. The caller must hold the scheduler's lock.
+async fn add_schedule(
+    app: &Arc<App>,
+    account: Account,
+    ValidSchedule { name, timing, keeps_times, catch_up, work }: ValidSchedule,
+    SaveScheduleQuery { replace, dry_run }: SaveScheduleQuery,
+) -> Result<(StatusCode, Json<ScheduleDetails>), Problem> {
+    let mut old = app.check_schedule_name(&account, &name, replace).await?;
+    let (timing, catch_up) = match &old {
+        Some(old) if keeps_times => (old.timing.clone(), old.catch_up),
+        _ => (timing, catch_up),
+    };
+    check_runs_unattended(timing.as_ref(), &work)?;
+    // A replacement is also the repair of work that cannot be read.
+    if let Some(old) = old.as_ref().filter(|old| old.takes_parameters)
+        && let Ok(old_work) = app.read_schedule_work(old).await
+    {
+        refuse_return_to_default(&old_work, &work)?;
+    }
+
+    let requested_at = wall_time();
+    if let Some(old) = old.as_mut().filter(|old| old.timing != timing && !dry_run) {
+        // A time that has just become due would be lost with the old expression.
+        app.run_if_due(old).await?;
+    }
+
+    // Hold this lock, so that no artifact is deleted between its check and the saving of the schedule that keeps
+    // it.
+    let _catalogue = app.artifacts.catalogue_lock.lock().await;
+    let CheckedWork { clusters, warning } = app.check_work(&account, &work).await?;
+
+    let removed = || Problem::new(403, "not allowed", "the account was removed");
+    // The account's creation time tells the owner from a later account with the same name.
+    let owner_since = app.account_created_at(&account.name).await?.ok_or_else(removed)?;
+    let now = wall_time();
+    let id = match &old {
+        Some(old) => old.id.clone(),
+        None => secret::encode(&secret::generate().map_err(internal_error)?),
+    };
+    let mut schedule = Schedule {
+        name,
+        id,
+        kind: work.kind(),
+        takes_parameters: work.template().is_some(),
+        owner: account.name.clone(),
+        owner_since,
+        clusters,
+        paused: timing.is_some() && old.as_ref().is_some_and(|old| old.paused),
+        timing,
+        catch_up,
+        saved_at: now,
+        progress: old.as_ref().map_or_else(Progress::default, |old| old.progress.clone()),
+    };
+    match &old {
+        None => schedule.progress.begin(now),
+        Some(old) if old.timing != schedule.timing => schedule.progress.change_calendar(requested_at),
+        Some(_) => {}
+    }
+
+    if !dry_run {
+        let what = if old.is_some() {
+            "schedule.changed"
+        } else {
+            "schedule.added"
+        };
+        let note = ScheduleNote::new(&account.name, what, describe_runs(&schedule));
+        app.save_schedule(&schedule, ScheduleChange::Work(work.clone()), vec![note])
+            .await?;
+    }
+
+    let mut details = ScheduleDetails::read(app, &account, schedule, work).await?;
+    details.warning = warning;
+    let status = if dry_run || old.is_some() {
+        StatusCode::OK
+    } else {
+        StatusCode::CREATED
+    };
+    Ok((status, Json(details)))
 }

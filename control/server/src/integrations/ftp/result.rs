@@ -75,7 +75,7 @@ async fn follow_job(inbox: &Arc<Inbox>, draft: &ResultDraft, name: &str, job: Jo
     }
 
     let visibility = inbox.app.check_job(&inbox.account().await?, job, Role::Viewer).await?;
-    let axum::Json(view) = inbox.app.job_view(job, visibility).await?;
+    let view = inbox.app.job_view(job, visibility).await?;
     Ok(json!(view))
 }
 
