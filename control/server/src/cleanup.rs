@@ -11,9 +11,9 @@ use hearsay_control::model::time::Time;
 use hearsay_web::Problem;
 use tracing::{info, warn};
 
-use crate::api::App;
 use crate::clock::wall_time;
 use crate::files::{disk_problem, fetched, list_folder, remove_if_exists, run_blocking};
+use crate::service::App;
 use crate::store::artifacts::Artifact;
 
 const DAY: Duration = Duration::from_secs(86_400);

@@ -1,14 +1,13 @@
 //! The server of the control plane, which runs jobs on hosts. This file starts its parts, and stops them.
 //!
 //! ```text
-//!  agents ── gRPC ─▶ sessions ─┐
-//!                              ├─▶ driver (one thread: engine, database, logs) ─▶ agents
-//!  people ── HTTP ─▶ api ──────┘
+//!  agents ── gRPC ─▶ sessions ─────────────┐
+//!  people ── HTTP ─▶ api ─────┬─▶ service ─┴─▶ driver (one thread: engine, database, logs) ─▶ agents
+//!  Kafka, Redis, drop folder ─┘
 //! ```
 //!
-//! The *driver* is the one thread that decides about all jobs and writes to the database. The API reads the database
-//! through connections of its own. Integrations with outside services, such as Kafka, use the driver and the database
-//! in the same way as the API.
+//! The *driver* is the one thread that decides about all jobs and writes to the database. `service` has the operations
+//! that the API and the integrations call. They read the database through connections of their own.
 //!
 //! `opening` opens the database at the start. `presence` makes the server a member of the hosts' gossip network.
 //! `feed` passes saved changes to the tasks that follow a job, and `follower` orders them for one reader. `relay`
@@ -47,6 +46,7 @@ mod presence;
 mod relay;
 mod schedules;
 mod secret;
+mod service;
 mod sessions;
 mod settings;
 mod stacks;
@@ -70,13 +70,13 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use address::AdvertisedAddress;
-use api::App;
 pub use backup::{Backup, RestoredAccess, back_up, restore};
 use driver::{Driver, DriverMessage, SharedState};
 use integrations::JobSources;
 #[cfg(feature = "kafka")]
 pub use integrations::kafka;
 use secret::IDENTITY_FILE;
+use service::App;
 use sessions::SessionService;
 pub use settings::{Config, Model, Source};
 use store::DatabaseLocation;
@@ -120,7 +120,7 @@ impl Server {
         let advertised = config.advertise.as_deref().map(AdvertisedAddress::parse).transpose()?;
         let sources = JobSources::new(&config)?;
         #[cfg(feature = "advice")]
-        let adviser = config.llm.as_ref().map(api::adviser::Adviser::new).transpose()?;
+        let adviser = config.llm.as_ref().map(service::adviser::Adviser::new).transpose()?;
 
         let Config {
             data,
@@ -185,8 +185,8 @@ impl Server {
             gossip_port: gossip.address().port(),
             certificate: identity.certificate.der.to_vec(),
             login_failures: Mutex::new(HashMap::new()),
-            scheduler: api::schedules::Scheduler::default(),
-            job_names: api::job_search::JobNameIndex::default(),
+            scheduler: service::schedules::runs::Scheduler::default(),
+            job_names: service::job_search::JobNameIndex::default(),
             source_health: health::HealthRegistry::default(),
             webhook_health: health::HealthRegistry::default(),
             #[cfg(feature = "advice")]
@@ -286,7 +286,7 @@ impl Server {
 fn start_background_tasks(app: &Arc<App>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(cleanup::run(Arc::clone(app)));
-    tasks.spawn(api::schedules::run_due(Arc::clone(app)));
+    tasks.spawn(service::schedules::runs::run_due(Arc::clone(app)));
     tasks.spawn(integrations::webhooks::run(Arc::clone(app)));
     tasks
 }

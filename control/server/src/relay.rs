@@ -8,7 +8,8 @@ use axum::response::IntoResponse as _;
 use hearsay_control::session::grpc::transfer::{UpdateReply, UpdateRequest};
 use tonic::Status;
 
-use crate::api::{App, updates};
+use crate::api::updates;
+use crate::service::App;
 
 /// Handles a request from the agent of `host`. The caller has already checked the host's key.
 pub(crate) async fn start_update(app: Arc<App>, host: String, request: UpdateRequest) -> Result<UpdateReply, Status> {

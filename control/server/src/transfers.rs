@@ -25,12 +25,12 @@ use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::api::App;
 use crate::files::fetched::{self, IncomingFile};
 use crate::files::sink::STALL_TIMEOUT;
 use crate::files::{disk_problem, is_disk_full, read_chunk, run_blocking};
 use crate::relay;
 use crate::secret;
+use crate::service::App;
 use crate::store::Store;
 
 /// The largest number of hosts that download an artifact at the same time. Each one costs the buffers of a connection.
@@ -119,7 +119,7 @@ impl Transfer for TransferService {
         }))))
     }
 
-    async fn upload(self, request: Request<Streaming<UploadRequest>>) -> Result<Response<UploadReply>, Status> {
+    async fn upload(&self, request: Request<Streaming<UploadRequest>>) -> Result<Response<UploadReply>, Status> {
         let host = self.authenticate_host(request.metadata()).await?;
         let mut incoming = request.into_inner();
         let mut message = next_upload_message(&mut incoming).await?;

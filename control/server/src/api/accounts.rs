@@ -9,18 +9,19 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
 use hearsay_control::model::account::{ALL, Role, Roles};
-use hearsay_control::model::{duration, text};
+use hearsay_control::model::duration;
+use hearsay_control::model::text;
 use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
-use super::access::{Account, no_token};
 use super::login::NewToken;
-use super::{App, AppState, internal_error, list_limit, warnings};
+use super::{AppState, warnings};
 use crate::clock::wall_time;
-use crate::driver::DriverMessage;
 use crate::opening::FIRST_PASSWORD_FILE;
 use crate::secret;
+use crate::service::access::Account;
+use crate::service::{App, internal_error, list_limit};
 use crate::store::accounts::{self, AccessChange, TokenRow};
 use crate::store::{Store, TokenPurpose};
 
@@ -37,24 +38,6 @@ const TOKEN_NAME_BYTES_MAX: usize = 100;
 const WARNED_CLUSTERS_MAX: usize = 10;
 
 type AccountResponse = Result<Json<accounts::AccountRow>, Problem>;
-
-impl App {
-    /// Has the driver (the thread that writes to the database) save a change that `account` has made to accounts or
-    /// tokens.
-    async fn save_access_change(&self, account: Account, change: AccessChange) -> Result<(), Problem> {
-        self.ask_driver(|reply| DriverMessage::Access(account.name, change, reply))
-            .await
-            .map(drop)
-    }
-
-    /// Returns the token with which the account has sent its request.
-    async fn own_token(self: &Arc<Self>, account: &Account) -> Result<TokenRow, Problem> {
-        let hash = account.token_hash.clone();
-        self.read(move |store| store.token_row(&hash))
-            .await?
-            .ok_or_else(no_token)
-    }
-}
 
 /// Returns the headers of a response that warns of those `clusters` that have no host. A cluster exists only as a
 /// name, so this is the only sign of a typing error.

@@ -9,9 +9,9 @@ use hearsay_web::{Body, Parameters, Problem};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::access::Account;
 use super::jobs::DryRunQuery;
 use super::{AppState, Routes};
+use crate::service::access::Account;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

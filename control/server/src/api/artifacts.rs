@@ -1,24 +1,23 @@
-//! Decides who may use an artifact, and has the API routes that list, show and remove artifacts. An artifact is a file
-//! that is stored at the control server and named by its SHA-256. The module `upload` has the route that adds one.
+//! The API routes that list, show and remove artifacts. `upload` has the route that adds one.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use hearsay_control::model::account::{ALL, Role};
+use hearsay_control::model::account::Role;
 use hearsay_control::model::digest::Digest;
-use hearsay_control::model::job::NewJob;
-use hearsay_control::model::step::Step;
 use hearsay_web::{Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
-use super::access::Account;
-use super::{App, AppState, list_limit};
+use super::AppState;
 use crate::files::parts::{self, UploadProgress};
 use crate::files::{disk_problem, run_blocking};
+use crate::service::access::Account;
+use crate::service::artifacts::uploader_filter;
+use crate::service::jobs::parse_job_id;
+use crate::service::list_limit;
 use crate::store::Store;
 use crate::store::artifacts::Artifact;
 use crate::store::readers::ReadKind;
@@ -43,74 +42,6 @@ pub(super) fn parse_artifact_name(account: &Account, text: &str) -> Result<Diges
     account.require_role_somewhere(Role::Operator)?;
     text.parse()
         .map_err(|detail| Problem::new(400, "not valid", format_args!("{detail:#}")).at("sha256"))
-}
-
-/// Returns the name of the uploader whose artifacts an account may use, which is its own name. Returns `None` for an
-/// admin of all clusters, who may use all artifacts.
-fn uploader_filter(account: &Account) -> Option<String> {
-    account
-        .require_role(Role::Admin, ALL)
-        .is_err()
-        .then(|| account.name.clone())
-}
-
-fn unknown_artifact_detail(account: &Account, sha256: &Digest) -> String {
-    format!(
-        "{} has no artifact {sha256}: upload the file with `hearsay artifact add`",
-        account.name
-    )
-}
-
-impl App {
-    /// Returns the size of an artifact, or `None` if the account cannot use it. The file is checked as well as the row,
-    /// because a database may have been restored without the files.
-    pub(super) async fn usable_artifact_size(
-        self: &Arc<Self>,
-        account: &Account,
-        sha256: &Digest,
-    ) -> Result<Option<u64>, Problem> {
-        let name = sha256.clone();
-        let uploader = uploader_filter(account).filter(|_| !account.schedule_artifacts.contains(sha256));
-        let path = self.artifacts.path(sha256);
-        let row = self
-            .read(move |store| store.artifact(&name, uploader.as_deref()))
-            .await?;
-        let length = tokio::fs::metadata(path).await.ok().map(|file| file.len());
-        Ok(row.map(|row| row.size).filter(|&size| length == Some(size)))
-    }
-
-    /// Fails if an artifact is unknown, or the account may not use it. `field` is the request's field that names the
-    /// artifact.
-    pub(super) async fn check_artifact(
-        self: &Arc<Self>,
-        account: &Account,
-        sha256: &Digest,
-        field: &str,
-    ) -> Result<(), Problem> {
-        let size = self.usable_artifact_size(account, sha256).await?;
-        size.map(drop)
-            .ok_or_else(|| Problem::new(400, "not valid", unknown_artifact_detail(account, sha256)).at(field))
-    }
-
-    /// Checks that the account may use every artifact in the stages of a new job.
-    pub(super) async fn check_artifacts(self: &Arc<Self>, account: &Account, job: &NewJob) -> Result<(), Problem> {
-        for (i, stage) in job.stage.iter().enumerate() {
-            // Only a *step*, an action that the agent's own program carries out, can use artifacts.
-            let Some(step) = stage.action.step() else {
-                continue;
-            };
-            let field = if matches!(step, Step::Put(_)) {
-                "file.artifact"
-            } else {
-                "exec.command"
-            };
-            for sha256 in step.artifacts() {
-                self.check_artifact(account, sha256, &format!("stage[{i}].{field}"))
-                    .await?;
-            }
-        }
-        Ok(())
-    }
 }
 
 /// `GET /api/artifacts`
@@ -152,7 +83,7 @@ pub(super) async fn list_for_job(
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Result<Json<Vec<Artifact>>, Problem> {
-    let job = super::jobs::parse_job_id(&id)?;
+    let job = parse_job_id(&id)?;
     app.check_job(&account, job, Role::Operator).await?;
     app.read(move |store| store.artifacts_of_job(job)).await.map(Json)
 }

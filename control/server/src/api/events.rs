@@ -14,10 +14,10 @@ use hearsay_web::{Parameters, Problem};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::access::Account;
-use super::streams::{HEARTBEAT_INTERVAL, NDJSON, abort_error, streaming_response};
-use super::{App, AppState, LIST_LENGTH_MAX, list_limit};
-use crate::api::streams::admit_stream;
+use super::AppState;
+use super::streams::{HEARTBEAT_INTERVAL, NDJSON, abort_error, admit_stream, streaming_response};
+use crate::service::access::Account;
+use crate::service::{App, LIST_LENGTH_MAX, list_limit};
 use crate::store::readers::ReadKind;
 use crate::store::{EventFilter, Store};
 

@@ -3,7 +3,6 @@
 //! writes its database.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use anyhow::anyhow;
@@ -12,35 +11,23 @@ use axum::http::StatusCode;
 use axum::{Extension, Json};
 use hearsay_control::engine::Request;
 use hearsay_control::model::account::Role;
+use hearsay_control::model::duration;
 use hearsay_control::model::host::Host;
 use hearsay_control::model::select::Select;
-use hearsay_control::model::{duration, text};
-use hearsay_control::session::token::JoinToken;
+use hearsay_control::model::text;
 use hearsay_web::{Body, Parameters, Problem, Segment};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde::Deserialize;
 
-use super::access::Account;
+use super::AppState;
 use super::login::NewToken;
-use super::{App, AppState, internal_error};
 use crate::clock::wall_time;
 use crate::driver::DriverMessage;
 use crate::secret;
+use crate::service::access::Account;
+use crate::service::hosts::HostView;
+use crate::service::internal_error;
 use crate::store::accounts::AccessChange;
 use crate::store::{self, Store, Token, TokenPurpose};
-
-/// A host as the API shows it.
-#[derive(Serialize)]
-pub(super) struct HostView {
-    #[serde(flatten)]
-    host: Host,
-    /// What the host's agent reports about its machine.
-    facts: Value,
-    /// True if the host's agent has a session with the server.
-    connected: bool,
-    /// Whether the gossip network considers the host alive, or `None` if it does not know the host.
-    alive: Option<bool>,
-}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -49,15 +36,6 @@ pub(super) struct HostListQuery {
     cluster: Option<String>,
     after: Option<String>,
     limit: Option<usize>,
-}
-
-/// Returns the facts that a host's agent has reported, without the long lists that have routes of their own.
-pub(crate) fn shown_facts(host: &Host) -> Value {
-    let mut facts: Value = serde_json::from_str(&host.facts).unwrap_or_default();
-    if let Some(facts) = facts.as_object_mut() {
-        facts.retain(|key, _| !matches!(key.as_str(), "pending" | "report"));
-    }
-    facts
 }
 
 /// `GET /api/hosts`
@@ -290,37 +268,4 @@ pub(super) async fn add_join_token(
         expires_at: expires_at.0,
     };
     Ok((StatusCode::CREATED, Json(response)))
-}
-
-impl App {
-    fn host_view(&self, host: Host) -> HostView {
-        let is_connected = self
-            .shared
-            .connected
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains(&host.name);
-        let alive = self
-            .shared
-            .alive
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&host.name)
-            .copied();
-        HostView {
-            facts: shown_facts(&host),
-            connected: is_connected,
-            alive,
-            host,
-        }
-    }
-
-    fn join_token(self: &Arc<Self>, secret: &[u8]) -> JoinToken {
-        JoinToken {
-            server: self.address_for_agents.clone(),
-            secret: secret.to_vec(),
-            certificate: self.certificate.clone(),
-            gossip_port: Some(self.gossip_port),
-        }
-    }
 }

@@ -9,15 +9,16 @@ use hearsay_control::model::job::{self, Job, JobId};
 use hearsay_web::{Parameters, Problem, Segment};
 use serde::Serialize;
 
-use super::access::{Account, Visibility};
-use super::job_search::SearchWords;
-use super::job_view::JobView;
-use super::jobs::parse_job_id;
-use super::{App, AppState, list_limit, refusal_to_problem};
+use super::AppState;
 use crate::schedules::Schedule;
+use crate::service::access::Account;
+use crate::service::job_search::SearchWords;
+use crate::service::job_view::JobView;
+use crate::service::jobs::parse_job_id;
+use crate::service::{App, list_limit};
 use crate::store::readers::ReadKind;
 use crate::store::schedules::RunOrigin;
-use crate::store::{self, JobFilter, Store, unknown_job};
+use crate::store::{self, JobFilter, Store};
 
 /// The number of candidates that a search checks against the other filters with one query.
 const CANDIDATES_PER_QUERY: u64 = 100;
@@ -32,59 +33,6 @@ pub(super) struct JobListRow {
     host_state: Option<job::State>,
     #[serde(flatten)]
     origin: Option<RunOrigin>,
-}
-
-impl App {
-    /// Reads a job, and returns as much of it as `visibility` allows. The caller must have checked the account's
-    /// access.
-    pub(crate) async fn job_view(self: &Arc<Self>, id: JobId, visibility: Visibility) -> Result<JobView, Problem> {
-        let read = move |store: &Store| {
-            let Some(saved) = store.job(id)? else { return Ok(None) };
-
-            let update = store.update_of_job(&saved)?;
-            let origin = store.origin_of_job(id)?;
-            Ok(Some(JobView::new(saved, update.as_ref(), origin, visibility)))
-        };
-
-        let Some(view) = self.read(read).await? else {
-            // A removed job can only be reached by repeating the idempotency key of its request.
-            let is_removed = self.read(move |store| store.is_job_removed(id)).await?;
-            let detail = format!("this request has run as job {id}, which was removed: use a new key to run it again");
-            return Err(if is_removed {
-                Problem::new(409, "conflict", detail)
-            } else {
-                refusal_to_problem(unknown_job(id))
-            });
-        };
-
-        Ok(view)
-    }
-
-    /// Returns how much of a job the account may read, by its roles or as a grantee of the job's schedule. A job that
-    /// it may not read counts as missing.
-    pub(super) async fn check_job_output(
-        self: &Arc<Self>,
-        account: &Account,
-        id: JobId,
-    ) -> Result<Visibility, Problem> {
-        // No job has the number 0. The command line asks for it before each job that it will follow, to learn whether
-        // the server can stream, so this refusal should not wait for the database.
-        if id == 0 {
-            return Err(refusal_to_problem(unknown_job(id)));
-        }
-
-        let by_role = self.check_job(account, id, Role::Viewer).await;
-        if !by_role.as_ref().is_err_and(|problem| problem.status == 404) {
-            return by_role;
-        }
-
-        let name = account.name.clone();
-        if self.read(move |store| store.is_grantee_of_job(&name, id)).await? {
-            Ok(Visibility::Grantee)
-        } else {
-            by_role
-        }
-    }
 }
 
 /// `GET /api/jobs`

@@ -7,66 +7,20 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use hearsay_control::engine::{Answer, Request, Submission};
+use hearsay_control::engine::{Answer, Request};
 use hearsay_control::model::account::Role;
 use hearsay_control::model::job::{JobId, NewJob};
 use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::Deserialize;
 
-use super::access::{Account, Visibility};
-use super::job_view::JobView;
-use super::{App, AppState, refusal_to_problem};
+use super::AppState;
 use crate::driver::DriverMessage;
-use crate::secret;
+use crate::service::access::{Account, Visibility};
+use crate::service::job_view::JobView;
+use crate::service::jobs::parse_job_id;
+use crate::service::{App, refusal_to_problem};
 
 type JobResponse = Result<(StatusCode, Json<JobView>), Problem>;
-
-/// Parses the number of a job in a path. Text that is not a number causes status 404.
-pub(super) fn parse_job_id(text: &str) -> Result<JobId, Problem> {
-    text.parse()
-        .map_err(|_| Problem::new(404, "not found", format!("`{text}` is not the number of a job")))
-}
-
-impl App {
-    /// Fails if the account may not start a new job, and otherwise restricts the job to the hosts that the account may
-    /// operate.
-    pub(crate) async fn admit_job(self: &Arc<Self>, account: &Account, job: &mut NewJob) -> Result<(), Problem> {
-        self.restrict_to_operable(account, job.stage.iter_mut().map(|stage| &mut stage.on).collect())
-            .await?;
-        self.check_artifacts(account, job).await
-    }
-
-    /// Submits a job on behalf of an account, or with `dry_run` returns what the job would do. The returned flag is
-    /// true if the idempotency key `key` already had a job.
-    pub(crate) async fn submit_job(
-        self: &Arc<Self>,
-        account: Account,
-        mut job: NewJob,
-        key: Option<&str>,
-        dry_run: bool,
-    ) -> Result<(Answer, bool), Problem> {
-        let key = key.map(|key| (key.to_owned(), secret::hash_request(&job)));
-
-        self.restrict_to_operable(&account, job.stage.iter_mut().map(|stage| &mut stage.on).collect())
-            .await?;
-
-        // A repeated request gets its job even if its artifacts have been deleted since.
-        let earlier = self.earlier_request(&account, key.as_ref()).await?;
-        if earlier.is_none() {
-            self.check_artifacts(&account, &job).await?;
-        }
-
-        // `Plan` asks the driver what the job would do, without starting it.
-        let request = if dry_run {
-            Request::Plan(job)
-        } else {
-            // The driver fills in `former`, the job that this key has started before.
-            Request::Submit(Submission { author: account.name, job, key, former: None })
-        };
-        let answer = self.ask_driver(|reply| DriverMessage::Request(request, reply)).await?;
-        Ok((answer, earlier.is_some()))
-    }
-}
 
 /// Responds with status 202 and the job that the driver's answer names, or with the job `asked` if the answer names
 /// none.

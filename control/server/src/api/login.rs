@@ -1,8 +1,7 @@
 //! The API route that logs a person in to the control server: it exchanges a password for a token, and limits the rate
 //! of wrong passwords.
 
-use std::sync::{Arc, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::{Extension, Json};
@@ -11,21 +10,16 @@ use hearsay_web::{Body, Problem};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
-use super::{App, AppState, internal_error};
+use super::AppState;
 use crate::clock::wall_time;
 use crate::driver::DriverMessage;
 use crate::secret;
+use crate::service::internal_error;
 use crate::store::accounts::AccessChange;
 use crate::store::{Token, TokenPurpose};
 
 /// Time for which a login is valid.
 const LOGIN_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
-
-/// The largest number of wrong passwords for one name within `FAILURE_WINDOW`. Further attempts are refused.
-const FAILURES_MAX: usize = 5;
-
-/// The time for which a wrong password counts against its name.
-const FAILURE_WINDOW: Duration = Duration::from_secs(60);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -102,43 +96,4 @@ pub(super) async fn login(
     app.ask_driver(|reply| DriverMessage::Access(name, change, reply))
         .await?;
     Ok(Json(response))
-}
-
-impl App {
-    /// Returns whether this is the account's password. A wrong one counts like a failed login.
-    pub(super) async fn is_password_of(self: &Arc<Self>, name: &str, password: String) -> Result<bool, Problem> {
-        let name_hash = secret::hash(name);
-        self.count_login_attempt(&name_hash)?;
-
-        let name = name.to_owned();
-        let expected = self.read(move |store| store.password_hash(&name)).await?;
-        let verify = move || secret::verify_password(&password, expected.as_deref());
-        let is_right = spawn_blocking(verify).await.map_err(internal_error)?;
-        if is_right {
-            self.forget_login_attempts(&name_hash);
-        }
-        Ok(is_right)
-    }
-
-    fn forget_login_attempts(&self, name_hash: &str) {
-        let mut failures = self.login_failures.lock().unwrap_or_else(PoisonError::into_inner);
-        failures.remove(name_hash);
-    }
-
-    /// Counts an attempt to log in as a failure, until the caller finds the password right and clears the count. Fails
-    /// with status 429 if there have been too many failures. Names without an account are treated in the same way.
-    fn count_login_attempt(&self, name_hash: &str) -> Result<(), Problem> {
-        let mut failures = self.login_failures.lock().unwrap_or_else(PoisonError::into_inner);
-        failures.retain(|_, times| {
-            times.retain(|time| time.elapsed() < FAILURE_WINDOW);
-            !times.is_empty()
-        });
-
-        let times = failures.entry(name_hash.to_owned()).or_default();
-        if times.len() >= FAILURES_MAX {
-            return Err(Problem::new(429, "too many wrong passwords", "wait for a minute"));
-        }
-        times.push(Instant::now());
-        Ok(())
-    }
 }

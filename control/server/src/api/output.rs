@@ -23,14 +23,14 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout_at;
 
-use super::access::{Account, Visibility};
-use super::job_view::{StageView, TaskView};
-use super::jobs::parse_job_id;
-use super::streams::{HEARTBEAT_INTERVAL, NDJSON, abort_error, streaming_response};
-use super::{App, AppState, internal_error, refusal_to_problem};
-use crate::api::streams::admit_stream;
+use super::AppState;
+use super::streams::{HEARTBEAT_INTERVAL, NDJSON, abort_error, admit_stream, streaming_response};
 use crate::feed::JobSubscriber;
 use crate::follower::{FollowItem, FollowUntil, JobFollower};
+use crate::service::access::{Account, Visibility};
+use crate::service::job_view::{StageView, TaskView};
+use crate::service::jobs::parse_job_id;
+use crate::service::{App, internal_error, refusal_to_problem};
 use crate::store::unknown_job;
 
 /// The response header with the offset in the log at which the response begins.

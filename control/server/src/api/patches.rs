@@ -4,7 +4,7 @@
 //! most routes here call the code for updates.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use axum::extract::State;
@@ -13,23 +13,21 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Extension, Json};
 use hearsay_control::model::action::Action;
-use hearsay_control::model::component::Facts;
-use hearsay_control::model::forecast;
 use hearsay_control::model::job::{NewJob, NewStage};
 use hearsay_control::model::patch::{self, Manager, NewPatch, Pending, Scan, Upgrade};
 use hearsay_control::model::select::Select;
 use hearsay_control::model::spec::Parallel;
 use hearsay_control::model::step::Step;
-use hearsay_control::model::update::{HostState, Preview};
 use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::access::Account;
-use super::components::choose_visible_hosts;
 use super::jobs::{self, DryRunQuery};
-use super::updates::{RollbackQuery, RouteFamily, StartedUpdate, UpdateView};
-use super::{App, AppState, Routes};
+use super::{AppState, Routes, updates};
+use crate::service::access::Account;
+use crate::service::components::choose_visible_hosts;
+use crate::service::patches::last_search;
+use crate::service::updates::{RollbackQuery, RouteFamily, StartedUpdate, UpdateView};
 use crate::store::Store;
 use crate::store::readers::ReadKind;
 use crate::store::updates::UpdateFilter;
@@ -124,7 +122,7 @@ async fn start(
     let started = app
         .start_update(account, patch.into(), jobs::idempotency_key(&headers)?, dry_run)
         .await?;
-    let status = super::updates::status_of(&started);
+    let status = updates::status_of(&started);
     let body = if let StartedUpdate::Update(view) = started {
         patch_json(*view)
     } else {
@@ -211,27 +209,6 @@ async fn list_pending(
             .map(|(change, hosts)| ChangeWithHosts { change, hosts }),
     );
     Ok(Json(json!({ "packages": packages, "hosts": hosts })))
-}
-
-/// Adds to the preview of an update or patch what its hosts' last searches say about its rollback.
-pub(super) async fn foretell_rollback(app: &Arc<App>, preview: &mut Preview) -> Result<(), Problem> {
-    if !forecast::applies_to(&preview.release) {
-        return Ok(());
-    }
-
-    let rows = app.read_in(ReadKind::List, Store::hosts).await?;
-    let facts: BTreeMap<&String, &String> = rows.iter().map(|row| (&row.name, &row.facts)).collect();
-    for host in preview.hosts.iter_mut().filter(|host| host.state != HostState::Skipped) {
-        let pending = facts.get(&host.host).and_then(|facts| last_search(facts));
-        let warnings = forecast::warnings(&preview.release, pending.as_ref());
-        host.notes.warnings.extend(warnings);
-    }
-    Ok(())
-}
-
-/// Returns the result of the last search for upgrades that the facts of a host have.
-fn last_search(facts: &str) -> Option<Pending> {
-    serde_json::from_str::<Facts>(facts).ok()?.pending
 }
 
 /// The body of a request that makes hosts search for pending upgrades.

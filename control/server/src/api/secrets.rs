@@ -17,13 +17,11 @@ use hearsay_web::{Body, Problem, Segment};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::access::Account;
-use super::accounts::check_clusters;
-use super::{App, AppState, Routes, warnings};
-use crate::api::accounts::warn_of_empty_clusters;
+use super::accounts::{check_clusters, warn_of_empty_clusters};
+use super::{AppState, Routes, warnings};
 use crate::clock::wall_time;
-use crate::driver::DriverMessage;
-use crate::driver::secrets::SecretRequest;
+use crate::service::App;
+use crate::service::access::Account;
 use crate::store::Store;
 use crate::store::readers::ReadKind;
 use crate::store::secrets::{SecretChange, SecretRow};
@@ -135,27 +133,6 @@ async fn remove(
     app.change_secret(account, SecretChange::Remove(name), Some(row.clusters))
         .await?;
     Ok((StatusCode::NO_CONTENT, headers))
-}
-
-impl App {
-    async fn read_secret(self: &Arc<Self>, name: &str) -> Result<Option<SecretRow>, Problem> {
-        let name = name.to_owned();
-        self.read(move |store| store.secret(&name)).await
-    }
-
-    /// Has the driver, the thread that writes to the database, save a change. It refuses if the secret no longer has
-    /// the `checked_clusters`, for which the account's rights were checked.
-    async fn change_secret(
-        &self,
-        account: Account,
-        change: SecretChange,
-        checked_clusters: Option<BTreeSet<String>>,
-    ) -> Result<(), Problem> {
-        let request = SecretRequest { who: account.name, change, checked_clusters };
-        self.ask_driver(|reply| DriverMessage::Secret(request, reply))
-            .await
-            .map(drop)
-    }
 }
 
 /// Adds warnings about the services that use a secret whose clusters change from `old` to `new`. Their members keep

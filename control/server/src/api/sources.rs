@@ -7,9 +7,10 @@ use axum::{Extension, Json};
 use hearsay_control::model::account::{ALL, Role};
 use hearsay_web::gauge;
 
-use super::access::Account;
-use super::{App, AppState, Routes};
+use super::{AppState, Routes};
 use crate::health::{self, HealthReport};
+use crate::service::App;
+use crate::service::access::Account;
 
 pub(super) fn routes() -> Routes {
     vec![("/api/sources", get(list))]

@@ -11,7 +11,7 @@ use futures_util::Stream;
 use hearsay_web::Problem;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::App;
+use crate::service::App;
 
 /// The maximum number of concurrent streams. It keeps the listener's remaining connections free for short requests.
 const STREAMS_MAX: usize = 1536;

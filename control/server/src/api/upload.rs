@@ -20,13 +20,14 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tracing::info;
 
-use super::access::Account;
+use super::AppState;
 use super::artifacts::{UploadStatus, parse_artifact_name};
-use super::{App, AppState};
 use crate::clock::wall_time;
 use crate::files::parts::{PartialUpload, PathClaim};
 use crate::files::sink::{STALL_TIMEOUT, WRITE_BATCH_BYTES};
 use crate::files::{disk_problem, run_blocking};
+use crate::service::App;
+use crate::service::access::Account;
 use crate::store::artifacts::ArtifactChange;
 
 /// The largest body, in bytes, that the server still reads to its end after refusing the request.
@@ -113,20 +114,6 @@ fn check_end(end: u64, size: Option<u64>) -> Result<(), Problem> {
 /// Returns a 400 error that points to a field of the request.
 fn invalid(field: &str, detail: impl std::fmt::Display) -> Problem {
     Problem::new(400, "not valid", format_args!("{detail:#}")).at(field)
-}
-
-impl App {
-    /// Takes the exclusive right to write the account's upload of a file. Fails while another request holds it.
-    pub(super) fn claim_upload(&self, account: &Account, sha256: &Digest) -> Result<PathClaim, Problem> {
-        let parts = &self.artifacts.parts;
-        parts.claim(parts.path(sha256, &account.name)).ok_or_else(|| {
-            let detail = format!(
-                "another upload of this file is running. A silent one ends after {} s",
-                STALL_TIMEOUT.as_secs()
-            );
-            Problem::new(409, "conflict", detail)
-        })
-    }
 }
 
 /// Receives one request's section of a file. Once the file is complete, verifies its checksum and adds it as an

@@ -35,7 +35,7 @@ use std::sync::Arc;
 use anyhow::{Result, bail};
 use tokio::task::JoinSet;
 
-use crate::api::App;
+use crate::service::App;
 use crate::settings::Config;
 
 /// The configured job sources, each with its validated settings and the name of the account as which it acts.

@@ -14,8 +14,8 @@ use tokio::time::sleep;
 
 #[cfg(any(feature = "kafka", feature = "redis"))]
 use super::{inbox::FIRST_USE_EVENT, inbox::Inbox, retry::SourcePart};
-use crate::api::App;
 use crate::driver::inbox::{REFUSED_EVENT, REPEATED_EVENT};
+use crate::service::App;
 use crate::store::JobEnding;
 use crate::store::inbox::{OutgoingEvent, SourcePosition};
 use crate::store::readers::ReadKind;

@@ -11,10 +11,10 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout_at;
 
 use super::inbox::Inbox;
-use crate::api::access::Visibility;
-use crate::api::{internal_error, refusal_to_problem};
 use crate::feed::JobSubscriber;
 use crate::follower::{FollowItem, FollowUntil, JobFollower};
+use crate::service::access::Visibility;
+use crate::service::{internal_error, refusal_to_problem};
 use crate::store::unknown_job;
 
 /// A reader of one job's progress and output.

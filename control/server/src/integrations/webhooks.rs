@@ -14,12 +14,12 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::outbox::Outbox;
-use crate::api::App;
 use crate::clock::wall_time;
 use crate::driver::{self, DriverMessage};
 use crate::health::SourceHealth;
 use crate::notices::{notice_for, wanted_kind};
 use crate::secret;
+use crate::service::App;
 use crate::store::Store;
 use crate::store::inbox::SourcePosition;
 use crate::store::webhooks::{SET_ASIDE_MAX, WEBHOOK_SOURCE, WebhookChangeRequest};

@@ -1,7 +1,7 @@
 //! Schedules: saved jobs, patches and syncs that the control server runs on request or at set times. A sync installs
 //! the latest release of a component on the hosts that lack it.
 //!
-//! [`hearsay_control::schedules`] decides when schedules run, and `api::schedules` has their HTTP routes and starts their runs.
+//! [`hearsay_control::schedules`] decides when schedules run, and `service::schedules` starts their runs.
 
 mod calendar;
 mod saved;

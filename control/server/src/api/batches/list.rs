@@ -12,11 +12,11 @@ use hearsay_control::model::batch::{self, ITEM_BYTES_MAX, LIST_BYTES_MAX};
 use hearsay_control::model::digest::Digest;
 use hearsay_web::Problem;
 
-use crate::api::App;
-use crate::api::access::Account;
 use crate::driver::{DriverMessage, batches};
 use crate::files::{disk_problem, run_blocking};
 use crate::secret;
+use crate::service::App;
+use crate::service::access::Account;
 use crate::store::batches::{CHUNK_ITEMS_MAX, ListChunk};
 
 /// The total size of its items, in bytes, at which a chunk is full.

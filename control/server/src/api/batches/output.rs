@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 
 use super::BatchView;
 use crate::api::AppState;
-use crate::api::access::Account;
 use crate::files::{disk_problem, run_blocking};
 use crate::logs::TaskLog;
+use crate::service::access::Account;
 use crate::store::readers::ReadKind;
 
 /// The largest number of items on a page.

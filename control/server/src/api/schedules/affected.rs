@@ -13,12 +13,13 @@ use axum::response::Response;
 use hearsay_control::model::account::Role;
 use hearsay_web::Problem;
 
-use super::require_schedule_role;
-use super::targets::Inventory;
-use crate::api::access::Account;
-use crate::api::{App, AppState, warnings};
+use crate::api::{AppState, warnings};
 use crate::clock::wall_time;
 use crate::schedules::Schedule;
+use crate::service::App;
+use crate::service::access::Account;
+use crate::service::schedules::rights::require_schedule_role;
+use crate::service::schedules::targets::Inventory;
 use crate::store::readers::ReadKind;
 use crate::store::{self, Store};
 

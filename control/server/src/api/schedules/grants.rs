@@ -12,8 +12,8 @@ use hearsay_control::model::text;
 use hearsay_web::Problem;
 
 use crate::api::AppState;
-use crate::api::access::Account;
 use crate::schedules::ScheduleNote;
+use crate::service::access::Account;
 use crate::store::schedules::ScheduleChange;
 
 /// The names of the schedule and of the grantee.

@@ -8,12 +8,13 @@ use hearsay_control::model::time::Time;
 use hearsay_web::{Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
-use super::rights::ScheduleRights;
-use super::targets::Inventory;
-use super::view::{SUMMARY_DUE_TIMES, ScheduleView};
-use crate::api::access::Account;
-use crate::api::{AppState, list_limit};
+use crate::api::AppState;
 use crate::schedules::{Schedule, ScheduleNote};
+use crate::service::access::Account;
+use crate::service::list_limit;
+use crate::service::schedules::rights::ScheduleRights;
+use crate::service::schedules::targets::Inventory;
+use crate::service::schedules::view::{SUMMARY_DUE_TIMES, ScheduleView};
 use crate::store::readers::ReadKind;
 use crate::store::{self, Store};
 

@@ -1,27 +1,10 @@
-//! The API routes for schedules. A schedule is a saved job, patch or sync, which the control server runs on request or
-//! at the times of a cron expression.
-//!
-//! - `save` adds and replaces schedules, `edit` changes and exports them, and `owners` hands them over.
-//! - `grants` lets other accounts run them.
-//! - `lists` and `view` build the responses, and `rights` says what an account may do.
-//! - `runs` starts the runs, `values` checks their parameters, and `work` submits their job, patch or sync.
-//! - `targets` works out the hosts of a schedule, and `affected` warns when another request changes them.
-//!
-//! A patch upgrades installed packages, and a sync installs the latest version of some software on the hosts that lag.
+//! The API routes for schedules.
 
 mod affected;
 mod edit;
 mod grants;
 mod lists;
-mod owners;
-mod retry;
-mod rights;
-mod runs;
 mod save;
-mod targets;
-mod values;
-mod view;
-mod work;
 
 use std::sync::Arc;
 
@@ -35,18 +18,18 @@ use hearsay_control::template::Values;
 use hearsay_web::{Problem, Segment};
 use serde::Deserialize;
 
-use super::access::Account;
 use super::jobs::idempotency_key;
-use super::{App, AppState, Routes, internal_error};
+use super::{AppState, Routes};
 use crate::clock::wall_time;
 use crate::schedules::ScheduleNote;
 use crate::secret;
+use crate::service::access::Account;
+use crate::service::internal_error;
+use crate::service::schedules::rights::{ScheduleRights, require_schedule_role};
+use crate::service::schedules::runs::StartedRun;
+use crate::service::schedules::view::{SUMMARY_DUE_TIMES, ScheduleDetails, ScheduleView};
 use crate::store::schedules::ScheduleChange;
 pub(super) use affected::warn_of_affected;
-use rights::{ScheduleRights, require_schedule_role};
-use runs::StartedRun;
-pub(crate) use runs::{Scheduler, run_due};
-use view::{SUMMARY_DUE_TIMES, ScheduleDetails, ScheduleView};
 
 pub(super) fn routes() -> Routes {
     vec![
@@ -69,23 +52,6 @@ pub(super) fn routes() -> Routes {
         ),
         ("/api/schedules/{name}/runs", get(lists::runs)),
     ]
-}
-
-impl App {
-    /// Runs `change` while holding the scheduler's lock, and then wakes the scheduler. It runs as a task of its own,
-    /// which continues if the client disconnects, so that the lock is never released during a write.
-    async fn change_schedules<T: Send + 'static>(
-        self: Arc<Self>,
-        change: impl Future<Output = Result<T, Problem>> + Send + 'static,
-    ) -> Result<T, Problem> {
-        let locked = async move {
-            let _guard = self.scheduler.lock.lock().await;
-            let result = change.await;
-            self.scheduler.changed.notify_one();
-            result
-        };
-        tokio::spawn(locked).await.map_err(internal_error)?
-    }
 }
 
 /// `GET /api/schedules/{name}`

@@ -15,9 +15,10 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{ServicePath, VisibleRows};
-use crate::api::access::Account;
+use crate::api::AppState;
 use crate::api::jobs::{self, DryRunQuery};
-use crate::api::{AppState, internal_error};
+use crate::service::access::Account;
+use crate::service::internal_error;
 
 /// The default number of lines to fetch.
 const LINES_DEFAULT: u32 = 100;

@@ -21,8 +21,9 @@ use hearsay_control::model::host::Host;
 use hearsay_control::services::{Kind, Service};
 use hearsay_web::Problem;
 
-use super::access::Account;
-use super::{App, Routes};
+use super::Routes;
+use crate::service::App;
+use crate::service::access::Account;
 use crate::store::readers::ReadKind;
 pub(super) use view::add_metrics;
 

@@ -8,23 +8,21 @@ use std::sync::{Arc, PoisonError};
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use hearsay_control::model::account::Role;
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::host::Host;
-use hearsay_control::model::job::JobId;
 use hearsay_control::model::secret::SecretReferences;
 use hearsay_control::model::time::Time;
-use hearsay_control::model::update;
 use hearsay_control::services::stack::Settings;
-use hearsay_control::services::{
-    self, Changes, Debt, Kind, Manner, Member, Operation, Report, Service, UnknownPromotion, Version, Wanted,
-};
+use hearsay_control::services::{self, Member, Report, Service, UnknownPromotion, Version, Wanted};
 use hearsay_web::{Parameters, Problem, Segment, gauge};
 use serde::{Deserialize, Serialize};
 
 use super::{ServicePath, VisibleRows};
-use crate::api::access::Account;
-use crate::api::{App, AppState, list_limit};
+use crate::api::AppState;
+use crate::service::access::Account;
+use crate::service::jobs::parse_job_id;
+use crate::service::services::OperationView;
+use crate::service::{App, list_limit};
 use crate::stacks::render::find_hazards;
 use crate::store::Store;
 use crate::store::readers::ReadKind;
@@ -76,42 +74,6 @@ struct MemberView {
     offset: u32,
 }
 
-#[derive(Serialize)]
-pub(super) struct OperationView {
-    id: JobId,
-    cluster: String,
-    service: String,
-    kind: Kind,
-    state: update::State,
-    reason: Option<String>,
-    author: String,
-    settings_version: u32,
-    changes: Changes,
-    /// The operation's time limits and options.
-    #[serde(flatten)]
-    manner: Manner,
-    /// The hosts that were left out because they were absent or removed.
-    skipped: Vec<String>,
-    /// The hosts to which a `start`, `stop` or `restart` was limited.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    on: Vec<String>,
-    /// The hosts that were left out because their members are kept down.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    kept_down: Vec<String>,
-    notes: Vec<String>,
-    /// The members that have not been rolled back. A `Debt` is a member that must be restored if its operation fails.
-    unrestored: Vec<Debt>,
-    /// True if the rollback cannot be expected to end soon.
-    deferred: bool,
-    /// The operation's own job, followed by its latest rollback jobs.
-    jobs: Vec<JobId>,
-    created_at: Time,
-    ended_at: Option<Time>,
-    /// True if the request repeated an idempotency key, and so returned an existing operation.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(super) replayed: bool,
-}
-
 /// One numbered version of a service's settings.
 #[derive(Serialize)]
 pub(super) struct SettingsView {
@@ -140,51 +102,6 @@ pub(super) struct SettingsVersionQuery {
 pub(super) struct HistoryQuery {
     after: Option<u64>,
     limit: Option<u64>,
-}
-
-impl From<Operation> for OperationView {
-    fn from(row: Operation) -> Self {
-        let Operation {
-            id,
-            cluster,
-            service,
-            kind,
-            state,
-            reason,
-            author,
-            manner,
-            skipped,
-            deferred,
-            ..
-        } = row;
-        Self {
-            id,
-            cluster,
-            service,
-            kind,
-            state,
-            reason,
-            author,
-            // The target is what the members should have after the operation.
-            settings_version: row.target.version.number,
-            changes: row.changes,
-            manner,
-            skipped,
-            on: row.on,
-            kept_down: row.kept_down,
-            notes: row.notes,
-            unrestored: if state == update::State::Running {
-                Vec::new()
-            } else {
-                row.debts
-            },
-            deferred,
-            jobs: [id].into_iter().chain(row.rollbacks).collect(),
-            created_at: row.created_at,
-            ended_at: row.ended_at,
-            replayed: false,
-        }
-    }
 }
 
 impl From<&Version> for SettingsView {
@@ -304,34 +221,6 @@ impl VisibleRows {
     }
 }
 
-impl App {
-    /// Returns an operation. An operation in a cluster that the account may not see is reported as not found.
-    pub(super) async fn operation_view(
-        self: &Arc<Self>,
-        account: &Account,
-        id: JobId,
-    ) -> Result<OperationView, Problem> {
-        let row = self.read(move |store| store.operation(id)).await?;
-        let row = row.filter(|row| account.require_role(Role::Viewer, &row.cluster).is_ok());
-        let detail = format!("job {id} is no operation of a service: `hearsay service history NAME` lists them");
-        row.map(OperationView::from)
-            .ok_or_else(|| Problem::new(404, "not found", detail))
-    }
-
-    /// Returns a settings version of a service.
-    pub(super) async fn settings_version(self: &Arc<Self>, service: &Service, number: u32) -> Result<Version, Problem> {
-        let cluster = service.cluster.clone();
-        let name = service.name.clone();
-        let detail = format!(
-            "{name} has the settings versions 1 to {}, and no {number}",
-            service.last_version
-        );
-        let versions = self.read(move |store| store.settings_versions(&cluster, &name)).await?;
-        let found = versions.into_iter().find(|version| version.number == number);
-        found.ok_or_else(|| Problem::new(404, "not found", detail).at("version"))
-    }
-}
-
 /// `GET /api/services`
 pub(super) async fn list(
     State(app): AppState,
@@ -389,9 +278,7 @@ pub(super) async fn show_operation(
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Result<Json<OperationView>, Problem> {
-    app.operation_view(&account, crate::api::jobs::parse_job_id(&id)?)
-        .await
-        .map(Json)
+    app.operation_view(&account, parse_job_id(&id)?).await.map(Json)
 }
 
 /// Appends a Prometheus gauge with the health of each member that should be running.

@@ -12,15 +12,17 @@ use axum::{Extension, Json};
 use hearsay_control::fleet::HostComponent;
 use hearsay_control::model::account::{ALL, Role};
 use hearsay_control::model::component::Health;
+use hearsay_control::model::duration;
 use hearsay_control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
 use hearsay_control::model::time::Time;
-use hearsay_control::model::{duration, job, update};
+use hearsay_control::model::{job, update};
 use hearsay_web::{Parameters, Problem, gauge};
 use serde::Deserialize;
 
-use super::access::Account;
-use super::{App, AppState};
+use super::{AppState, sources, webhooks};
 use crate::clock::wall_time;
+use crate::service::App;
+use crate::service::access::Account;
 use crate::store::Store;
 use crate::store::readers::ReadKind;
 use crate::store::statistics::{GroupBy, TaskStatistics};
@@ -105,8 +107,8 @@ pub(super) async fn metrics(
         counts_by_state(&tasks, &[Pending, Running].map(job::State::name)),
     );
 
-    super::sources::add_metrics(&app, &mut text);
-    super::webhooks::add_metrics(&app, &mut text).await?;
+    sources::add_metrics(&app, &mut text);
+    webhooks::add_metrics(&app, &mut text).await?;
     add_backup_metric(&app, &mut text).await?;
     schedules::add_metrics(&app, &mut text).await?;
     add_update_metrics(&app, &mut text).await?;

@@ -5,9 +5,9 @@ use hearsay_control::schedules::Run;
 use hearsay_web::{Problem, gauge};
 
 use super::unix_seconds;
-use crate::api::App;
 use crate::clock::wall_time;
 use crate::schedules::Schedule;
+use crate::service::App;
 use crate::store::readers::ReadKind;
 use crate::store::statistics::{EndedRun, RunFilter};
 use crate::store::{self, Store};

@@ -23,10 +23,10 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::retry::RETRY_DELAY;
-use crate::api::App;
-use crate::api::access::Account;
 use crate::clock::wall_time;
 use crate::driver;
+use crate::service::App;
+use crate::service::access::Account;
 use crate::store::Store;
 use crate::store::inbox::{InboxAnswer, RESTORED_POSITION, SourcePosition};
 pub(super) use content::{MESSAGE_BYTES_MAX, MessageContent, MessageFormat};

@@ -94,7 +94,7 @@ impl MirrorSnapshot {
                 "{}".to_owned()
             } else {
                 // These are the facts that the host's agent has reported, without the long lists.
-                crate::api::hosts::shown_facts(&host).to_string()
+                crate::service::hosts::shown_facts(&host).to_string()
             };
             let liveness = alive
                 .get(&host.name)

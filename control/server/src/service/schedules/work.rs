@@ -7,9 +7,10 @@ use hearsay_control::engine::Answer;
 use hearsay_control::model::job::JobId;
 use hearsay_web::Problem;
 
-use crate::api::access::Account;
-use crate::api::{App, sync};
 use crate::schedules::{ScheduledWork, SyncOptions};
+use crate::service::App;
+use crate::service::access::Account;
+use crate::service::sync::SyncRequest;
 
 impl ScheduledWork {
     /// Submits the work as a request of `account`, and returns its job, if one was started. Without an idempotency key,
@@ -36,7 +37,7 @@ impl ScheduledWork {
                 skip_newer,
                 ignore_services,
             }) => {
-                let request = sync::SyncRequest {
+                let request = SyncRequest {
                     on,
                     canary,
                     parallel,

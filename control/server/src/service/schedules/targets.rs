@@ -8,14 +8,14 @@ use hearsay_control::model::host::Host;
 use hearsay_control::template::JobTemplate;
 use hearsay_web::Problem;
 
-use crate::api::access::Account;
-use crate::api::components::choose_visible_hosts;
 use crate::schedules::{SavedWork, Schedule, ScheduledWork};
+use crate::service::access::Account;
+use crate::service::components::choose_visible_hosts;
 use crate::store::secrets::{self, SecretRow};
 use crate::store::{self, Store};
 
 /// What the server has at one moment, and what the work of a schedule may refer to.
-pub(super) struct Inventory {
+pub(crate) struct Inventory {
     hosts: Vec<Host>,
     secrets: Vec<SecretRow>,
 }
@@ -40,12 +40,12 @@ pub(super) fn owner_removed(schedule: &Schedule) -> Problem {
 }
 
 impl Inventory {
-    pub(super) fn read(store: &Store) -> store::Result<Self> {
+    pub(crate) fn read(store: &Store) -> store::Result<Self> {
         Ok(Self { hosts: store.hosts()?, secrets: store.secrets()? })
     }
 
     /// Reads the work of a schedule, and calls [`Self::hosts_of_next_run`].
-    pub(super) fn read_hosts_of_next_run(
+    pub(crate) fn read_hosts_of_next_run(
         &self,
         store: &Store,
         schedule: &Schedule,

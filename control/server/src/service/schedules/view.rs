@@ -19,15 +19,15 @@ use serde_json::{Value, json};
 use super::rights::ScheduleRights;
 use super::targets::Inventory;
 use super::values::is_fixed_for_grantees;
-use crate::api::App;
-use crate::api::access::{Account, Visibility};
-use crate::api::job_view::StageView;
 use crate::clock::wall_time;
 use crate::schedules::{SavedWork, Schedule, ScheduledWork, WorkKind};
+use crate::service::App;
+use crate::service::access::{Account, Visibility};
+use crate::service::job_view::StageView;
 use crate::store::{self, Store};
 
 /// The number of upcoming due times in the summary of a schedule.
-pub(super) const SUMMARY_DUE_TIMES: usize = 1;
+pub(crate) const SUMMARY_DUE_TIMES: usize = 1;
 /// The number of upcoming due times that the details of a schedule show.
 const SHOWN_DUE_TIMES: usize = 10;
 /// The maximum number of events that the details of a schedule show.
@@ -35,7 +35,7 @@ const SHOWN_EVENTS_MAX: u64 = 20;
 
 /// The summary of a schedule.
 #[derive(Serialize)]
-pub(super) struct ScheduleView {
+pub(crate) struct ScheduleView {
     name: String,
     kind: WorkKind,
     owner: String,
@@ -57,7 +57,7 @@ pub(super) struct ScheduleView {
     may: ScheduleRights,
     /// The reason why no run could start now, such as a removed owner or a choice that leaves no host. A list has it
     /// only on request.
-    pub(super) obstacle: Option<String>,
+    pub(crate) obstacle: Option<String>,
 }
 
 /// A parameter of a saved job, as the form of a run needs it.
@@ -147,7 +147,7 @@ struct SkipView {
 
 /// The summary of a schedule together with its saved work and its events.
 #[derive(Serialize)]
-pub(super) struct ScheduleDetails {
+pub(crate) struct ScheduleDetails {
     #[serde(flatten)]
     view: ScheduleView,
     /// The saved work, as an object whose only key is the kind of the schedule.
@@ -157,12 +157,12 @@ pub(super) struct ScheduleDetails {
     events: Vec<Event>,
     /// The reason why a run would be refused now. It is set only in the response to saving a schedule.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) warning: Option<String>,
+    pub(crate) warning: Option<String>,
 }
 
 impl ScheduleView {
     /// Builds the summary of a schedule, with at most `count` upcoming due times.
-    pub(super) fn read(store: &Store, schedule: Schedule, rights: ScheduleRights, count: usize) -> store::Result<Self> {
+    pub(crate) fn read(store: &Store, schedule: Schedule, rights: ScheduleRights, count: usize) -> store::Result<Self> {
         // A schedule that is paused or runs only on request has no calendar. Its `progress` records the handled due
         // times and the latest runs.
         let calendar = schedule.calendar().ok().flatten();
@@ -222,7 +222,7 @@ impl ScheduleView {
 
 impl ScheduleDetails {
     /// Builds the details of a schedule, limited to what `account` may see.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         app: &Arc<App>,
         account: &Account,
         schedule: Schedule,

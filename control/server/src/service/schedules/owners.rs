@@ -8,12 +8,12 @@ use hearsay_control::model::account::Role;
 use hearsay_control::model::text;
 use hearsay_web::Problem;
 
-use super::require_schedule_role;
-use super::save::{CheckedWork, invalid};
+use super::check::{CheckedWork, invalid};
+use super::rights::require_schedule_role;
 use super::targets::{Inventory, read_owner};
-use crate::api::App;
-use crate::api::access::Account;
 use crate::schedules::{SavedWork, Schedule};
+use crate::service::App;
+use crate::service::access::Account;
 use crate::store::Store;
 use crate::store::readers::ReadKind;
 

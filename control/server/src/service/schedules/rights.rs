@@ -8,9 +8,9 @@ use hearsay_control::model::text;
 use hearsay_web::Problem;
 use serde::Serialize;
 
-use crate::api::App;
-use crate::api::access::Account;
 use crate::schedules::Schedule;
+use crate::service::App;
+use crate::service::access::Account;
 
 /// What an account may do with a schedule.
 #[derive(Debug, Clone, Copy, Serialize)]
@@ -18,7 +18,7 @@ use crate::schedules::Schedule;
 pub(crate) struct ScheduleRights {
     /// True if it may see the work and the clusters.
     pub(super) view: bool,
-    pub(super) run: bool,
+    pub(crate) run: bool,
     /// True if it may edit, export, pause and remove the schedule.
     pub(super) edit: bool,
     /// True if it may choose the grantees and the owner.
@@ -26,7 +26,7 @@ pub(crate) struct ScheduleRights {
 }
 
 impl ScheduleRights {
-    pub(super) fn new(account: &Account, schedule: &Schedule, is_grantee: bool) -> Self {
+    pub(crate) fn new(account: &Account, schedule: &Schedule, is_grantee: bool) -> Self {
         let has_role = |role| require_schedule_role(account, role, schedule).is_ok();
         Self {
             view: has_role(Role::Viewer),
@@ -37,13 +37,13 @@ impl ScheduleRights {
     }
 
     /// Returns whether the account may know that the schedule exists.
-    pub(super) fn reveal_schedule(self) -> bool {
+    pub(crate) fn reveal_schedule(self) -> bool {
         self.view || self.run
     }
 }
 
 /// Fails with status 403 unless the account has `role` in all clusters of the schedule.
-pub(super) fn require_schedule_role(account: &Account, role: Role, schedule: &Schedule) -> Result<(), Problem> {
+pub(crate) fn require_schedule_role(account: &Account, role: Role, schedule: &Schedule) -> Result<(), Problem> {
     schedule
         .clusters
         .iter()
@@ -74,7 +74,7 @@ impl App {
     }
 
     /// Returns the named schedule if the account has `role` in all its clusters.
-    pub(super) async fn check_schedule(
+    pub(crate) async fn check_schedule(
         self: &Arc<Self>,
         account: &Account,
         name: &str,

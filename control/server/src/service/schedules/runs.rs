@@ -19,15 +19,15 @@ use tokio::sync::{Mutex, Notify};
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::require_schedule_role;
+use super::rights::require_schedule_role;
 use super::targets::{Inventory, owner_removed, read_owner};
 use super::values;
-use crate::api::App;
-use crate::api::access::Account;
 use crate::clock::wall_time;
 use crate::driver::DriverMessage;
 use crate::schedules::{SCHEDULE_STARTED, SavedWork, Schedule, ScheduleNote, ScheduledWork, WorkKind};
 use crate::secret;
+use crate::service::access::Account;
+use crate::service::{App, internal_error};
 use crate::store::Store;
 use crate::store::readers::ReadKind;
 use crate::store::schedules::ScheduleChange;
@@ -137,7 +137,6 @@ async fn poll_schedule(app: &Arc<App>, mut schedule: Schedule) -> Result<Option<
     Ok(calendar.map(|calendar| schedule.progress.poll_timeout(wall_time(), &calendar)))
 }
 
-/// Callers of the methods that change a schedule must hold the lock of the [`Scheduler`].
 impl App {
     pub(crate) async fn read_schedule(self: &Arc<Self>, name: &str) -> Result<Option<Schedule>, Problem> {
         let name = name.to_owned();
@@ -185,7 +184,7 @@ impl App {
 
     /// Starts a run at the request of `caller`, with `requested` as the values of its parameters. If the idempotency
     /// key `key` already has a job, that job is returned instead.
-    pub(super) async fn run_now(
+    pub(crate) async fn run_now(
         self: &Arc<Self>,
         mut schedule: Schedule,
         caller: &Account,
@@ -269,7 +268,7 @@ impl App {
     }
 
     /// Handles the schedule's due times up to now, and starts the run of the latest one.
-    pub(super) async fn run_if_due(self: &Arc<Self>, schedule: &mut Schedule) -> Result<(), Problem> {
+    pub(crate) async fn run_if_due(self: &Arc<Self>, schedule: &mut Schedule) -> Result<(), Problem> {
         self.recover_claim(schedule).await?;
         let Some(calendar) = schedule.calendar()? else {
             return Ok(());
@@ -360,7 +359,7 @@ impl App {
         // Checking the values of many parameters against their patterns would delay all other requests.
         let (template, values) = (saved.clone(), requested.clone());
         let work = tokio::task::spawn_blocking(move || template.render(&values)).await;
-        let work = work.map_err(crate::api::internal_error)??;
+        let work = work.map_err(internal_error)??;
         let selected = inventory.select(&owner, &work)?;
         values::refuse_wider_hosts(&inventory, &owner, saved, requested, &selected)?;
 

@@ -8,8 +8,8 @@ use hearsay_control::template::{JobTemplate, Parameter, Values};
 use hearsay_web::Problem;
 
 use super::targets::Inventory;
-use crate::api::access::Account;
 use crate::schedules::SavedWork;
+use crate::service::access::Account;
 
 /// The maximum length of a value in the history, in bytes.
 const RECORDED_VALUE_BYTES_MAX: usize = 100;

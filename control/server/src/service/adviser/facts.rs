@@ -23,10 +23,10 @@ use hearsay_web::Problem;
 use tokio::task::spawn_blocking;
 
 use super::prompt::PromptSection;
-use crate::api::access::{Account, Visibility};
-use crate::api::{App, internal_error, refusal_to_problem};
 use crate::clock::wall_time;
 use crate::logs::TaskLog;
+use crate::service::access::{Account, Visibility};
+use crate::service::{App, internal_error, refusal_to_problem};
 use crate::store::readers::ReadKind;
 use crate::store::{EventFilter, Store, unknown_job};
 

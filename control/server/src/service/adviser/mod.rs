@@ -15,15 +15,14 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use hearsay_control::engine::Request;
 use hearsay_control::model::account::Role;
-use hearsay_control::model::job::JobId;
-use hearsay_control::model::job::NewJob;
+use hearsay_control::model::job::{JobId, NewJob};
 use hearsay_control::model::text;
 use hearsay_web::Problem;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
-use crate::api::App;
-use crate::api::access::Account;
+use super::App;
+use super::access::Account;
 use crate::driver::DriverMessage;
 use crate::settings::Model;
 use model::ModelEndpoint;

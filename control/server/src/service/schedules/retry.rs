@@ -7,10 +7,10 @@ use hearsay_control::model::account::Role;
 use hearsay_control::model::job::JobId;
 use hearsay_web::Problem;
 
-use crate::api::App;
-use crate::api::access::Account;
 use crate::driver::DriverMessage;
 use crate::schedules::Schedule;
+use crate::service::App;
+use crate::service::access::Account;
 
 impl App {
     /// Retries a job. The retry of a schedule's job counts as a run, so it is refused while another run has not ended.

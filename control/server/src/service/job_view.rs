@@ -33,7 +33,7 @@ pub(crate) struct JobView {
     patch: Option<JobId>,
     /// True if the submission repeated an idempotency key, and so got the existing job.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(super) replayed: bool,
+    pub(crate) replayed: bool,
     /// The schedule that started the job, if any, and on whose request.
     #[serde(flatten)]
     origin: Option<RunOrigin>,
@@ -48,7 +48,7 @@ struct StageWithTasks {
 }
 
 #[derive(Serialize)]
-pub(super) struct TaskView {
+pub(crate) struct TaskView {
     #[serde(flatten)]
     task: Task,
     /// True if the task never ran, because its host failed in an earlier stage of a job with `keep_going`.
@@ -60,7 +60,7 @@ pub(super) struct TaskView {
 }
 
 #[derive(Serialize)]
-pub(super) struct StageView {
+pub(crate) struct StageView {
     #[serde(flatten)]
     stage: Stage,
     /// A description such as `install web 2.0`, if the stage runs the agent's own program. Clients show it in place of
@@ -76,7 +76,7 @@ pub(super) struct StageView {
 /// The options of an action. Variables appear only by name and standard input only by size, and only operators get the
 /// script.
 #[derive(Serialize)]
-pub(super) struct OptionsView {
+pub(crate) struct OptionsView {
     #[serde(skip_serializing_if = "Option::is_none")]
     user: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -147,7 +147,7 @@ impl From<Task> for TaskView {
 }
 
 impl OptionsView {
-    pub(super) fn new(options: &HostOptions, visibility: Visibility) -> Self {
+    pub(crate) fn new(options: &HostOptions, visibility: Visibility) -> Self {
         let HostOptions { user, cwd, stdin, script, owner, .. } = options;
         Self {
             user: user.clone(),
@@ -165,7 +165,7 @@ impl OptionsView {
 }
 
 impl StageView {
-    pub(super) fn new(mut stage: Stage, visibility: Visibility) -> Self {
+    pub(crate) fn new(mut stage: Stage, visibility: Visibility) -> Self {
         if let Action::File(file) = &mut stage.action {
             file.content = None;
         }
@@ -193,7 +193,7 @@ impl StageView {
     }
 
     /// Leaves out the script, which would make a line of a stream too long.
-    pub(super) fn without_script(mut self) -> Self {
+    pub(crate) fn without_script(mut self) -> Self {
         self.options.script = None;
         self
     }

@@ -27,11 +27,11 @@ const FILTER_BITS_LOG2: u32 = 14;
 const NAMES_PER_QUERY: u64 = 10_000;
 
 /// The words of a search, in lower case. A name matches if it contains all of them.
-pub(super) struct SearchWords(Vec<String>);
+pub(crate) struct SearchWords(Vec<String>);
 
 impl SearchWords {
     /// Splits the query parameter `search` into words.
-    pub(super) fn parse(search: &str) -> Result<Self, Problem> {
+    pub(crate) fn parse(search: &str) -> Result<Self, Problem> {
         if search.len() > SEARCH_BYTES_MAX {
             let start = text::clean(search, 20);
             let detail = format!("the search for `{start}` has more than {SEARCH_BYTES_MAX} bytes: use fewer words");
@@ -40,11 +40,11 @@ impl SearchWords {
         Ok(Self(search.split_whitespace().map(str::to_lowercase).collect()))
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn match_name(&self, name: &str) -> bool {
+    pub(crate) fn match_name(&self, name: &str) -> bool {
         self.occur_in(&name.to_lowercase())
     }
 
@@ -108,7 +108,7 @@ fn bits_of_trigrams(text: &str) -> impl Iterator<Item = usize> {
 
 impl JobNameIndex {
     /// Returns at most `count` jobs with a number below `below` whose names match, the newest first.
-    pub(super) fn find(
+    pub(crate) fn find(
         &self,
         store: &Store,
         words: &SearchWords,
