@@ -401,7 +401,7 @@ fn resolve_machine_id(data: &Path, machine_id: String) -> Result<String, Error> 
 fn random_hex() -> Result<String, Error> {
     let mut bytes = [0; 32];
     SysRng.try_fill_bytes(&mut bytes).map_err(Error::failed)?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex::encode(bytes))
 }
 
 /// Reads the join token from standard input. The read runs on another thread, so that a signal can still stop the

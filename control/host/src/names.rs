@@ -13,10 +13,7 @@ pub(super) fn random() -> io::Result<String> {
 
 /// Returns a part that is a hash of these bytes.
 pub(super) fn digest(bytes: &[u8]) -> String {
-    Sha256::digest(bytes)[..8]
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(&Sha256::digest(bytes)[..8])
 }
 
 /// Returns whether a text has the form of such a part.

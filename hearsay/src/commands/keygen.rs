@@ -17,7 +17,6 @@ impl KeygenArguments {
     pub(crate) fn run(&self) -> Result<(), Error> {
         let mut secret = [0; 32];
         SysRng.try_fill_bytes(&mut secret).map_err(Error::failed)?;
-        let digits: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
-        output::print(format!("{} {digits}", self.id))
+        output::print(format!("{} {}", self.id, hex::encode(secret)))
     }
 }

@@ -23,13 +23,13 @@ impl Digest {
     /// Returns the hash.
     #[must_use]
     pub fn to_bytes(&self) -> [u8; 32] {
-        std::array::from_fn(|i| u8::from_str_radix(&self.0[2 * i..2 * i + 2], 16).expect("the digits are checked"))
+        hex::FromHex::from_hex(&self.0).expect("the digits are checked")
     }
 }
 
 impl From<[u8; 32]> for Digest {
     fn from(hash: [u8; 32]) -> Self {
-        Self(hash.iter().map(|byte| format!("{byte:02x}")).collect())
+        Self(hex::encode(hash))
     }
 }
 

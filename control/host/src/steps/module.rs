@@ -27,7 +27,7 @@ impl ModuleIdentity {
     /// Returns the identity of the loaded module with this name, or `None` if it is not loaded.
     pub(super) fn from_loaded(name: &str) -> Option<Self> {
         let build = fs::read(sysfs_folder(name).join("notes/.note.gnu.build-id")).unwrap_or_default();
-        let build = build.iter().map(|byte| format!("{byte:02x}")).collect();
+        let build = hex::encode(build);
         let identity = Self {
             version: read_attribute(name, "version"),
             source: read_attribute(name, "srcversion"),

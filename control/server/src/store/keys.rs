@@ -49,10 +49,7 @@ impl EncryptionKey {
     fn derive(secret: &[u8; 32]) -> (String, Self) {
         let root = hmac::Key::new(HMAC_SHA256, secret);
         let [id, cipher, nonces] = ["id", "cipher", "nonces"].map(|label| hmac::sign(&root, label.as_bytes()));
-        let id = id.as_ref()[..ID_DIGITS / 2]
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
+        let id = hex::encode(&id.as_ref()[..ID_DIGITS / 2]);
         let cipher = UnboundKey::new(&CHACHA20_POLY1305, cipher.as_ref()).expect("SHA-256 has the length of a key");
         let key = Self {
             cipher: LessSafeKey::new(cipher),
@@ -150,8 +147,7 @@ impl DatabaseKeys {
     pub(super) fn fingerprint(&self, text: &str) -> String {
         let sign = |key: &EncryptionKey| hmac::sign(&key.nonce_key, format!("fingerprint\0{text}").as_bytes());
         let tag = self.keys.values().next().map(sign);
-        let bytes = tag.iter().flat_map(|tag| &tag.as_ref()[..FINGERPRINT_BYTES]);
-        Vec::from_iter(bytes.map(|byte| format!("{byte:02x}"))).concat()
+        tag.map_or_default(|tag| hex::encode(&tag.as_ref()[..FINGERPRINT_BYTES]))
     }
 
     /// Encrypts `text` with the current key, and with the nonce that `nonce` returns.

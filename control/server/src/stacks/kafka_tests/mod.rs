@@ -231,28 +231,17 @@ fn closed_port() -> (u16, (TcpStream, TcpListener)) {
 
 /// Decodes a hexadecimal message.
 fn decode_hex(message: &str) -> Vec<u8> {
-    let digits = message.replace(' ', "");
-    (0..digits.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap())
-        .collect()
-}
-
-fn hex(text: &str) -> String {
-    text.bytes()
-        .map(|byte| format!("{byte:02x}"))
-        .collect::<Vec<_>>()
-        .concat()
+    hex::decode(message.replace(' ', "")).unwrap()
 }
 
 /// Encodes a `STRING` of Kafka's protocol.
 fn string(text: &str) -> String {
-    format!("{:04x}{}", text.len(), hex(text))
+    format!("{:04x}{}", text.len(), hex::encode(text))
 }
 
 /// Encodes a `COMPACT_STRING` of Kafka's protocol.
 fn compact_string(text: &str) -> String {
-    format!("{:02x}{}", text.len() + 1, hex(text))
+    format!("{:02x}{}", text.len() + 1, hex::encode(text))
 }
 
 fn array<T>(items: &[T], encode: impl Fn(&T) -> String) -> String {
