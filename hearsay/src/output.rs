@@ -4,6 +4,7 @@
 use std::fmt::Display;
 use std::io::{self, Write as _};
 
+use comfy_table::{Table, presets};
 use hearsay_base::log_lines::message_line;
 pub(crate) use hearsay_base::terminal::{escape, is_unsafe};
 use serde_json::value::RawValue;
@@ -53,14 +54,12 @@ pub(crate) fn print_json(json: &str) -> Result<(), Error> {
 
 /// Formats rows as left-aligned columns that are two spaces apart.
 pub(crate) fn table<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> String {
-    let widths: [usize; COLUMNS] =
-        std::array::from_fn(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
-
-    let line = |row: &[String; COLUMNS]| {
-        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-    };
-    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+    let mut table = Table::new();
+    table.load_style(presets::NOTHING).add_rows(rows);
+    for column in table.column_iter_mut() {
+        column.set_padding((0, 2));
+    }
+    table.trim_fmt()
 }
 
 #[cfg(test)]
@@ -76,5 +75,12 @@ mod tests {
         ];
         let text = table(&rows.map(|row| row.map(str::to_owned)));
         assert_eq!(text, "NAME    STATE  TAGS\nn1      alive\nlänger  dead   rack=1");
+    }
+
+    #[test]
+    fn a_wide_character_takes_two_places() {
+        let rows = [["NAME", "STATE"], ["東京", "alive"]];
+        let text = table(&rows.map(|row| row.map(str::to_owned)));
+        assert_eq!(text, "NAME  STATE\n東京  alive");
     }
 }
