@@ -3,13 +3,12 @@
 
 use std::time::{Duration, Instant};
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use futures_util::stream;
 use hearsay_control::session::ToHost;
 use hearsay_control::session::grpc::proto::control_client::ControlClient;
 use hearsay_control::session::grpc::{KEY, proto};
 use hearsay_control::session::token::{JoinToken, SERVER_NAME};
-use rand::TryRng as _;
-use rand::rngs::SysRng;
 use tokio::sync::mpsc::{Sender, unbounded_channel};
 use tokio::time::{sleep, timeout};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
@@ -37,7 +36,8 @@ const REFUSED_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Keeps a session open for as long as the agent runs. `address` is the agent's address in the gossip network, and
 /// `order_thread` leads to the thread that handles the orders.
 pub(super) async fn run(identity: &HostIdentity, address: String, order_thread: &Sender<SessionEvent>) {
-    let mut backoff = RETRY_DELAY_MIN;
+    let mut retry_delays = delays(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
+    let mut refusal_delays = delays(REFUSED_RETRY_DELAY, REFUSED_RETRY_DELAY);
     // A repeated error is logged only once.
     let mut last_error = String::new();
 
@@ -59,17 +59,26 @@ pub(super) async fn run(identity: &HostIdentity, address: String, order_thread: 
 
         // The backoff starts again after a session or an attempt that has lasted a while.
         if started.elapsed() > RETRY_DELAY_MAX {
-            backoff = RETRY_DELAY_MIN;
+            retry_delays = delays(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
         }
-        let is_refused = matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated);
-        let delay = if is_refused { REFUSED_RETRY_DELAY } else { backoff };
-
-        // Wait between half and all of the delay, so that the agents do not all reconnect at once after a restart of
-        // the server.
-        let jitter = f64::from(SysRng.try_next_u32().unwrap_or(u32::MAX)) / f64::from(u32::MAX);
-        sleep(delay.mul_f64((1.0 + jitter) / 2.0)).await;
-        backoff = RETRY_DELAY_MAX.min(backoff * 2);
+        let delay = match status.code() {
+            Code::PermissionDenied | Code::Unauthenticated => refusal_delays.next(),
+            _ => retry_delays.next(),
+        };
+        sleep(delay.expect("the delays never end")).await;
     }
+}
+
+/// Returns delays that double from `first` to `longest`. Each is cut to between half and all of its length, so that the
+/// agents do not all reconnect at once after a restart of the server.
+fn delays(first: Duration, longest: Duration) -> impl Iterator<Item = Duration> {
+    // The jitter adds up to the whole delay, hence the halves.
+    ExponentialBuilder::new()
+        .with_min_delay(first / 2)
+        .with_max_delay(longest / 2)
+        .with_jitter()
+        .without_max_times()
+        .build()
 }
 
 /// Opens a session, and forwards the server's messages to `order_thread` until the session ends. Clears
