@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use axum::http::uri::PathAndQuery;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hearsay_control::model::time::Time;
 use hearsay_service::address::ServiceAddress;
 use hearsay_service::tls;
-use hyper::header::{AUTHORIZATION, RETRY_AFTER};
-use hyper::http::uri::PathAndQuery;
-use hyper::{Request, StatusCode};
+use reqwest::StatusCode;
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, RETRY_AFTER};
 use ring::hmac::{self, HMAC_SHA256};
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
@@ -138,20 +138,11 @@ impl WebhookReceiver {
 
     /// Posts `body` once. `id` identifies the message, and stays the same across retries.
     pub(crate) async fn send(&self, id: &str, body: &str) -> Result<(), DeliveryFailure> {
-        let now = wall_time();
-        let timestamp = now.0 / 1000;
-        let signatures = self.sign(&format!("{id}.{timestamp}.{body}"), now);
-        let mut head = Request::builder()
-            .uri(self.path.clone())
-            .header("webhook-id", id)
-            .header("webhook-timestamp", timestamp)
-            .header("webhook-signature", signatures);
-        if let Some(login) = &self.authorization {
-            head = head.header(AUTHORIZATION, login);
-        }
-
         let failed = |detail| DeliveryFailure { detail, status: None, retry_after: None };
-        let post = http_client::post_json(&self.server, self.tls.as_ref(), head, body.to_owned());
+        let post = async {
+            let headers = self.headers(id, body)?;
+            http_client::post_json(&self.server, self.tls.as_ref(), &self.path, headers, body.to_owned()).await
+        };
         let response = timeout(SEND_TIMEOUT, post)
             .await
             .map_err(|_| {
@@ -161,7 +152,7 @@ impl WebhookReceiver {
                     SEND_TIMEOUT.as_secs()
                 ))
             })?
-            .map_err(|error| failed(format!("cannot reach {}: {error}", self.server)))?;
+            .map_err(|error| failed(format!("cannot reach {}: {error:#}", self.server)))?;
 
         let remedy = match response.status() {
             status if status.is_success() => return Ok(()),
@@ -180,6 +171,22 @@ impl WebhookReceiver {
             status: Some(response.status().as_u16()),
             retry_after,
         })
+    }
+
+    /// Returns the headers that identify and sign a message.
+    fn headers(&self, id: &str, body: &str) -> Result<HeaderMap> {
+        let now = wall_time();
+        let timestamp = now.0 / 1000;
+        let signatures = self.sign(&format!("{id}.{timestamp}.{body}"), now);
+
+        let mut headers = HeaderMap::new();
+        headers.insert("webhook-id", HeaderValue::from_str(id)?);
+        headers.insert("webhook-timestamp", timestamp.into());
+        headers.insert("webhook-signature", HeaderValue::from_str(&signatures)?);
+        if let Some(login) = &self.authorization {
+            headers.insert(AUTHORIZATION, HeaderValue::from_str(login)?);
+        }
+        Ok(headers)
     }
 
     /// Returns the value of the header `webhook-signature`: a signature for each valid secret, separated by spaces.

@@ -4,14 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail, ensure};
+use axum::http::uri::PathAndQuery;
 use hearsay_control::model::text;
 use hearsay_service::address::ServiceAddress;
 use hearsay_service::tls;
-use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Bytes;
-use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue};
-use hyper::{Request, StatusCode, Uri};
+use reqwest::StatusCode;
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use serde_json::Value;
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
@@ -34,7 +33,7 @@ pub(super) struct ModelEndpoint {
     /// The address as `HOST:PORT`.
     server: String,
     tls: Option<Arc<ClientConfig>>,
-    path: Uri,
+    path: PathAndQuery,
     /// The API key, and the name and value of the header that carries it.
     key: Option<(String, HeaderName, HeaderValue)>,
     pub(super) format: ResponseFormat,
@@ -114,7 +113,7 @@ impl ModelEndpoint {
 
     /// Requests a chat completion, and returns the body of the response. The text of an error completes the sentence
     /// "the model …".
-    pub(super) async fn complete(&self, request: &Value) -> Result<Bytes> {
+    pub(super) async fn complete(&self, request: &Value) -> Result<Vec<u8>> {
         let too_slow = |_| {
             anyhow!(
                 "has not answered within {} s: use a faster one",
@@ -124,7 +123,7 @@ impl ModelEndpoint {
         let (status, body) = timeout(EXCHANGE_TIMEOUT, self.exchange(request))
             .await
             .map_err(too_slow)?
-            .map_err(|error| anyhow!("cannot be reached: {error}. Start it, or correct the server's --llm"))?;
+            .map_err(|error| anyhow!("cannot be reached: {error:#}. Start it, or correct the server's --llm"))?;
 
         match status {
             _ if status.is_success() => Ok(body),
@@ -151,16 +150,17 @@ impl ModelEndpoint {
     }
 
     /// Sends the request and reads the response. Dropping the future closes the connection, which stops the model.
-    async fn exchange(&self, request: &Value) -> Result<(StatusCode, Bytes), http_client::HttpClientError> {
-        let mut head = Request::builder().uri(self.path.clone());
-        if let Some((_, name, value)) = &self.key {
-            head = head.header(name, value);
+    async fn exchange(&self, request: &Value) -> Result<(StatusCode, Vec<u8>)> {
+        let headers = HeaderMap::from_iter(self.key.iter().map(|(_, name, value)| (name.clone(), value.clone())));
+        let json = request.to_string();
+        let mut response = http_client::post_json(&self.server, self.tls.as_ref(), &self.path, headers, json).await?;
+
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await.map_err(http_client::root_cause)? {
+            ensure!(body.len() + chunk.len() <= RESPONSE_BYTES_MAX, "length limit exceeded");
+            body.extend_from_slice(&chunk);
         }
-        let (head, body) = http_client::post_json(&self.server, self.tls.as_ref(), head, request.to_string())
-            .await?
-            .into_parts();
-        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
-        Ok((head.status, body))
+        Ok((response.status(), body))
     }
 
     /// Extracts the message from an error response in any of the usual forms, and removes the API key from it.
