@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hearsay_control::engine::{self, Answer, Effect, Enrolment, Input, Problem, Refusal, Submission};
-use hearsay_control::fleet::batches::{Change, Request, SavedBatch, Start};
+use hearsay_control::fleet::batches::{BatchChange, Request, SavedBatch, Start};
 use hearsay_control::fleet::{self, Decisions, Fleet, Save};
 use hearsay_control::model::batch::{BatchId, Progress};
 use hearsay_control::model::job::State;
@@ -90,13 +90,13 @@ impl Server {
 
         for save in saves {
             match save {
-                Save::Fleet(fleet::Change::Batch(Change::Add(saved, _))) => {
+                Save::Fleet(fleet::FleetChange::Batch(BatchChange::Add(saved, _))) => {
                     drop(self.batches.insert(saved.batch.id, *saved));
                 }
-                Save::Fleet(fleet::Change::Batch(Change::Progress(id, progress))) => {
+                Save::Fleet(fleet::FleetChange::Batch(BatchChange::Progress(id, progress))) => {
                     self.batches.get_mut(&id).unwrap().progress = progress;
                 }
-                Save::Engine(engine::Change::Event(event)) | Save::Fleet(fleet::Change::Event(event)) => {
+                Save::Engine(engine::EngineChange::Event(event)) | Save::Fleet(fleet::FleetChange::Event(event)) => {
                     self.events.push(event.what);
                 }
                 _ => {}

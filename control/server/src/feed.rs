@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use hearsay_control::engine::Change;
+use hearsay_control::engine::EngineChange;
 use hearsay_control::fleet;
 use hearsay_control::model::event;
 use hearsay_control::model::job::{Job, JobId, State, Task};
@@ -85,25 +85,29 @@ impl ChangeFeed {
         let mut access_changed = false;
         for write in writes {
             match write {
-                StoreWrite::Engine(Change::Job(job)) => {
+                StoreWrite::Engine(EngineChange::Job(job)) => {
                     self.notify_subscribers(job.id, None, |changes| changes.job = Some(job.clone()));
                 }
-                StoreWrite::Engine(Change::Stage(stage)) => self.notify_subscribers(stage.job, None, |changes| {
+                StoreWrite::Engine(EngineChange::Stage(stage)) => self.notify_subscribers(stage.job, None, |changes| {
                     changes.stages.insert(stage.number, stage.state);
                 }),
-                StoreWrite::Engine(Change::Task(task)) => {
+                StoreWrite::Engine(EngineChange::Task(task)) => {
                     self.notify_subscribers(task.job, Some(&task.host), |changes| {
                         changes.tasks.insert((task.stage, task.host.clone()), task.clone());
                     });
                 }
                 // This event may mean that the host has moved to another cluster, which has different viewers.
-                StoreWrite::Engine(Change::Event(event)) if event.what == event::HOST_LABELLED => access_changed = true,
-                StoreWrite::Engine(Change::Event(_)) | StoreWrite::Fleet(fleet::Change::Event(_)) => has_events = true,
-                StoreWrite::Engine(Change::RemoveHost(_)) | StoreWrite::Access(_) | StoreWrite::RemoveJob(_) => {
+                StoreWrite::Engine(EngineChange::Event(event)) if event.what == event::HOST_LABELLED => {
+                    access_changed = true;
+                }
+                StoreWrite::Engine(EngineChange::Event(_)) | StoreWrite::Fleet(fleet::FleetChange::Event(_)) => {
+                    has_events = true;
+                }
+                StoreWrite::Engine(EngineChange::RemoveHost(_)) | StoreWrite::Access(_) | StoreWrite::RemoveJob(_) => {
                     access_changed = true;
                 }
                 StoreWrite::Schedule(change, _) if change.1.may_end_a_grant() => access_changed = true,
-                StoreWrite::Engine(Change::Host(_)) => self.hosts.send_replace(()),
+                StoreWrite::Engine(EngineChange::Host(_)) => self.hosts.send_replace(()),
                 StoreWrite::Webhook(_) => self.webhooks.send_replace(()),
                 _ => {}
             }

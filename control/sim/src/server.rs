@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hearsay_control::engine::{Answer, Change, Effect, Engine, Enrolment, Input, Problem, Refusal, Request};
+use hearsay_control::engine::{Answer, Effect, Engine, EngineChange, Enrolment, Input, Problem, Refusal, Request};
 use hearsay_control::fleet::{self, Decisions, Fleet, Save};
 use hearsay_control::model::job::{State, Task};
 use hearsay_control::session::{FromHost, Hello, Log, LogSaved, ToHost, Welcome};
@@ -45,7 +45,7 @@ pub(super) struct Server {
     /// The tasks whose end was reported. The simulation drains this list in each step.
     pub(super) reported_tasks: Vec<String>,
     /// The saved changes of updates and batches. A simulation with updates drains this list in each step.
-    pub(super) fleet_changes: Vec<fleet::Change>,
+    pub(super) fleet_changes: Vec<fleet::FleetChange>,
     /// The newly enrolled hosts. The simulation drains this list in each step.
     pub(super) enrolled_hosts: Vec<String>,
 }
@@ -302,18 +302,18 @@ impl Server {
 
     /// Writes one transaction, and checks that it violates none of the simulation's properties. `changes` concern hosts
     /// and jobs, and `fleet_changes` concern updates and batches.
-    fn commit(&mut self, context: &mut SimContext, changes: Vec<Change>, fleet_changes: Vec<fleet::Change>) {
+    fn commit(&mut self, context: &mut SimContext, changes: Vec<EngineChange>, fleet_changes: Vec<fleet::FleetChange>) {
         let mut changed_jobs = Vec::new();
         let mut new_jobs = Vec::new();
         let mut verdicts = Vec::new();
         for change in changes {
-            if let Change::Task(task @ Task { state: State::Successful, .. }) = &change {
+            if let EngineChange::Task(task @ Task { state: State::Successful, .. }) = &change {
                 verdicts.push(batches::check_success(&mut self.store, task, context.now.steady));
             }
             match &change {
-                Change::NewJob(saved) => new_jobs.push(saved.job.id),
-                Change::Job(job) => changed_jobs.push(job.id),
-                Change::Task(task) if task.reported_at.is_some() => {
+                EngineChange::NewJob(saved) => new_jobs.push(saved.job.id),
+                EngineChange::Job(job) => changed_jobs.push(job.id),
+                EngineChange::Task(task) if task.reported_at.is_some() => {
                     self.reported_tasks.push(self.store.task_name(task));
                 }
                 _ => {}
@@ -324,8 +324,8 @@ impl Server {
         for change in fleet_changes {
             context.log(|| format!("server: {change:?}"));
             match &change {
-                fleet::Change::Event(event) => self.store.last_event = self.store.last_event.max(event.id),
-                fleet::Change::Batch(change) => self.store.batches.apply(change.clone()),
+                fleet::FleetChange::Event(event) => self.store.last_event = self.store.last_event.max(event.id),
+                fleet::FleetChange::Batch(change) => self.store.batches.apply(change.clone()),
                 _ => {}
             }
             self.store.updates.apply(change.clone());

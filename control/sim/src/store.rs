@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hearsay_control::engine::{Change, Former, Saved, SavedJob};
+use hearsay_control::engine::{EngineChange, Former, Saved, SavedJob};
 use hearsay_control::model::host::Host;
 use hearsay_control::model::job::{Job, JobId, Stage, Task};
 
@@ -60,9 +60,9 @@ impl TaskLog {
 impl Store {
     /// Writes a change, and checks it. Each verdict is recorded under the name of its checker, such as `once`.
     /// `jobs_created` counts all jobs that were ever created.
-    pub(super) fn apply(&mut self, change: Change, jobs_created: &mut u64, checkers: &mut Checkers) {
+    pub(super) fn apply(&mut self, change: EngineChange, jobs_created: &mut u64, checkers: &mut Checkers) {
         match change {
-            Change::Host(row) => {
+            EngineChange::Host(row) => {
                 let mut others = self.hosts.values().filter(|host| host.name != row.name);
                 let is_unique = others.all(|host| host.machine != row.machine && host.key_hash != row.key_hash);
                 if !is_unique {
@@ -70,21 +70,21 @@ impl Store {
                 }
                 self.hosts.insert(row.name.clone(), row);
             }
-            Change::RemoveHost(name) => {
+            EngineChange::RemoveHost(name) => {
                 self.removed_keys
                     .extend(self.hosts.remove(&name).map(|host| host.key_hash));
             }
-            Change::NewJob(saved) => {
+            EngineChange::NewJob(saved) => {
                 let SavedJob { job, keep_going, stages, tasks } = *saved;
                 self.keep_going.extend(keep_going.then_some(job.id));
 
-                let rows = [Change::Job(job)]
+                let rows = [EngineChange::Job(job)]
                     .into_iter()
-                    .chain(stages.into_iter().map(Box::new).map(Change::Stage))
-                    .chain(tasks.into_iter().map(Change::Task));
+                    .chain(stages.into_iter().map(Box::new).map(EngineChange::Stage))
+                    .chain(tasks.into_iter().map(EngineChange::Task));
                 rows.for_each(|row| self.apply(row, jobs_created, checkers));
             }
-            Change::Job(row) => {
+            EngineChange::Job(row) => {
                 let id = row.id;
                 if let Some(old) = self.jobs.insert(id, row) {
                     checkers.record("final_states", check_job_change(&old, &self.jobs[&id]));
@@ -93,13 +93,13 @@ impl Store {
                     self.job_serials.insert(id, *jobs_created);
                 }
             }
-            Change::Stage(row) => {
+            EngineChange::Stage(row) => {
                 let key = (row.job, row.number);
                 if let Some(old) = self.stages.insert(key, *row) {
                     checkers.record("final_states", check_stage_change(&old, &self.stages[&key]));
                 }
             }
-            Change::Task(row) => {
+            EngineChange::Task(row) => {
                 let key = (row.job, row.stage, row.host.clone());
                 if let Some(order) = row.order_number {
                     checkers.record("once", self.assign_order(order, &key));
@@ -108,7 +108,7 @@ impl Store {
                     checkers.record("final_states", check_task_change(&old, &self.tasks[&key]));
                 }
             }
-            Change::Event(row) => self.last_event = row.id,
+            EngineChange::Event(row) => self.last_event = row.id,
         }
     }
 

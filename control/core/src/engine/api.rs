@@ -195,7 +195,7 @@ pub struct Former {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
     /// Writes to the database, in the transaction before all other effects.
-    Save(Change),
+    Save(EngineChange),
     /// Sends a message through the session of a host.
     Send {
         /// The host.
@@ -221,7 +221,7 @@ pub enum Effect {
 
 /// A change of the database. Rows replace those with the same key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Change {
+pub enum EngineChange {
     /// Writes a host.
     Host(Host),
     /// Deletes the host with this name.

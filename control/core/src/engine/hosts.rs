@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 
 use super::{
-    Answer, Change, Effect, Engine, EngineEvent, Enrolment, HostEntry, Problem, Refusal, TaskPlace, Timer, refuse,
+    Answer, Effect, Engine, EngineChange, EngineEvent, Enrolment, HostEntry, Problem, Refusal, TaskPlace, Timer, refuse,
 };
 use crate::model::action::Action;
 use crate::model::event;
@@ -100,7 +100,7 @@ impl Engine {
             clone: None,
         };
 
-        self.save(Change::Host(row.clone()));
+        self.save(EngineChange::Host(row.clone()));
         self.record_event(now, &name, event::HOST_ENROLLED, None, Some(&name), String::new());
         self.emit(EngineEvent::HostEnrolled(name.clone()));
         self.hosts.insert(name, HostEntry::new(now, row));
@@ -221,7 +221,7 @@ impl Engine {
         self.fail_host_tasks(now, name, self.last_job, &BTreeSet::new(), &format!("{name} {reason}"));
         if let Some(host) = self.hosts.remove(name) {
             self.timers.stop(&Timer::DeadHost(name.to_owned()));
-            self.save(Change::RemoveHost(name.to_owned()));
+            self.save(EngineChange::RemoveHost(name.to_owned()));
             self.emit(EngineEvent::HostDropped(name.to_owned()));
             if host.session.is_some() {
                 self.effects.push_back(Effect::Close {

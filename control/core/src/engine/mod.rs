@@ -24,8 +24,8 @@ mod tasks;
 mod timers;
 
 pub use api::{
-    Answer, Change, Effect, Enrolment, Former, Input, OPEN_TASKS_MAX, Plan, Problem, Refusal, Request, Saved, SavedJob,
-    Submission,
+    Answer, Effect, EngineChange, Enrolment, Former, Input, OPEN_TASKS_MAX, Plan, Problem, Refusal, Request, Saved,
+    SavedJob, Submission,
 };
 pub use events::EngineEvent;
 
@@ -255,7 +255,7 @@ impl Engine {
         }
     }
 
-    fn save(&mut self, change: Change) {
+    fn save(&mut self, change: EngineChange) {
         self.effects.push_back(Effect::Save(change));
     }
 
@@ -265,7 +265,7 @@ impl Engine {
 
     /// Saves a job, and emits its change.
     fn save_job(&mut self, job: job::Job) {
-        self.save(Change::Job(job.clone()));
+        self.save(EngineChange::Job(job.clone()));
         if job.state.is_open() {
             self.emit(EngineEvent::JobChanged(job));
         } else {
@@ -278,12 +278,12 @@ impl Engine {
         if stage.state == job::State::Successful {
             self.emit(EngineEvent::StageSucceeded { job: stage.job, stage: stage.number });
         }
-        self.save(Change::Stage(Box::new(stage)));
+        self.save(EngineChange::Stage(Box::new(stage)));
     }
 
     /// Saves a task, and emits its change.
     fn save_task(&mut self, task: Task) {
-        self.save(Change::Task(task.clone()));
+        self.save(EngineChange::Task(task.clone()));
         if task.state.is_open() {
             self.emit(EngineEvent::TaskChanged(task));
         } else {
@@ -293,7 +293,8 @@ impl Engine {
 
     fn save_host(&mut self, name: &str) {
         if let Some(host) = self.hosts.get(name) {
-            self.effects.push_back(Effect::Save(Change::Host(host.row.clone())));
+            self.effects
+                .push_back(Effect::Save(EngineChange::Host(host.row.clone())));
         }
     }
 
@@ -316,7 +317,7 @@ impl Engine {
         }
 
         self.last_event += 1;
-        self.save(Change::Event(Event {
+        self.save(EngineChange::Event(Event {
             id: self.last_event,
             at: now.wall,
             who: who.to_owned(),

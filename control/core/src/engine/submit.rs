@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::tasks::format_time;
 use super::{
-    Answer, Change, Engine, EngineEvent, HostEntry, JobEntry, OPEN_TASKS_MAX, Plan, Problem, Refusal, SavedJob,
+    Answer, Engine, EngineChange, EngineEvent, HostEntry, JobEntry, OPEN_TASKS_MAX, Plan, Problem, Refusal, SavedJob,
     StageEntry, Submission, refuse,
 };
 use crate::model::event;
@@ -284,7 +284,7 @@ impl Engine {
         }
 
         let has_reboots = job.has_reboots();
-        self.save(Change::NewJob(Box::new(saved)));
+        self.save(EngineChange::NewJob(Box::new(saved)));
         self.emit(EngineEvent::JobSubmitted { job: id, has_reboots });
         self.record_event(
             now,

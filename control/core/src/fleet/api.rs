@@ -73,7 +73,7 @@ impl Start {
 
 /// A change of the database. Rows replace those with the same key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Change {
+pub enum FleetChange {
     /// Writes an update.
     Update(Box<Update>),
     /// Writes a host of the update with this number.
@@ -90,7 +90,7 @@ pub enum Change {
     /// Appends an event.
     Event(Event),
     /// Changes a batch.
-    Batch(super::batches::Change),
+    Batch(super::batches::BatchChange),
 }
 
 /// A component on a host: one row of the table `component`.

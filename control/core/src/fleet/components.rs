@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Change, Fleet, HostComponent};
+use super::{Fleet, FleetChange, HostComponent};
 use crate::model::component::{COMPONENTS_MAX, Component, Facts, Health};
 use crate::model::event_detail::ComponentSubject;
 use crate::model::host::Host;
@@ -144,7 +144,7 @@ impl Fleet {
             .is_some_and(|id| restored.is_none_or(|restored| restored == id))
         {
             row.update = None;
-            self.changes.push_back(Change::Component(row.clone()));
+            self.changes.push_back(FleetChange::Component(row.clone()));
             self.on_facts(now, host);
         }
     }
@@ -152,14 +152,14 @@ impl Fleet {
     pub(super) fn forget_components(&mut self, host: &str) {
         for name in self.components.remove(host).unwrap_or_default().into_keys() {
             self.changes
-                .push_back(Change::RemoveComponent { host: host.to_owned(), name });
+                .push_back(FleetChange::RemoveComponent { host: host.to_owned(), name });
         }
     }
 
     fn remove_component(&mut self, host: &str, name: &str) {
         self.components.get_mut(host).and_then(|rows| rows.remove(name));
         self.changes
-            .push_back(Change::RemoveComponent { host: host.to_owned(), name: name.to_owned() });
+            .push_back(FleetChange::RemoveComponent { host: host.to_owned(), name: name.to_owned() });
     }
 
     /// Saves a component if it has changed, and records an event if its health has changed.
@@ -181,6 +181,6 @@ impl Fleet {
             self.record_event(now, who, &what, None, Some(&row.host), detail);
         }
 
-        self.changes.push_back(Change::Component(row));
+        self.changes.push_back(FleetChange::Component(row));
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::batches::{self, SavedBatch, Wanted};
-use super::{Begin, Change, HostComponent, Request, ServiceChange};
+use super::{Begin, FleetChange, HostComponent, Request, ServiceChange};
 use crate::engine::{self, Effect};
 use crate::model::batch::BatchId;
 use crate::model::secret::Secret;
@@ -64,9 +64,9 @@ pub struct Decisions {
 #[derive(Debug, Clone)]
 pub enum Save {
     /// A change of hosts, jobs or history.
-    Engine(engine::Change),
+    Engine(engine::EngineChange),
     /// A change of updates, components, batches or history.
-    Fleet(Change),
+    Fleet(FleetChange),
     /// A change of services.
     Service(ServiceChange),
 }

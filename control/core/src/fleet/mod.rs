@@ -37,7 +37,7 @@ pub mod tested;
 mod tests;
 mod turns;
 
-pub use api::{Change, HostComponent, Request, Start};
+pub use api::{FleetChange, HostComponent, Request, Start};
 pub use driving::{Decisions, Input, Save, Saved};
 pub use services::{Begin, ServiceChange};
 
@@ -85,7 +85,7 @@ pub struct Fleet {
     services: services::Services,
     batches: batches::Batches,
     /// The fleet's own database changes that the driver has yet to take.
-    changes: VecDeque<Change>,
+    changes: VecDeque<FleetChange>,
 }
 
 impl Fleet {
@@ -167,7 +167,7 @@ impl Fleet {
     /// Records an event in the history, and returns the event's number.
     pub fn note(&mut self, now: Now, who: &str, what: &str, job: Option<JobId>, detail: String) -> u64 {
         let id = self.engine.allocate_event_id();
-        self.changes.push_back(Change::Event(Event {
+        self.changes.push_back(FleetChange::Event(Event {
             id,
             at: now.wall,
             who: who.to_owned(),
@@ -256,10 +256,10 @@ impl Fleet {
         self.engine.queue_answer(id, update.map(engine::Answer::Job));
     }
 
-    fn next_change(&mut self) -> Option<Change> {
+    fn next_change(&mut self) -> Option<FleetChange> {
         self.changes
             .pop_front()
-            .or_else(|| self.batches.poll_change().map(Change::Batch))
+            .or_else(|| self.batches.poll_change().map(FleetChange::Batch))
     }
 
     /// Advances each update, service operation and batch that the current input has affected. This may cause further
@@ -349,6 +349,6 @@ impl Fleet {
             host: host.map(str::to_owned),
             detail,
         };
-        self.changes.push_back(Change::Event(event));
+        self.changes.push_back(FleetChange::Event(event));
     }
 }

@@ -12,7 +12,7 @@ use anyhow::anyhow;
 
 use super::services::Placement;
 use super::turns::{member_rules, time_for_members};
-use super::{Change, Fleet, Start};
+use super::{Fleet, FleetChange, Start};
 use crate::engine::{Problem, Refusal, StageHosts, list_hosts, refuse};
 use crate::model::action::Action;
 use crate::model::component::Health;
@@ -274,12 +274,13 @@ impl Fleet {
     }
 
     pub(super) fn save_and_add_update(&mut self, saved: SavedUpdate) {
-        self.changes.push_back(Change::Update(Box::new(saved.update.clone())));
+        self.changes
+            .push_back(FleetChange::Update(Box::new(saved.update.clone())));
         self.changes.extend(
             saved
                 .hosts
                 .iter()
-                .map(|row| Change::UpdateHost(saved.update.id, Box::new(row.clone()))),
+                .map(|row| FleetChange::UpdateHost(saved.update.id, Box::new(row.clone()))),
         );
         self.add_update(saved);
     }

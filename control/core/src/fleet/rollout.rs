@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Change, Fleet};
+use super::{Fleet, FleetChange};
 use crate::model::job::{self, Job, JobId, Task};
 use crate::model::step::Step;
 use crate::model::time::Now;
@@ -318,7 +318,8 @@ impl Fleet {
             return;
         };
         change(&mut rollout.row);
-        self.changes.push_back(Change::Update(Box::new(rollout.row.clone())));
+        self.changes
+            .push_back(FleetChange::Update(Box::new(rollout.row.clone())));
     }
 
     /// Changes the row of one of an update's hosts, and saves the row if it has changed.
@@ -334,7 +335,7 @@ impl Fleet {
         change(&mut member.row);
         if member.row != before {
             self.changes
-                .push_back(Change::UpdateHost(id, Box::new(member.row.clone())));
+                .push_back(FleetChange::UpdateHost(id, Box::new(member.row.clone())));
         }
     }
 }

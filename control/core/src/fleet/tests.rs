@@ -60,9 +60,9 @@ fn one_drain_takes_all_in_the_order_of_the_transaction() {
     // The job is saved first, and last the event that `note` recorded.
     let Decisions { saves, effects } = fleet.drain().unwrap();
     let [
-        Save::Engine(engine::Change::NewJob(saved)),
+        Save::Engine(engine::EngineChange::NewJob(saved)),
         ..,
-        Save::Fleet(Change::Event(event)),
+        Save::Fleet(FleetChange::Event(event)),
     ] = &saves[..]
     else {
         panic!("{saves:?}")

@@ -10,7 +10,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use hearsay_control::engine::{self, Answer, Effect, Engine, Enrolment, Former, Input, Refusal, Saved, SavedJob};
-use hearsay_control::fleet::{self, Begin, Change, Decisions, Fleet, Save, ServiceChange};
+use hearsay_control::fleet::{self, Begin, Decisions, Fleet, FleetChange, Save, ServiceChange};
 use hearsay_control::installer::Failure;
 use hearsay_control::model::action::Action;
 use hearsay_control::model::digest::Digest;
@@ -147,7 +147,7 @@ impl World {
         for save in saves {
             match save {
                 Save::Engine(change) => self.save(change),
-                Save::Fleet(Change::Event(event)) => self.events.push(format!("{} {}", event.what, event.detail)),
+                Save::Fleet(FleetChange::Event(event)) => self.events.push(format!("{} {}", event.what, event.detail)),
                 Save::Service(ServiceChange::Service(row)) => drop(self.services.insert(row.name.clone(), *row)),
                 Save::Service(ServiceChange::Operation(row)) => drop(self.operations.insert(row.id, *row)),
                 Save::Service(ServiceChange::Remove((_, name))) => drop(self.services.remove(&name)),
@@ -159,22 +159,26 @@ impl World {
     }
 
     /// Writes a change of hosts or jobs into the tables.
-    fn save(&mut self, change: engine::Change) {
+    fn save(&mut self, change: engine::EngineChange) {
         match change {
-            engine::Change::Host(row) => drop(self.hosts.insert(row.name.clone(), row)),
-            engine::Change::RemoveHost(name) => drop(self.hosts.remove(&name)),
-            engine::Change::NewJob(saved) => {
+            engine::EngineChange::Host(row) => drop(self.hosts.insert(row.name.clone(), row)),
+            engine::EngineChange::RemoveHost(name) => drop(self.hosts.remove(&name)),
+            engine::EngineChange::NewJob(saved) => {
                 let SavedJob { job, stages, tasks, .. } = *saved;
-                self.save(engine::Change::Job(job));
+                self.save(engine::EngineChange::Job(job));
                 stages
                     .into_iter()
-                    .for_each(|row| self.save(engine::Change::Stage(Box::new(row))));
-                tasks.into_iter().for_each(|row| self.save(engine::Change::Task(row)));
+                    .for_each(|row| self.save(engine::EngineChange::Stage(Box::new(row))));
+                tasks
+                    .into_iter()
+                    .for_each(|row| self.save(engine::EngineChange::Task(row)));
             }
-            engine::Change::Job(row) => drop(self.jobs.insert(row.id, row)),
-            engine::Change::Stage(row) => drop(self.stages.insert((row.job, row.number), *row)),
-            engine::Change::Task(task) => drop(self.tasks.insert((task.job, task.stage, task.host.clone()), task)),
-            engine::Change::Event(_) => {}
+            engine::EngineChange::Job(row) => drop(self.jobs.insert(row.id, row)),
+            engine::EngineChange::Stage(row) => drop(self.stages.insert((row.job, row.number), *row)),
+            engine::EngineChange::Task(task) => {
+                drop(self.tasks.insert((task.job, task.stage, task.host.clone()), task))
+            }
+            engine::EngineChange::Event(_) => {}
         }
     }
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hearsay_control::engine::{Change, Effect, Engine, Former, Input, Saved, SavedJob};
+use hearsay_control::engine::{Effect, Engine, EngineChange, Former, Input, Saved, SavedJob};
 use hearsay_control::model::event::Event;
 use hearsay_control::model::host::Host;
 use hearsay_control::model::job::{Job, JobId, Stage, Task};
@@ -26,28 +26,28 @@ pub(crate) struct MemoryStore {
 }
 
 impl MemoryStore {
-    fn apply(&mut self, change: Change) {
+    fn apply(&mut self, change: EngineChange) {
         match change {
-            Change::Host(row) => {
+            EngineChange::Host(row) => {
                 let mut others = self.hosts.values().filter(|host| host.name != row.name);
                 assert!(others.all(|host| host.machine != row.machine && host.key_hash != row.key_hash));
                 self.hosts.insert(row.name.clone(), row);
             }
-            Change::RemoveHost(name) => assert!(self.hosts.remove(&name).is_some(), "{name} is not in the table"),
+            EngineChange::RemoveHost(name) => assert!(self.hosts.remove(&name).is_some(), "{name} is not in the table"),
 
-            Change::NewJob(saved) => {
+            EngineChange::NewJob(saved) => {
                 let SavedJob { job, keep_going, stages, tasks } = *saved;
                 assert!(!self.jobs.contains_key(&job.id), "job {} is there twice", job.id);
                 self.keep_going.extend(keep_going.then_some(job.id));
 
-                self.apply(Change::Job(job));
+                self.apply(EngineChange::Job(job));
                 stages
                     .into_iter()
-                    .for_each(|row| self.apply(Change::Stage(Box::new(row))));
-                tasks.into_iter().for_each(|row| self.apply(Change::Task(row)));
+                    .for_each(|row| self.apply(EngineChange::Stage(Box::new(row))));
+                tasks.into_iter().for_each(|row| self.apply(EngineChange::Task(row)));
             }
 
-            Change::Job(row) => {
+            EngineChange::Job(row) => {
                 let old = self.jobs.insert(row.id, row.clone());
                 assert!(
                     old.is_none_or(|old| old.state.is_open() || old == row),
@@ -55,7 +55,7 @@ impl MemoryStore {
                 );
             }
 
-            Change::Stage(row) => {
+            EngineChange::Stage(row) => {
                 assert!(self.jobs.contains_key(&row.job));
                 let old = self.stages.insert((row.job, row.number), (*row).clone());
                 assert!(
@@ -64,7 +64,7 @@ impl MemoryStore {
                 );
             }
 
-            Change::Task(row) => {
+            EngineChange::Task(row) => {
                 assert!(self.stages.contains_key(&(row.job, row.stage)));
                 let key = (row.job, row.stage, row.host.clone());
 
@@ -82,7 +82,7 @@ impl MemoryStore {
                 assert!(old.is_none_or(is_allowed), "an ended task changed: {row:?}");
             }
 
-            Change::Event(row) => {
+            EngineChange::Event(row) => {
                 assert!(self.events.last().is_none_or(|last| last.id < row.id));
                 self.events.push(row);
             }

@@ -19,7 +19,7 @@ use std::time::Duration;
 use hearsay_control::engine::{
     self, Answer, Effect, Engine, Enrolment, Former, Input, Problem, Refusal, Saved, SavedJob,
 };
-use hearsay_control::fleet::{self, Change, Decisions, Fleet, HostComponent, Request, Save, Start};
+use hearsay_control::fleet::{self, Decisions, Fleet, FleetChange, HostComponent, Request, Save, Start};
 use hearsay_control::model::action::Action;
 use hearsay_control::model::component::Health;
 use hearsay_control::model::host::Host;
@@ -107,13 +107,13 @@ impl Server {
         for save in saves {
             match save {
                 Save::Engine(change) => self.save(change),
-                Save::Fleet(Change::Update(row)) => drop(self.updates.insert(row.id, *row)),
-                Save::Fleet(Change::UpdateHost(id, row)) => {
+                Save::Fleet(FleetChange::Update(row)) => drop(self.updates.insert(row.id, *row)),
+                Save::Fleet(FleetChange::UpdateHost(id, row)) => {
                     drop(self.update_hosts.insert((id, row.host.clone()), *row));
                 }
-                Save::Fleet(Change::Component(row)) => drop(self.components.insert(row.host.clone(), row)),
-                Save::Fleet(Change::RemoveComponent { host, .. }) => drop(self.components.remove(&host)),
-                Save::Fleet(Change::Event(event)) => self.events.push(format!("{} {}", event.what, event.detail)),
+                Save::Fleet(FleetChange::Component(row)) => drop(self.components.insert(row.host.clone(), row)),
+                Save::Fleet(FleetChange::RemoveComponent { host, .. }) => drop(self.components.remove(&host)),
+                Save::Fleet(FleetChange::Event(event)) => self.events.push(format!("{} {}", event.what, event.detail)),
                 other => panic!("{other:?}"),
             }
         }
@@ -122,21 +122,25 @@ impl Server {
     }
 
     /// Writes a change of hosts or jobs into the tables.
-    fn save(&mut self, change: engine::Change) {
+    fn save(&mut self, change: engine::EngineChange) {
         match change {
-            engine::Change::Host(row) => drop(self.hosts.insert(row.name.clone(), row)),
-            engine::Change::NewJob(saved) => {
+            engine::EngineChange::Host(row) => drop(self.hosts.insert(row.name.clone(), row)),
+            engine::EngineChange::NewJob(saved) => {
                 let SavedJob { job, stages, tasks, .. } = *saved;
-                self.save(engine::Change::Job(job));
+                self.save(engine::EngineChange::Job(job));
                 stages
                     .into_iter()
-                    .for_each(|row| self.save(engine::Change::Stage(Box::new(row))));
-                tasks.into_iter().for_each(|row| self.save(engine::Change::Task(row)));
+                    .for_each(|row| self.save(engine::EngineChange::Stage(Box::new(row))));
+                tasks
+                    .into_iter()
+                    .for_each(|row| self.save(engine::EngineChange::Task(row)));
             }
-            engine::Change::Job(row) => drop(self.jobs.insert(row.id, row)),
-            engine::Change::Stage(row) => drop(self.stages.insert((row.job, row.number), *row)),
-            engine::Change::Task(task) => drop(self.tasks.insert((task.job, task.stage, task.host.clone()), task)),
-            engine::Change::RemoveHost(_) | engine::Change::Event(_) => {}
+            engine::EngineChange::Job(row) => drop(self.jobs.insert(row.id, row)),
+            engine::EngineChange::Stage(row) => drop(self.stages.insert((row.job, row.number), *row)),
+            engine::EngineChange::Task(task) => {
+                drop(self.tasks.insert((task.job, task.stage, task.host.clone()), task))
+            }
+            engine::EngineChange::RemoveHost(_) | engine::EngineChange::Event(_) => {}
         }
     }
 

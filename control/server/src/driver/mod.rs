@@ -376,7 +376,7 @@ impl Driver {
 
         for change in &changes {
             // The data folder may have logs of a job with the same number, from a database that was used earlier.
-            if let StoreWrite::Engine(engine::Change::NewJob(saved)) = change {
+            if let StoreWrite::Engine(engine::EngineChange::NewJob(saved)) = change {
                 let id = saved.job.id;
                 match logs::set_aside(&self.data_folder, id) {
                     Ok(None) => {}

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use hearsay_control::engine::Change;
+use hearsay_control::engine::EngineChange;
 use hearsay_control::model::event::Event;
 use tokio::sync::oneshot;
 use tracing::warn;
@@ -23,7 +23,7 @@ impl Driver {
     pub(super) fn update_absences(&mut self, saved: &[StoreWrite]) {
         let now = self.now().steady;
         for write in saved {
-            if let StoreWrite::Engine(Change::Event(Event { what, host: Some(host), .. })) = write {
+            if let StoreWrite::Engine(EngineChange::Event(Event { what, host: Some(host), .. })) = write {
                 self.absences.on_event(now, what, host);
             }
         }

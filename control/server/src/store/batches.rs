@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use hearsay_control::fleet::batches::{Change, SavedBatch, Wanted};
+use hearsay_control::fleet::batches::{BatchChange, SavedBatch, Wanted};
 use hearsay_control::model::batch::{BatchId, Item};
 use hearsay_control::model::job::{JobId, State, Task};
 use hearsay_control::model::time::Time;
@@ -53,10 +53,10 @@ pub(crate) struct ItemFilter {
     pub(crate) limit: Option<u64>,
 }
 
-pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
+pub(super) fn write(database: &Database, change: &BatchChange) -> Result<()> {
     match change {
         // `key` has the request's idempotency key, and the hash of its body.
-        Change::Add(saved, key) => {
+        BatchChange::Add(saved, key) => {
             let SavedBatch { batch, progress, .. } = &**saved;
             let (key, hash) = key.clone().unzip();
             let hash = hash.map(|hash| database.encrypt_hash(&hash)).transpose()?;
@@ -79,7 +79,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
                 .into_iter()
                 .try_for_each(|cluster| database.execute(sql, params![sql_int(batch.id), cluster]))
         }
-        Change::Progress(id, progress) => {
+        BatchChange::Progress(id, progress) => {
             let values = params![
                 sql_int(*id),
                 to_json(progress),
@@ -87,7 +87,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             ];
             database.execute("UPDATE batch SET progress = ?2, ended_at = ?3 WHERE id = ?1", values)
         }
-        Change::Item(id, item) => {
+        BatchChange::Item(id, item) => {
             if item.state == State::Running {
                 database.execute(
                     "UPDATE job SET batch_id = ?1 WHERE id = ?2",
@@ -109,14 +109,14 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
                 values,
             )
         }
-        Change::Event(id, event) => upsert(
+        BatchChange::Event(id, event) => upsert(
             database,
             "batch_event",
             1,
             "event_id, batch_id",
             params![sql_int(*event), sql_int(*id)],
         ),
-        Change::Remove(id) => {
+        BatchChange::Remove(id) => {
             let sql = "UPDATE event SET detail = ?2
                        WHERE what = 'batch.started' AND id IN (SELECT event_id FROM batch_event WHERE batch_id = ?1)";
             database.execute(sql, params![sql_int(*id), format!("batch {id}")])?;

@@ -239,7 +239,7 @@ impl Store {
 
         // The backup was made before its database could learn of it.
         self.write(&[
-            StoreWrite::Fleet(fleet::Change::Event(event)),
+            StoreWrite::Fleet(fleet::FleetChange::Event(event)),
             StoreWrite::last_backup(backup.created_at),
         ])
     }

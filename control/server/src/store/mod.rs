@@ -37,7 +37,7 @@ pub(crate) mod updates;
 pub(crate) mod webhooks;
 
 use anyhow::anyhow;
-use hearsay_control::engine::{Change, Effect, Engine, Saved};
+use hearsay_control::engine::{Effect, Engine, EngineChange, Saved};
 use hearsay_control::fleet::{self, Decisions, Fleet};
 use hearsay_control::model::account::{ALL, Role};
 use hearsay_control::model::host::Host;
@@ -89,9 +89,9 @@ pub(crate) struct Store(Database);
 /// A change to the database.
 pub(crate) enum StoreWrite {
     /// A change that the engine decided.
-    Engine(Change),
+    Engine(EngineChange),
     /// A change to updates, components or batches.
-    Fleet(fleet::Change),
+    Fleet(fleet::FleetChange),
     /// A change to stacks or services.
     Service(services::ServiceTableChange),
     /// Erases a job that has ended.
@@ -483,7 +483,7 @@ mod tests {
         };
         let hosts = [other, host];
         store
-            .write(&hosts.clone().map(|host| StoreWrite::Engine(Change::Host(host))))
+            .write(&hosts.clone().map(|host| StoreWrite::Engine(EngineChange::Host(host))))
             .unwrap();
         assert_eq!(store.hosts().unwrap(), hosts, "in the order of bytes");
 

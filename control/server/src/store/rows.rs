@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use anyhow::anyhow;
-use hearsay_control::engine::{Change, SavedJob};
+use hearsay_control::engine::{EngineChange, SavedJob};
 use hearsay_control::model::event::Event;
 use hearsay_control::model::host::Host;
 use hearsay_control::model::job::{Job, Stage, Task};
@@ -30,15 +30,15 @@ pub(super) const TASK_COLUMNS: &str = "job_id, stage, host, state, reason, order
      start_by, started_at, deadline, ended_at, reported_at";
 pub(super) const EVENT_COLUMNS: &str = "id, at, who, what, job_id, host, detail";
 
-pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
+pub(super) fn write(database: &Database, change: &EngineChange) -> Result<()> {
     match change {
-        Change::Host(row) => write_host(database, row),
-        Change::RemoveHost(name) => remove_host(database, name),
-        Change::NewJob(saved) => write_new_job(database, saved),
-        Change::Job(row) => write_job(database, row),
-        Change::Stage(row) => write_stage(database, row),
-        Change::Task(row) => write_task(database, row),
-        Change::Event(row) => write_event(database, row),
+        EngineChange::Host(row) => write_host(database, row),
+        EngineChange::RemoveHost(name) => remove_host(database, name),
+        EngineChange::NewJob(saved) => write_new_job(database, saved),
+        EngineChange::Job(row) => write_job(database, row),
+        EngineChange::Stage(row) => write_stage(database, row),
+        EngineChange::Task(row) => write_task(database, row),
+        EngineChange::Event(row) => write_event(database, row),
     }
 }
 

@@ -10,7 +10,7 @@
 use anyhow::anyhow;
 use hearsay_control::engine::SavedJob;
 use hearsay_control::fleet::rolled_back::is_withdrawn;
-use hearsay_control::fleet::{Change, HostComponent};
+use hearsay_control::fleet::{FleetChange, HostComponent};
 use hearsay_control::model::action::Action;
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::patch;
@@ -50,9 +50,9 @@ const IS_STANDING: &str = "(state IN ('SUCCESSFUL', 'INCOMPLETE') AND EXISTS (
         AND theirs.content NOT LIKE '%\"state\":\"skipped\"%'
         AND (theirs.content NOT LIKE '%\"unchanged\":true%' OR own.content LIKE '%\"unchanged\":true%'))))";
 
-pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
+pub(super) fn write(database: &Database, change: &FleetChange) -> Result<()> {
     match change {
-        Change::Update(row) => {
+        FleetChange::Update(row) => {
             let ended_at = row.ended_at.map(|time| sql_int(time.0));
             let values = params![
                 sql_int(row.id),
@@ -64,26 +64,26 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             // The number that is passed to `upsert` says how many of the leading columns form the primary key.
             upsert(database, "rollout", 1, "id, name, state, ended_at, content", values)
         }
-        Change::UpdateHost(id, row) => upsert(
+        FleetChange::UpdateHost(id, row) => upsert(
             database,
             "rollout_host",
             2,
             "rollout_id, host, content",
             params![sql_int(*id), row.host, to_json(row)],
         ),
-        Change::Component(row) => upsert(
+        FleetChange::Component(row) => upsert(
             database,
             "component",
             2,
             "host, name, content",
             params![row.host, row.component.name, to_json(row)],
         ),
-        Change::RemoveComponent { host, name } => database.execute(
+        FleetChange::RemoveComponent { host, name } => database.execute(
             "DELETE FROM component WHERE host = ?1 AND name = ?2",
             params![host, name],
         ),
-        Change::Event(row) => write_event(database, row),
-        Change::Batch(change) => batches::write(database, change),
+        FleetChange::Event(row) => write_event(database, row),
+        FleetChange::Batch(change) => batches::write(database, change),
     }
 }
 

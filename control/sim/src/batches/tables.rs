@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hearsay_control::fleet::batches::{Change, SavedBatch, Wanted};
+use hearsay_control::fleet::batches::{BatchChange, SavedBatch, Wanted};
 use hearsay_control::model::batch::{BatchId, Item};
 use hearsay_control::model::job::{JobId, State};
 
@@ -25,11 +25,11 @@ pub(in super::super) struct BatchTables {
 }
 
 impl BatchTables {
-    pub(in super::super) fn apply(&mut self, change: Change) {
+    pub(in super::super) fn apply(&mut self, change: BatchChange) {
         match change {
             // The request's idempotency key is not stored.
-            Change::Add(saved, _) => drop(self.batches.insert(saved.batch.id, *saved)),
-            Change::Progress(id, progress) => {
+            BatchChange::Add(saved, _) => drop(self.batches.insert(saved.batch.id, *saved)),
+            BatchChange::Progress(id, progress) => {
                 let old = &mut self.batches.get_mut(&id).expect("a batch is added first").progress;
                 // An ended batch that changes has been retried, so the starts of its items are counted afresh.
                 if !old.state.is_open() {
@@ -37,7 +37,7 @@ impl BatchTables {
                 }
                 *old = progress;
             }
-            Change::Item(id, item) => drop(self.items.insert((id, item.number), item)),
+            BatchChange::Item(id, item) => drop(self.items.insert((id, item.number), item)),
             _ => {}
         }
     }

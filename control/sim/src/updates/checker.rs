@@ -14,7 +14,7 @@
 
 use std::collections::BTreeMap;
 
-use hearsay_control::fleet::Change;
+use hearsay_control::fleet::FleetChange;
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::patch::RebootRule;
 use hearsay_control::model::step::Ticket;
@@ -267,10 +267,10 @@ impl UpdateChecker {
         &mut self,
         tables: &UpdateTables,
         hosts: &[Host],
-        change: &Change,
+        change: &FleetChange,
     ) -> NamedVerdict {
         match change {
-            Change::UpdateHost(id, row) => {
+            FleetChange::UpdateHost(id, row) => {
                 let progress = self.progress_mut(&tables.updates[id].ticket, &row.host);
                 let previous_state = progress.saved_state.replace(row.state);
                 let old_files = progress.old_files.clone();
@@ -300,7 +300,7 @@ impl UpdateChecker {
             }
 
             // The hosts may have moved on since the success to which a refused rollback returns.
-            Change::Update(update) if update.rollback_refusal.is_some() => {
+            FleetChange::Update(update) if update.rollback_refusal.is_some() => {
                 let mut rows = tables
                     .hosts(update.id)
                     .filter(|_| tables.updates[&update.id] == **update);
@@ -312,7 +312,7 @@ impl UpdateChecker {
 
             // Skip an update that has changed since this save: a rollback may have reopened it, and the tables then
             // have the host states of that rollback.
-            Change::Update(update) if !update.state.is_open() && tables.updates[&update.id] == **update => {
+            FleetChange::Update(update) if !update.state.is_open() && tables.updates[&update.id] == **update => {
                 self.check_end(tables, hosts, update)
             }
             _ => Ok(()),

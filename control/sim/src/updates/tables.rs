@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use hearsay_control::fleet::{Change, HostComponent};
+use hearsay_control::fleet::{FleetChange, HostComponent};
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::step::Ticket;
 use hearsay_control::model::update::{HostState, SavedUpdate, State, Update, UpdateHost};
@@ -20,15 +20,15 @@ pub(in super::super) struct UpdateTables {
 }
 
 impl UpdateTables {
-    pub(in super::super) fn apply(&mut self, change: Change) {
+    pub(in super::super) fn apply(&mut self, change: FleetChange) {
         match change {
-            Change::Update(row) => drop(self.updates.insert(row.id, *row)),
-            Change::UpdateHost(id, row) => drop(self.hosts.entry(id).or_default().insert(row.host.clone(), *row)),
-            Change::Component(row) => drop(
+            FleetChange::Update(row) => drop(self.updates.insert(row.id, *row)),
+            FleetChange::UpdateHost(id, row) => drop(self.hosts.entry(id).or_default().insert(row.host.clone(), *row)),
+            FleetChange::Component(row) => drop(
                 self.components
                     .insert((row.host.clone(), row.component.name.clone()), row),
             ),
-            Change::RemoveComponent { host, name } => drop(self.components.remove(&(host, name))),
+            FleetChange::RemoveComponent { host, name } => drop(self.components.remove(&(host, name))),
             _ => {}
         }
     }

@@ -79,7 +79,7 @@ impl SavedBatch {
 
 /// A change of the database. Rows replace those with the same key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Change {
+pub enum BatchChange {
     /// Adds a batch, with its request's idempotency key and the hash of the request's body.
     Add(Box<SavedBatch>, Option<(String, String)>),
     /// Writes the state of a batch.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
-use super::{BatchRun, Change, Fleet};
+use super::{BatchChange, BatchRun, Fleet};
 use crate::model::batch::{BatchId, Item};
 use crate::model::job::{self, State};
 use crate::model::time::Now;
@@ -212,7 +212,7 @@ impl Fleet {
             earlier_hosts,
             slot,
         };
-        self.save_batch(Change::Item(id, item.clone()));
+        self.save_batch(BatchChange::Item(id, item.clone()));
         self.batches.add_running(id, item);
 
         was_blocked

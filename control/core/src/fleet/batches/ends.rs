@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use super::{BatchRun, Change, Fleet};
+use super::{BatchChange, BatchRun, Fleet};
 use crate::model::batch::{BatchId, Item, failed_items_reason};
 use crate::model::job::{JobId, State, Task};
 use crate::model::time::Now;
@@ -74,7 +74,7 @@ impl Fleet {
             batches.must_check_all_hosts = true;
         }
 
-        self.save_batch(Change::Item(id, item));
+        self.save_batch(BatchChange::Item(id, item));
         if let Some(failures) = failures {
             let plural = if failures == 1 { "" } else { "s" };
             self.cancel_pending_items(id, &format!("stopped after {failures} failed item{plural}"));
@@ -173,7 +173,7 @@ impl Fleet {
 
         run.prefetched.clear();
         for item in std::mem::take(&mut run.retry_queue) {
-            self.save_batch(Change::Item(id, Item { state: State::Canceled, ..item }));
+            self.save_batch(BatchChange::Item(id, Item { state: State::Canceled, ..item }));
         }
     }
 
@@ -232,7 +232,7 @@ impl Fleet {
 
         let reason = progress.reason.as_ref().map_or_default(|reason| format!(", {reason}"));
         let detail = format!("{}{reason}", progress.state.name());
-        self.save_batch(Change::Progress(id, progress));
+        self.save_batch(BatchChange::Progress(id, progress));
         self.record_batch_event(now, "server", "batch.ended", id, None, &detail);
     }
 }

@@ -17,7 +17,7 @@ mod dispatch;
 mod ends;
 mod requests;
 
-pub use api::{Change, Request, SavedBatch, Start, Wanted};
+pub use api::{BatchChange, Request, SavedBatch, Start, Wanted};
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -84,9 +84,9 @@ struct HostResults {
 
 impl Batches {
     /// Takes the next unsaved progress of a batch.
-    pub(super) fn poll_change(&mut self) -> Option<Change> {
+    pub(super) fn poll_change(&mut self) -> Option<BatchChange> {
         let id = self.unsaved.pop_first()?;
-        Some(Change::Progress(id, self.open.get(&id)?.progress.clone()))
+        Some(BatchChange::Progress(id, self.open.get(&id)?.progress.clone()))
     }
 
     /// Returns the items that the driver must fetch from the database before the next transaction, if any.
@@ -239,8 +239,8 @@ impl Fleet {
         }
     }
 
-    fn save_batch(&mut self, change: Change) {
-        self.changes.push_back(super::Change::Batch(change));
+    fn save_batch(&mut self, change: BatchChange) {
+        self.changes.push_back(super::FleetChange::Batch(change));
     }
 
     /// Records an event in the history, and links it to the batch.
@@ -248,6 +248,6 @@ impl Fleet {
         let separator = if detail.is_empty() { "" } else { ": " };
         // The event belongs to no job.
         self.record_event(now, who, what, None, host, format!("batch {id}{separator}{detail}"));
-        self.save_batch(Change::Event(id, self.engine.last_event()));
+        self.save_batch(BatchChange::Event(id, self.engine.last_event()));
     }
 }

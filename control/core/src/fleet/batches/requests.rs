@@ -3,7 +3,7 @@
 
 use anyhow::anyhow;
 
-use super::{Change, Fleet, Request, SavedBatch, Start};
+use super::{BatchChange, Fleet, Request, SavedBatch, Start};
 use crate::engine::{Answer, Problem, Refusal, refuse};
 use crate::model::batch::{self, Batch, BatchId, NewBatch, Progress};
 use crate::model::job::{JobId, State};
@@ -23,7 +23,7 @@ impl Fleet {
             Request::Cancel { who, batch } => self.cancel_batch(now, &who, batch, &format!("cancelled by {who}")),
             Request::Retry { who, batch } => self.retry_batch(now, &who, *batch),
             Request::Remove { who, batch } => self.check_batch_ended(batch).map(|()| {
-                self.save_batch(Change::Remove(batch));
+                self.save_batch(BatchChange::Remove(batch));
                 self.record_batch_event(now, &who, "batch.removed", batch, None, "");
                 batch
             }),
@@ -111,7 +111,7 @@ impl Fleet {
         let first_unstarted = 0;
         let progress = initial_progress(count, successful, first_unstarted);
         let saved = SavedBatch::new(row.clone(), progress.clone());
-        self.save_batch(Change::Add(Box::new(saved), key));
+        self.save_batch(BatchChange::Add(Box::new(saved), key));
         self.batches.add(row, progress);
         Ok(id)
     }

@@ -19,7 +19,7 @@ mod rolling;
 mod site;
 mod storage;
 
-pub use record::{Bundle, Change, FORMAT, Record, Release, Rendered, Verdict};
+pub use record::{Bundle, FORMAT, Record, Release, ReleaseChange, Rendered, Verdict};
 pub use site::Site;
 
 use std::time::Duration;
@@ -195,7 +195,7 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Returns the change that this step's operation has begun on the member, if any.
-    fn own_change(&self) -> Option<Change> {
+    fn own_change(&self) -> Option<ReleaseChange> {
         self.record
             .change
             .clone()

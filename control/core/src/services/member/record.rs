@@ -130,7 +130,7 @@ pub struct Record {
     /// True if a step has seen data in the storage since its initialisation.
     pub has_data: bool,
     /// The last change that has begun.
-    pub change: Option<Change>,
+    pub change: Option<ReleaseChange>,
     /// The last operation that was rolled back. A step of that operation which arrives late must change nothing.
     pub undone: Option<Ticket>,
     /// The release with which the process was started, if it has since reloaded another release.
@@ -161,7 +161,7 @@ pub(super) struct Hold {
 
 /// A change of release that has begun on a member, with what is needed to roll it back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Change {
+pub struct ReleaseChange {
     /// The ticket that identifies the operation.
     pub ticket: Ticket,
     /// The release before the change, or `None` if the member had never started.

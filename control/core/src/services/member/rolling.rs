@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 
-use super::{ActiveMember, CHECK_INTERVAL, Change, Release, Site, guard};
+use super::{ActiveMember, CHECK_INTERVAL, Release, ReleaseChange, Site, guard};
 use crate::installer::Failure;
 use crate::model::step::service::{Pass, Verb};
 use crate::services::{Kind, Script};
@@ -234,7 +234,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
         // This is the last check for a cancellation before the member stops.
         self.cancellable_sleep(Duration::ZERO)?;
-        let change = Change {
+        let change = ReleaseChange {
             ticket: self.step.ticket.clone(),
             from: self.record.current.clone(),
             was_healthy: health == MemberHealth::Healthy,
@@ -246,7 +246,7 @@ impl<S: Site> ActiveMember<'_, S> {
             .restart_with(&release)
             .and_then(|()| self.await_health())
             .and_then(|()| self.soak());
-        let passed = Some(Change { has_passed: true, ..change });
+        let passed = Some(ReleaseChange { has_passed: true, ..change });
         let result = result.and_then(|()| self.update_record(|record| record.change = passed));
 
         result.inspect_err(|reason| {
@@ -293,7 +293,7 @@ impl<S: Site> ActiveMember<'_, S> {
             return Ok(());
         }
 
-        let Some(Change { from, was_healthy, has_passed, .. }) = self.own_change() else {
+        let Some(ReleaseChange { from, was_healthy, has_passed, .. }) = self.own_change() else {
             if is_last_pass {
                 // The step that drained the member may have been killed.
                 self.resume();
