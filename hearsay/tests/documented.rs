@@ -6,7 +6,7 @@ mod released;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 #[test]
 #[cfg(all(feature = "postgres", feature = "tasks"))]
@@ -27,6 +27,11 @@ fn read_files(path: &Path, accept: &dyn Fn(&str) -> bool) -> Vec<String> {
     Vec::from_iter(accept(path.to_str().unwrap()).then(|| fs::read_to_string(path).unwrap()))
 }
 
+/// Returns the folder of a package, given its name in the list of what the last release documented.
+fn package_folder(package: &str) -> PathBuf {
+    Path::new("..").join(if package == "server" { "control/server" } else { package })
+}
+
 /// Asserts that each documented line `KIND PACKAGE REST` of this `kind` is still offered by a file in `folder` of its
 /// package. Only files whose path `accept` approves are read.
 ///
@@ -37,7 +42,7 @@ fn assert_offered(kind: &str, folder: &str, accept: fn(&str) -> bool, list_offer
     for line in released::documented(kind) {
         let (package, rest) = line.split_once(' ').unwrap();
         let offers = offers_by_package.entry(package.to_owned()).or_insert_with(|| {
-            let texts = read_files(&Path::new("..").join(package).join(folder), &accept);
+            let texts = read_files(&package_folder(package).join(folder), &accept);
             texts.iter().flat_map(|text| list_offers(text)).collect()
         });
 
