@@ -179,7 +179,7 @@ impl UpdateSite {
             let Some(Poll::Ready(result)) = polls.find(Poll::is_ready) else {
                 return true;
             };
-            base.log(|| format!("step {mark} ends: {result:?}"));
+            base.log(|| format!("step {mark} ends: {}", describe_result(&result)));
             self.results.insert(mark.clone(), result);
             false
         });
@@ -327,5 +327,13 @@ fn report_broken_member(software: &mut Software, ticket: &Ticket) {
         software
             .events
             .push((ticket.clone(), MachineEvent::BrokenMemberAccepted));
+    }
+}
+
+/// Describes a step's result for the trace. The `Debug` of an error may have a backtrace, which depends on the machine.
+fn describe_result(result: &StepResult) -> String {
+    match result {
+        Err(Failure::Failed(error)) => format!("Err(Failed({:?}))", format!("{error:#}")),
+        _ => format!("{result:?}"),
     }
 }
