@@ -394,7 +394,7 @@ async fn a_second_server_names_the_first() {
     let data = tempfile::tempdir().unwrap();
     let server = start_server(data.path()).await;
 
-    let error = Server::start(config(data.path())).await.unwrap_err().to_string();
+    let error = format!("{:#}", Server::start(config(data.path())).await.unwrap_err());
     assert!(
         error.contains(&format!("process number {}", std::process::id())),
         "{error}"
@@ -480,7 +480,7 @@ async fn a_database_has_one_server() {
         data: other.path().to_owned(),
         ..config(data.path())
     };
-    let error = Server::start(second.clone()).await.unwrap_err().to_string();
+    let error = format!("{:#}", Server::start(second.clone()).await.unwrap_err());
     assert!(error.contains(&format!("process {} on", std::process::id())), "{error}");
 
     server.end().await;

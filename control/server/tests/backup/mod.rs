@@ -47,7 +47,7 @@ fn entry_names(folder: &Path) -> Vec<String> {
 }
 
 fn assert_refused(result: Result<Backup>, expected: &str) {
-    let error = result.expect_err(expected).to_string();
+    let error = format!("{:#}", result.expect_err(expected));
     assert!(error.contains(expected), "{error}");
 }
 
@@ -296,7 +296,7 @@ async fn a_wrong_file_or_folder_is_refused_and_nothing_is_lost() {
         fs::write(target.join(name), "").unwrap();
     }
 
-    let error = Server::start(sqlite_config(&target)).await.unwrap_err().to_string();
+    let error = format!("{:#}", Server::start(sqlite_config(&target)).await.unwrap_err());
     assert!(error.contains("repeat `hearsay server restore`"), "{error}");
 
     restore(&file, &target, None).await.unwrap();

@@ -192,7 +192,7 @@ async fn the_output_folder_of_another_program_is_refused() {
     fs::create_dir_all(folder.path().join("out/site.json")).unwrap();
 
     let started = hearsay_server::Server::start(drop_config(data.path(), folder.path())).await;
-    assert!(started.is_err_and(|error| error.to_string().contains("could replace the files")));
+    assert!(started.is_err_and(|error| format!("{error:#}").contains("could replace the files")));
 }
 
 #[tokio::test]

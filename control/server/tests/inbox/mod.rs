@@ -106,6 +106,6 @@ async fn a_wrong_setting_is_named_without_its_password() {
     config.kafka = Some(Source::new("kafka://ci:secret@b1:0".to_owned(), "ci".to_owned()));
     assert!(!format!("{config:?}").contains("secret"));
 
-    let error = Server::start(config).await.unwrap_err().to_string();
+    let error = format!("{:#}", Server::start(config).await.unwrap_err());
     assert!(error.contains("--kafka") && !error.contains("secret"), "{error}");
 }

@@ -198,7 +198,7 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
     let backups = tempfile::tempdir().unwrap();
     let backup =
         tokio::task::spawn_blocking(move || hearsay_server::back_up(&folder, url, &backups.path().join("backup")));
-    let error = backup.await.unwrap().unwrap_err().to_string();
+    let error = format!("{:#}", backup.await.unwrap().unwrap_err());
     assert!(error.contains("a backup would be incomplete"));
 
     let (_, later) = client.send("POST", "/api/jobs", &[], &job_with_secrets()).await;
@@ -216,7 +216,7 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
 
     // The later job is still open, so the server does not start without its key.
     fs::rename(&keys, &aside).unwrap();
-    let error = Server::start(config(data.path())).await.unwrap_err().to_string();
+    let error = format!("{:#}", Server::start(config(data.path())).await.unwrap_err());
     assert!(
         error.contains("job 1, 3.") && error.contains("--erase-unreadable"),
         "{error}"

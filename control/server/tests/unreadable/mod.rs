@@ -57,7 +57,7 @@ async fn assert_refused(data: &Path, name: &str, problem: &str) {
     };
     let before = snapshot();
 
-    let error = Server::start(sqlite_config(data)).await.expect_err(problem).to_string();
+    let error = format!("{:#}", Server::start(sqlite_config(data)).await.expect_err(problem));
     assert!(
         error.contains(file.to_str().unwrap()) && error.contains(problem),
         "{error}"
@@ -178,7 +178,7 @@ async fn a_certificate_or_key_without_its_partner_stays() {
         })
         .await
         .unwrap_err();
-        assert!(error.to_string().contains("missing.pem"), "{error}");
+        assert!(format!("{error:#}").contains("missing.pem"), "{error}");
         assert!(fs::read(&present).unwrap() == GARBAGE && !missing.exists());
     }
 }
