@@ -1,14 +1,13 @@
 //! The server of the control plane, which runs jobs on hosts. This file starts its parts, and stops them.
 //!
 //! ```text
-//!  agents ── gRPC ─▶ sessions ─┐
-//!                              ├─▶ driver (one thread: engine, database, logs) ─▶ agents
-//!  people ── HTTP ─▶ api ──────┘
+//!  agents ── gRPC ─▶ sessions ─────────────┐
+//!  people ── HTTP ─▶ api ─────┬─▶ service ─┴─▶ driver (one thread: engine, database, logs) ─▶ agents
+//!  Kafka, Redis, drop folder ─┘
 //! ```
 //!
-//! The *driver* is the one thread that decides about all jobs and writes to the database. The API reads the database
-//! through connections of its own. Integrations with outside services, such as Kafka, use the driver and the database
-//! in the same way as the API.
+//! The *driver* is the one thread that decides about all jobs and writes to the database. `service` has the operations
+//! that the API and the integrations call. They read the database through connections of their own.
 //!
 //! `opening` opens the database at the start. `presence` makes the server a member of the hosts' gossip network.
 //! `feed` passes saved changes to the tasks that follow a job, and `follower` orders them for one reader. `relay`
@@ -27,7 +26,6 @@ mod backup;
 mod cleanup;
 mod clock;
 mod driver;
-mod error;
 mod feed;
 mod files;
 mod follower;
@@ -48,6 +46,7 @@ mod presence;
 mod relay;
 mod schedules;
 mod secret;
+mod service;
 mod sessions;
 mod settings;
 mod stacks;
@@ -61,6 +60,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
+use anyhow::{Context, Result, anyhow};
 use gossip_node::Agent;
 use hearsay_service::certificate::Certificate;
 use hearsay_service::folder::{FolderLock, lock_folder};
@@ -70,14 +70,13 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use address::AdvertisedAddress;
-use api::App;
 pub use backup::{Backup, RestoredAccess, back_up, restore};
 use driver::{Driver, DriverMessage, SharedState};
-pub use error::Error;
 use integrations::JobSources;
 #[cfg(feature = "kafka")]
 pub use integrations::kafka;
 use secret::IDENTITY_FILE;
+use service::App;
 use sessions::SessionService;
 pub use settings::{Config, Model, Source};
 use store::DatabaseLocation;
@@ -88,7 +87,7 @@ use transfers::TransferService;
 ///
 /// # Errors
 /// A file cannot be read, the key does not belong to the certificate, or the certificate is not valid now.
-pub fn check_certificate(certificate: &Path, key: &Path) -> Result<String, Error> {
+pub fn check_certificate(certificate: &Path, key: &Path) -> Result<String> {
     Ok(Certificate::open_valid(certificate, key)?.fingerprint())
 }
 
@@ -117,11 +116,11 @@ impl Server {
     ///
     /// # Errors
     /// A folder, file or address cannot be used.
-    pub async fn start(config: Config) -> Result<Self, Error> {
+    pub async fn start(config: Config) -> Result<Self> {
         let advertised = config.advertise.as_deref().map(AdvertisedAddress::parse).transpose()?;
         let sources = JobSources::new(&config)?;
         #[cfg(feature = "advice")]
-        let adviser = config.llm.as_ref().map(api::adviser::Adviser::new).transpose()?;
+        let adviser = config.llm.as_ref().map(service::adviser::Adviser::new).transpose()?;
 
         let Config {
             data,
@@ -186,8 +185,8 @@ impl Server {
             gossip_port: gossip.address().port(),
             certificate: identity.certificate.der.to_vec(),
             login_failures: Mutex::new(HashMap::new()),
-            scheduler: api::schedules::Scheduler::default(),
-            job_names: api::job_search::JobNameIndex::default(),
+            scheduler: service::schedules::runs::Scheduler::default(),
+            job_names: service::job_search::JobNameIndex::default(),
             source_health: health::HealthRegistry::default(),
             webhook_health: health::HealthRegistry::default(),
             #[cfg(feature = "advice")]
@@ -235,12 +234,12 @@ impl Server {
     ///
     /// # Errors
     /// Fails in the same cases as [`check_certificate`]. The server then keeps its old certificate.
-    pub async fn reload(&mut self) -> Result<bool, Error> {
+    pub async fn reload(&mut self) -> Result<bool> {
         let (Some((certificate, key)), Some(tls)) = (self.files.clone(), &self.tls) else {
             return Ok(false);
         };
         let read = spawn_blocking(move || Certificate::open_valid(&certificate, &key)).await;
-        let certificate = read.map_err(|error| Error(format!("cannot read the certificate: {error}")))??;
+        let certificate = read.context("cannot read the certificate")??;
 
         self.fingerprint = Some(certificate.fingerprint());
         tls.send_replace(certificate);
@@ -287,22 +286,18 @@ impl Server {
 fn start_background_tasks(app: &Arc<App>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(cleanup::run(Arc::clone(app)));
-    tasks.spawn(api::schedules::run_due(Arc::clone(app)));
+    tasks.spawn(service::schedules::runs::run_due(Arc::clone(app)));
     tasks.spawn(integrations::webhooks::run(Arc::clone(app)));
     tasks
 }
 
 /// Starts the thread that saves logs, and the driver's thread. Returns the driver's thread, which holds the lock on the
 /// data folder until it ends.
-fn start_threads(
-    driver: Driver,
-    lock: FolderLock,
-    save: impl FnOnce() + Send + 'static,
-) -> Result<JoinHandle<()>, Error> {
+fn start_threads(driver: Driver, lock: FolderLock, save: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-    let runtime = runtime.map_err(|error| Error(format!("cannot start a runtime: {error}")))?;
+    let runtime = runtime.context("cannot start a runtime")?;
 
-    let no_thread = |error| Error(format!("cannot start a thread: {error}"));
+    let no_thread = |error| anyhow!("cannot start a thread: {error}");
     thread::Builder::new()
         .name("logs".to_owned())
         .spawn(save)

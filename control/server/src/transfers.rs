@@ -25,12 +25,12 @@ use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::api::App;
 use crate::files::fetched::{self, IncomingFile};
 use crate::files::sink::STALL_TIMEOUT;
 use crate::files::{disk_problem, is_disk_full, read_chunk, run_blocking};
 use crate::relay;
 use crate::secret;
+use crate::service::App;
 use crate::store::Store;
 
 /// The largest number of hosts that download an artifact at the same time. Each one costs the buffers of a connection.
@@ -96,7 +96,9 @@ impl Transfer for TransferService {
     async fn fetch(&self, request: Request<FetchRequest>) -> Result<Response<Self::FetchStream>, Status> {
         let host = self.authenticate_host(request.metadata()).await?;
         let FetchRequest { sha256, offset } = request.into_inner();
-        let sha256: Digest = sha256.parse().map_err(Status::invalid_argument)?;
+        let sha256 = sha256
+            .parse::<Digest>()
+            .map_err(|error| Status::invalid_argument(format!("{error:#}")))?;
 
         let path = self.permitted_path(sha256, host).await?;
         let open = move || {

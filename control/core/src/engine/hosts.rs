@@ -7,7 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Answer, Change, Effect, Engine, Enrolment, HostEntry, Problem, Refusal, TaskPlace, Timer, refuse};
+use anyhow::anyhow;
+
+use super::{
+    Answer, Effect, Engine, EngineChange, EngineEvent, Enrolment, HostEntry, Problem, Refusal, TaskPlace, Timer, refuse,
+};
 use crate::model::action::Action;
 use crate::model::event;
 use crate::model::host::LABELS_MAX;
@@ -46,10 +50,10 @@ impl Engine {
         text::check_name("the cluster", &cluster).map_err(invalid)?;
         text::check("the machine id", &machine, text::NAME_MAX).map_err(invalid)?;
         if name == "all" {
-            return Err(invalid("`all` means all hosts: choose another name".to_owned()));
+            return Err(invalid(anyhow!("`all` means all hosts: choose another name")));
         }
         if machine.is_empty() || last_order > ORDER_NUMBER_MAX {
-            return Err(invalid(format!(
+            return Err(invalid(anyhow!(
                 "{name} sent no machine id, or the impossible order number {last_order}: reinstall its agent"
             )));
         }
@@ -96,8 +100,9 @@ impl Engine {
             clone: None,
         };
 
-        self.save(Change::Host(row.clone()));
+        self.save(EngineChange::Host(row.clone()));
         self.record_event(now, &name, event::HOST_ENROLLED, None, Some(&name), String::new());
+        self.emit(EngineEvent::HostEnrolled(name.clone()));
         self.hosts.insert(name, HostEntry::new(now, row));
         Ok(Answer::Done)
     }
@@ -106,6 +111,7 @@ impl Engine {
         self.find_host(name)?;
         self.drop_host(now, name, "was removed");
         self.record_event(now, who, event::HOST_REMOVED, None, Some(name), String::new());
+        self.emit(EngineEvent::HostRemoved(name.to_owned()));
         Ok(Answer::Done)
     }
 
@@ -147,6 +153,7 @@ impl Engine {
             changes.join(", ")
         };
         self.record_event(now, who, event::HOST_LABELLED, None, Some(name), detail);
+        self.emit(EngineEvent::HostLabelled(name.to_owned()));
         Ok(Answer::Done)
     }
 
@@ -194,6 +201,7 @@ impl Engine {
         row.cluster = cluster;
         self.save_host(name);
         self.record_event(now, who, event::HOST_LABELLED, None, Some(name), detail);
+        self.emit(EngineEvent::HostLabelled(name.to_owned()));
         Ok(Answer::Done)
     }
 
@@ -213,7 +221,8 @@ impl Engine {
         self.fail_host_tasks(now, name, self.last_job, &BTreeSet::new(), &format!("{name} {reason}"));
         if let Some(host) = self.hosts.remove(name) {
             self.timers.stop(&Timer::DeadHost(name.to_owned()));
-            self.save(Change::RemoveHost(name.to_owned()));
+            self.save(EngineChange::RemoveHost(name.to_owned()));
+            self.emit(EngineEvent::HostDropped(name.to_owned()));
             if host.session.is_some() {
                 self.effects.push_back(Effect::Close {
                     host: name.to_owned(),

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::tasks::format_time;
 use super::{
-    Answer, Change, Engine, HostEntry, JobEntry, OPEN_TASKS_MAX, Plan, Problem, Refusal, SavedJob, StageEntry,
-    Submission, refuse,
+    Answer, Engine, EngineChange, EngineEvent, HostEntry, JobEntry, OPEN_TASKS_MAX, Plan, Problem, Refusal, SavedJob,
+    StageEntry, Submission, refuse,
 };
 use crate::model::event;
 use crate::model::job::{self, JobId, NewJob, State, Task};
@@ -145,7 +145,7 @@ impl Engine {
         let mut stages = Vec::new();
         let mut task_count = 0;
         for (i, stage) in new.stage.into_iter().enumerate() {
-            let invalid = |detail| refuse(Problem::Invalid, format!("stage {}: {detail}", i + 1));
+            let invalid = |detail| refuse(Problem::Invalid, format!("stage {}: {detail:#}", i + 1));
             stage.check().map_err(invalid)?;
 
             let hosts = stage
@@ -165,7 +165,7 @@ impl Engine {
     /// Refuses the stage with this index if one of its hosts cannot get the secrets to which it refers.
     fn check_stage_secrets(&self, index: usize, hosts: &[String], options: &HostOptions) -> Result<(), Refusal> {
         self.check_secrets(hosts, options)
-            .map_err(|detail| refuse(Problem::Conflict, format!("stage {}: {detail}", index + 1)))
+            .map_err(|detail| refuse(Problem::Conflict, format!("stage {}: {detail:#}", index + 1)))
     }
 
     /// Starts a new job for the tasks that did not succeed in an ended job, from its first unsuccessful stage on.
@@ -283,7 +283,9 @@ impl Engine {
             job.stages.push(StageEntry::new(stage, tasks));
         }
 
-        self.save(Change::NewJob(Box::new(saved)));
+        let has_reboots = job.has_reboots();
+        self.save(EngineChange::NewJob(Box::new(saved)));
+        self.emit(EngineEvent::JobSubmitted { job: id, has_reboots });
         self.record_event(
             now,
             &job.row.author,

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::text;
@@ -22,34 +23,32 @@ impl Digest {
     /// Returns the hash.
     #[must_use]
     pub fn to_bytes(&self) -> [u8; 32] {
-        std::array::from_fn(|i| u8::from_str_radix(&self.0[2 * i..2 * i + 2], 16).expect("the digits are checked"))
+        hex::FromHex::from_hex(&self.0).expect("the digits are checked")
     }
 }
 
 impl From<[u8; 32]> for Digest {
     fn from(hash: [u8; 32]) -> Self {
-        Self(hash.iter().map(|byte| format!("{byte:02x}")).collect())
+        Self(hex::encode(hash))
     }
 }
 
 impl FromStr for Digest {
-    type Err = String;
+    type Err = anyhow::Error;
 
-    fn from_str(digits: &str) -> Result<Self, String> {
+    fn from_str(digits: &str) -> Result<Self> {
         if digits.len() != 64 || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             let shown = text::clean(digits, 80);
-            return Err(format!(
-                "{shown:?} is not a SHA-256: write the 64 digits that `hearsay artifact add` prints"
-            ));
+            bail!("{shown:?} is not a SHA-256: write the 64 digits that `hearsay artifact add` prints");
         }
         Ok(Self(digits.to_ascii_lowercase()))
     }
 }
 
 impl TryFrom<String> for Digest {
-    type Error = String;
+    type Error = anyhow::Error;
 
-    fn try_from(digits: String) -> Result<Self, String> {
+    fn try_from(digits: String) -> Result<Self> {
         digits.parse()
     }
 }

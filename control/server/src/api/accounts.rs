@@ -9,18 +9,19 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
 use hearsay_control::model::account::{ALL, Role, Roles};
-use hearsay_control::model::{duration, text};
+use hearsay_control::model::duration;
+use hearsay_control::model::text;
 use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
-use super::access::{Account, no_token};
 use super::login::NewToken;
-use super::{App, AppState, internal_error, list_limit, warnings};
+use super::{AppState, warnings};
 use crate::clock::wall_time;
-use crate::driver::DriverMessage;
 use crate::opening::FIRST_PASSWORD_FILE;
 use crate::secret;
+use crate::service::access::Account;
+use crate::service::{App, internal_error, list_limit};
 use crate::store::accounts::{self, AccessChange, TokenRow};
 use crate::store::{Store, TokenPurpose};
 
@@ -38,52 +39,31 @@ const WARNED_CLUSTERS_MAX: usize = 10;
 
 type AccountResponse = Result<Json<accounts::AccountRow>, Problem>;
 
-impl App {
-    /// Has the driver (the thread that writes to the database) save a change that `account` has made to accounts or
-    /// tokens.
-    async fn save_access_change(&self, account: Account, change: AccessChange) -> Result<(), Problem> {
-        self.ask_driver(|reply| DriverMessage::Access(account.name, change, reply))
-            .await
-            .map(drop)
-    }
-
-    /// Reads an account that was just added or changed, for the response.
-    async fn account_response(self: &Arc<Self>, name: String) -> AccountResponse {
-        let mut found = self.read(move |store| store.accounts(Some(&name))).await?;
-        let gone = || Problem::new(404, "not found", "somebody has just removed the account");
-        found.pop().map(Json).ok_or_else(gone)
-    }
-
-    /// Returns the headers of a response that warns of those `clusters` that have no host. A cluster exists only as a
-    /// name, so this is the only sign of a typing error.
-    pub(super) async fn warn_of_empty_clusters(
-        self: &Arc<Self>,
-        clusters: &BTreeSet<String>,
-    ) -> Result<HeaderMap, Problem> {
-        let mut empty = clusters.clone();
-        let find_empty = move |store: &Store| {
-            for cluster in store.clusters_with_hosts()? {
-                empty.remove(&cluster);
-            }
-            Ok(empty)
-        };
-        let empty = self.read(find_empty).await?;
-
-        let mut headers = HeaderMap::new();
-        for cluster in empty.iter().filter(|cluster| *cluster != ALL).take(WARNED_CLUSTERS_MAX) {
-            let text = format!("the cluster {cluster} has no host: check its name with `hearsay host ls`");
-            warnings::add(&mut headers, &text);
+/// Returns the headers of a response that warns of those `clusters` that have no host. A cluster exists only as a
+/// name, so this is the only sign of a typing error.
+pub(super) async fn warn_of_empty_clusters(app: &Arc<App>, clusters: &BTreeSet<String>) -> Result<HeaderMap, Problem> {
+    let mut empty = clusters.clone();
+    let find_empty = move |store: &Store| {
+        for cluster in store.clusters_with_hosts()? {
+            empty.remove(&cluster);
         }
-        Ok(headers)
-    }
+        Ok(empty)
+    };
+    let empty = app.read(find_empty).await?;
 
-    /// Returns the token with which the account has sent its request.
-    async fn own_token(self: &Arc<Self>, account: &Account) -> Result<TokenRow, Problem> {
-        let hash = account.token_hash.clone();
-        self.read(move |store| store.token_row(&hash))
-            .await?
-            .ok_or_else(no_token)
+    let mut headers = HeaderMap::new();
+    for cluster in empty.iter().filter(|cluster| *cluster != ALL).take(WARNED_CLUSTERS_MAX) {
+        let text = format!("the cluster {cluster} has no host: check its name with `hearsay host ls`");
+        warnings::add(&mut headers, &text);
     }
+    Ok(headers)
+}
+
+/// Reads an account that was just added or changed, for the response.
+async fn account_response(app: &Arc<App>, name: String) -> AccountResponse {
+    let mut found = app.read(move |store| store.accounts(Some(&name))).await?;
+    let gone = || Problem::new(404, "not found", "somebody has just removed the account");
+    found.pop().map(Json).ok_or_else(gone)
 }
 
 /// Validates a new password, if one is given, and returns its hash.
@@ -96,7 +76,7 @@ async fn hash_new_password(password: Option<String>) -> Result<Option<String>, P
             "the password is too short: take {PASSWORD_BYTES_MIN} characters or more"
         )));
     }
-    text::check("the password", &password, PASSWORD_BYTES_MAX).map_err(invalid)?;
+    text::check("the password", &password, PASSWORD_BYTES_MAX).map_err(|error| invalid(format!("{error:#}")))?;
 
     spawn_blocking(move || secret::hash_password(&password))
         .await
@@ -116,7 +96,7 @@ pub(super) fn check_clusters<'a>(mut clusters: impl Iterator<Item = &'a String>)
     };
     clusters
         .try_for_each(check)
-        .map_err(|detail| Problem::new(400, "not valid", detail).at("roles"))
+        .map_err(|detail| Problem::new(400, "not valid", format_args!("{detail:#}")).at("roles"))
 }
 
 /// The query parameters that select a page of accounts.
@@ -161,13 +141,11 @@ pub(super) async fn add(
     account.require_role(Role::Admin, ALL)?;
 
     let NewAccount { name, password, roles } = new;
-    let invalid_name = |detail| Problem::new(400, "not valid", detail).at("name");
+    let invalid_name = |detail| Problem::new(400, "not valid", format_args!("{detail:#}")).at("name");
     text::check_name("the account", &name).map_err(invalid_name)?;
     let Roles(roles_by_cluster) = &roles;
     check_clusters(roles_by_cluster.keys())?;
-    let headers = app
-        .warn_of_empty_clusters(&roles_by_cluster.keys().cloned().collect())
-        .await?;
+    let headers = warn_of_empty_clusters(&app, &roles_by_cluster.keys().cloned().collect()).await?;
 
     let change = AccessChange::AddAccount {
         name: name.clone(),
@@ -176,7 +154,7 @@ pub(super) async fn add(
         at: wall_time(),
     };
     app.save_access_change(account, change).await?;
-    Ok((StatusCode::CREATED, headers, app.account_response(name).await?))
+    Ok((StatusCode::CREATED, headers, account_response(&app, name).await?))
 }
 
 /// The body of a request that changes an account.
@@ -221,7 +199,7 @@ pub(super) async fn change(
     check_clusters(roles.keys())?;
     let granted = roles.iter().filter(|(_, role)| role.is_some());
     let granted = granted.map(|(cluster, _)| cluster.clone()).collect();
-    let headers = app.warn_of_empty_clusters(&granted).await?;
+    let headers = warn_of_empty_clusters(&app, &granted).await?;
 
     let password = hash_new_password(password).await?;
     let has_password = password.is_some();
@@ -242,7 +220,7 @@ pub(super) async fn change(
         let _ = tokio::fs::remove_file(app.data_folder.join(FIRST_PASSWORD_FILE)).await;
     }
 
-    Ok((headers, app.account_response(name).await?))
+    Ok((headers, account_response(&app, name).await?))
 }
 
 /// `DELETE /api/accounts/{name}`

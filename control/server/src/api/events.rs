@@ -14,9 +14,10 @@ use hearsay_web::{Parameters, Problem};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::access::Account;
-use super::streams::{HEARTBEAT_INTERVAL, NDJSON, abort_error, streaming_response};
-use super::{App, AppState, LIST_LENGTH_MAX, list_limit};
+use super::AppState;
+use super::streams::{HEARTBEAT_INTERVAL, NDJSON, abort_error, admit_stream, streaming_response};
+use crate::service::access::Account;
+use crate::service::{App, LIST_LENGTH_MAX, list_limit};
 use crate::store::readers::ReadKind;
 use crate::store::{EventFilter, Store};
 
@@ -60,7 +61,7 @@ pub(super) async fn list(
     // Read once more at the start, because events may have arrived between the query and the subscription.
     changed.mark_changed();
 
-    let _permit = app.admit_stream()?;
+    let _permit = admit_stream(&app)?;
     let stream = EventStream {
         app,
         account,

@@ -11,7 +11,7 @@ use futures_util::Stream;
 use hearsay_web::Problem;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::App;
+use crate::service::App;
 
 /// The maximum number of concurrent streams. It keeps the listener's remaining connections free for short requests.
 const STREAMS_MAX: usize = 1536;
@@ -26,14 +26,12 @@ pub(crate) fn stream_permits() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(STREAMS_MAX))
 }
 
-impl App {
-    /// Returns a permit to hold for the life of a stream, or a 503 error if too many streams are open.
-    pub(super) fn admit_stream(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        let detail = || format!("{STREAMS_MAX} clients follow jobs or events already: try again later");
-        Arc::clone(&self.stream_permits)
-            .try_acquire_owned()
-            .map_err(|_| Problem::new(503, "too many streams", detail()))
-    }
+/// Returns a permit to hold for the life of a stream, or a 503 error if too many streams are open.
+pub(super) fn admit_stream(app: &App) -> Result<OwnedSemaphorePermit, Problem> {
+    let detail = || format!("{STREAMS_MAX} clients follow jobs or events already: try again later");
+    Arc::clone(&app.stream_permits)
+        .try_acquire_owned()
+        .map_err(|_| Problem::new(503, "too many streams", detail()))
 }
 
 /// Returns a streaming response, with headers that keep proxies from buffering or caching it.

@@ -4,14 +4,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow, bail};
+use axum::http::uri::PathAndQuery;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hearsay_control::model::time::Time;
 use hearsay_service::address::ServiceAddress;
 use hearsay_service::tls;
-use hyper::header::{AUTHORIZATION, RETRY_AFTER};
-use hyper::http::uri::PathAndQuery;
-use hyper::{Request, StatusCode};
+use reqwest::StatusCode;
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, RETRY_AFTER};
 use ring::hmac::{self, HMAC_SHA256};
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
@@ -41,7 +42,7 @@ pub(crate) struct WebhookReceiver {
 }
 
 /// Splits a URL into its address and its path with the query. The fragment is dropped.
-fn split_url(url: &str) -> Result<(ServiceAddress, &str), String> {
+fn split_url(url: &str) -> Result<(ServiceAddress, &str)> {
     let url = url.split('#').next().unwrap_or(url);
     let server_start = url.find("://").map_or(0, |at| at + "://".len());
     let path_start = url[server_start..]
@@ -51,7 +52,7 @@ fn split_url(url: &str) -> Result<(ServiceAddress, &str), String> {
     let default_ports = [80, 443];
     let allowed_options: &[&str] = &[];
     Ok((
-        ServiceAddress::parse(origin, "http", default_ports, allowed_options)?,
+        ServiceAddress::parse(origin, "http", default_ports, allowed_options).map_err(|error| anyhow!(error))?,
         path,
     ))
 }
@@ -71,13 +72,14 @@ pub(super) fn origin(url: &str) -> String {
     format!("{scheme}://{}", server.strip_suffix(default_port).unwrap_or(server))
 }
 
-fn signing_key(secret: &str) -> Result<hmac::Key, &'static str> {
+fn signing_key(secret: &str) -> Result<hmac::Key> {
     let encoded = secret.strip_prefix(SECRET_PREFIX).unwrap_or(secret);
     let bytes = STANDARD
         .decode(encoded)
         .ok()
         .filter(|key| (24..=64).contains(&key.len()));
-    let bytes = bytes.ok_or("the secret is not `whsec_` and the base64 of 24 to 64 bytes: leave it out to get one")?;
+    let bytes =
+        bytes.context("the secret is not `whsec_` and the base64 of 24 to 64 bytes: leave it out to get one")?;
     Ok(hmac::Key::new(HMAC_SHA256, &bytes))
 }
 
@@ -93,23 +95,27 @@ fn parse_retry_after(value: &str, now: Time) -> Option<Duration> {
 }
 
 impl WebhookReceiver {
-    pub(crate) fn new(webhook: &Webhook) -> Result<Self, String> {
+    pub(crate) fn new(webhook: &Webhook) -> Result<Self> {
         if webhook.url.len() > URL_BYTES_MAX {
-            return Err(format!("the URL has more than {URL_BYTES_MAX} bytes"));
+            bail!("the URL has more than {URL_BYTES_MAX} bytes");
         }
 
         let (address, path) = split_url(&webhook.url)?;
         let [server] = &address.servers[..] else {
-            return Err("the URL names several servers: name one".to_owned());
+            bail!("the URL names several servers: name one");
         };
         let slash = if path.starts_with('/') { "" } else { "/" };
         let path = format!("{slash}{path}").parse().ok().filter(|_| path.is_ascii());
-        let path = path.ok_or("the URL has a space or another character that it cannot have: write it as %XX")?;
+        let path = path.context("the URL has a space or another character that it cannot have: write it as %XX")?;
 
         let tls = match (&webhook.ca, address.is_tls) {
-            (Some(_), false) => return Err("`ca` needs TLS: begin the URL with https://".to_owned()),
-            (Some(pem), true) => Some(tls::config_trusting(pem.as_bytes()).map_err(|error| format!("`ca`: {error}"))?),
-            (None, _) => tls::client_config_with_hint(&address, "--ca FILE")?,
+            (Some(_), false) => bail!("`ca` needs TLS: begin the URL with https://"),
+            (Some(pem), true) => Some(
+                tls::config_trusting(pem.as_bytes())
+                    .map_err(|error| anyhow!(error))
+                    .context("`ca`")?,
+            ),
+            (None, _) => tls::client_config_with_hint(&address, "--ca FILE").map_err(|error| anyhow!(error))?,
         };
 
         let old_signing_key = match &webhook.old_secret {
@@ -132,20 +138,11 @@ impl WebhookReceiver {
 
     /// Posts `body` once. `id` identifies the message, and stays the same across retries.
     pub(crate) async fn send(&self, id: &str, body: &str) -> Result<(), DeliveryFailure> {
-        let now = wall_time();
-        let timestamp = now.0 / 1000;
-        let signatures = self.sign(&format!("{id}.{timestamp}.{body}"), now);
-        let mut head = Request::builder()
-            .uri(self.path.clone())
-            .header("webhook-id", id)
-            .header("webhook-timestamp", timestamp)
-            .header("webhook-signature", signatures);
-        if let Some(login) = &self.authorization {
-            head = head.header(AUTHORIZATION, login);
-        }
-
         let failed = |detail| DeliveryFailure { detail, status: None, retry_after: None };
-        let post = http_client::post_json(&self.server, self.tls.as_ref(), head, body.to_owned());
+        let post = async {
+            let headers = self.headers(id, body)?;
+            http_client::post_json(&self.server, self.tls.as_ref(), &self.path, headers, body.to_owned()).await
+        };
         let response = timeout(SEND_TIMEOUT, post)
             .await
             .map_err(|_| {
@@ -155,7 +152,7 @@ impl WebhookReceiver {
                     SEND_TIMEOUT.as_secs()
                 ))
             })?
-            .map_err(|error| failed(format!("cannot reach {}: {error}", self.server)))?;
+            .map_err(|error| failed(format!("cannot reach {}: {error:#}", self.server)))?;
 
         let remedy = match response.status() {
             status if status.is_success() => return Ok(()),
@@ -174,6 +171,22 @@ impl WebhookReceiver {
             status: Some(response.status().as_u16()),
             retry_after,
         })
+    }
+
+    /// Returns the headers that identify and sign a message.
+    fn headers(&self, id: &str, body: &str) -> Result<HeaderMap> {
+        let now = wall_time();
+        let timestamp = now.0 / 1000;
+        let signatures = self.sign(&format!("{id}.{timestamp}.{body}"), now);
+
+        let mut headers = HeaderMap::new();
+        headers.insert("webhook-id", HeaderValue::from_str(id)?);
+        headers.insert("webhook-timestamp", timestamp.into());
+        headers.insert("webhook-signature", HeaderValue::from_str(&signatures)?);
+        if let Some(login) = &self.authorization {
+            headers.insert(AUTHORIZATION, HeaderValue::from_str(login)?);
+        }
+        Ok(headers)
     }
 
     /// Returns the value of the header `webhook-signature`: a signature for each valid secret, separated by spaces.

@@ -9,7 +9,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use hearsay_server::{Backup, Config, Error, Server};
+use anyhow::Result;
+use hearsay_server::{Backup, Config, Server};
 use hearsay_testing::until_seen_async;
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
@@ -18,7 +19,7 @@ use crate::batches::{enrol_host, next_item, upload_artifact};
 use crate::support::{AgentSession, ApiClient, database, sqlite_config, start_server};
 
 /// Backs up the data folder `data` into `file`. `url` names a PostgreSQL database, and `None` means SQLite.
-async fn back_up(data: &Path, url: Option<String>, file: &Path) -> Result<Backup, Error> {
+async fn back_up(data: &Path, url: Option<String>, file: &Path) -> Result<Backup> {
     let data = data.to_owned();
     let file = file.to_owned();
     spawn_blocking(move || hearsay_server::back_up(&data, url, &file))
@@ -26,7 +27,7 @@ async fn back_up(data: &Path, url: Option<String>, file: &Path) -> Result<Backup
         .unwrap()
 }
 
-async fn restore(file: &Path, data: &Path, url: Option<String>) -> Result<Backup, Error> {
+async fn restore(file: &Path, data: &Path, url: Option<String>) -> Result<Backup> {
     let data = data.to_owned();
     let file = file.to_owned();
     spawn_blocking(move || hearsay_server::restore(&file, &data, url, hearsay_server::RestoredAccess::Keep))
@@ -45,8 +46,8 @@ fn entry_names(folder: &Path) -> Vec<String> {
     names
 }
 
-fn assert_refused(result: Result<Backup, Error>, expected: &str) {
-    let error = result.expect_err(expected).to_string();
+fn assert_refused(result: Result<Backup>, expected: &str) {
+    let error = format!("{:#}", result.expect_err(expected));
     assert!(error.contains(expected), "{error}");
 }
 
@@ -295,7 +296,7 @@ async fn a_wrong_file_or_folder_is_refused_and_nothing_is_lost() {
         fs::write(target.join(name), "").unwrap();
     }
 
-    let error = Server::start(sqlite_config(&target)).await.unwrap_err().to_string();
+    let error = format!("{:#}", Server::start(sqlite_config(&target)).await.unwrap_err());
     assert!(error.contains("repeat `hearsay server restore`"), "{error}");
 
     restore(&file, &target, None).await.unwrap();

@@ -12,6 +12,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use anyhow::anyhow;
 use hearsay_control::installer::{self, Failure, RECOVERIES_MAX, Record, current, unfinished};
 use hearsay_control::model::component::{Component, Facts, Health};
 use hearsay_control::model::patch;
@@ -178,7 +179,7 @@ impl UpdateSite {
             let Some(Poll::Ready(result)) = polls.find(Poll::is_ready) else {
                 return true;
             };
-            base.log(|| format!("step {mark} ends: {result:?}"));
+            base.log(|| format!("step {mark} ends: {}", describe_result(&result)));
             self.results.insert(mark.clone(), result);
             false
         });
@@ -211,7 +212,7 @@ impl UpdateSite {
     pub(in super::super) fn kill_step(&mut self, draw: &mut RandomStream) -> bool {
         let Some(mark) = self.pick_step(draw) else { return false };
         self.running.remove(&mark);
-        self.results.insert(mark, Err(Failure::Failed("killed".to_owned())));
+        self.results.insert(mark, Err(Failure::Failed(anyhow!("killed"))));
         true
     }
 
@@ -326,5 +327,13 @@ fn report_broken_member(software: &mut Software, ticket: &Ticket) {
         software
             .events
             .push((ticket.clone(), MachineEvent::BrokenMemberAccepted));
+    }
+}
+
+/// Describes a step's result for the trace. The `Debug` of an error may have a backtrace, which depends on the machine.
+fn describe_result(result: &StepResult) -> String {
+    match result {
+        Err(Failure::Failed(error)) => format!("Err(Failed({:?}))", format!("{error:#}")),
+        _ => format!("{result:?}"),
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
-use super::{BatchRun, Change, Fleet};
+use super::{BatchChange, BatchRun, Fleet};
 use crate::model::batch::{BatchId, Item};
 use crate::model::job::{self, State};
 use crate::model::time::Now;
@@ -58,7 +58,7 @@ impl Fleet {
 
             // The batch stops, because all its further items would fail in the same way.
             if let Err(reason) = self.engine.check_secrets([&host], &self.batches.open[&id].row.options) {
-                self.cancel_pending_items(id, &reason);
+                self.cancel_pending_items(id, &format!("{reason:#}"));
                 queue.insert((load, host));
                 continue;
             }
@@ -212,7 +212,7 @@ impl Fleet {
             earlier_hosts,
             slot,
         };
-        self.save_batch(Change::Item(id, item.clone()));
+        self.save_batch(BatchChange::Item(id, item.clone()));
         self.batches.add_running(id, item);
 
         was_blocked

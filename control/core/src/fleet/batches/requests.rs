@@ -1,7 +1,9 @@
 //! Handles the requests that start, cancel, retry and remove batches. A batch runs one command once for each of many
 //! items.
 
-use super::{Change, Fleet, Request, SavedBatch, Start};
+use anyhow::anyhow;
+
+use super::{BatchChange, Fleet, Request, SavedBatch, Start};
 use crate::engine::{Answer, Problem, Refusal, refuse};
 use crate::model::batch::{self, Batch, BatchId, NewBatch, Progress};
 use crate::model::job::{JobId, State};
@@ -21,7 +23,7 @@ impl Fleet {
             Request::Cancel { who, batch } => self.cancel_batch(now, &who, batch, &format!("cancelled by {who}")),
             Request::Retry { who, batch } => self.retry_batch(now, &who, *batch),
             Request::Remove { who, batch } => self.check_batch_ended(batch).map(|()| {
-                self.save_batch(Change::Remove(batch));
+                self.save_batch(BatchChange::Remove(batch));
                 self.record_batch_event(now, &who, "batch.removed", batch, None, "");
                 batch
             }),
@@ -62,7 +64,7 @@ impl Fleet {
         let chosen = new
             .on
             .choose(self.engine.host_rows())
-            .map_err(|detail| invalid(format!("`on`: {detail}")))?;
+            .map_err(|detail| invalid(anyhow!("`on`: {detail:#}")))?;
         let rows = chosen.iter().filter_map(|host| self.engine.host_row(host));
         let hosts = rows.map(|row| (row.name.clone(), row.cluster.clone())).collect();
         self.engine
@@ -109,7 +111,7 @@ impl Fleet {
         let first_unstarted = 0;
         let progress = initial_progress(count, successful, first_unstarted);
         let saved = SavedBatch::new(row.clone(), progress.clone());
-        self.save_batch(Change::Add(Box::new(saved), key));
+        self.save_batch(BatchChange::Add(Box::new(saved), key));
         self.batches.add(row, progress);
         Ok(id)
     }

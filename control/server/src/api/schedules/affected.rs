@@ -6,18 +6,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use anyhow::Result;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use hearsay_control::model::account::Role;
 use hearsay_web::Problem;
 
-use super::require_schedule_role;
-use super::targets::Inventory;
-use crate::api::access::Account;
-use crate::api::{App, AppState, warnings};
+use crate::api::{AppState, warnings};
 use crate::clock::wall_time;
 use crate::schedules::Schedule;
+use crate::service::App;
+use crate::service::access::Account;
+use crate::service::schedules::rights::require_schedule_role;
+use crate::service::schedules::targets::Inventory;
 use crate::store::readers::ReadKind;
 use crate::store::{self, Store};
 
@@ -30,7 +32,7 @@ const NAMES_MAX: usize = 10;
 /// A schedule with the hosts on which it would run now, or with the reason why it would not run.
 struct Outlook {
     schedule: Schedule,
-    hosts: Result<BTreeSet<String>, String>,
+    hosts: Result<BTreeSet<String>>,
 }
 
 /// Adds warnings about schedules to the response, if the request is one that can affect them.
@@ -113,7 +115,7 @@ async fn compare(
         let effect = match hosts {
             Ok(hosts) if hosts.is_superset(earlier) => continue,
             Ok(hosts) => format!("will no longer run on {}", list(&Vec::from_iter(earlier - &hosts))),
-            Err(reason) => format!("cannot run now: {reason}"),
+            Err(reason) => format!("cannot run now: {reason:#}"),
         };
 
         if require_schedule_role(account, Role::Viewer, &schedule).is_ok() {

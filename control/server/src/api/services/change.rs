@@ -33,15 +33,16 @@ use hearsay_web::{Body, Parameters, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::client::new_password_name;
 use super::{ServicePath, VisibleRows};
-use crate::api::access::Account;
+use crate::api::AppState;
 use crate::api::jobs::{DryRunQuery, idempotency_key};
-use crate::api::{App, AppState, internal_error, refusal_to_problem};
 use crate::clock::wall_time;
 use crate::driver::{DriverMessage, services};
 use crate::files::{disk_problem, run_blocking};
 use crate::secret;
+use crate::service::access::Account;
+use crate::service::services::new_password_name;
+use crate::service::{App, internal_error, refusal_to_problem};
 use crate::stacks::render::{FileDiff, diff_bundles};
 use crate::stacks::{builtin, digest};
 use crate::store::Store;
@@ -332,7 +333,7 @@ impl OperationCall {
             .await?;
         let render = move || Ok(templates.render(&draft).map(|bundle| (draft, bundle)));
         let rendered = run_blocking(render).await.map_err(|error| disk_problem(&error))?;
-        rendered.map_err(|detail| Problem::new(400, "not valid", detail).at("stack"))
+        rendered.map_err(|detail| Problem::new(400, "not valid", format_args!("{detail:#}")).at("stack"))
     }
 
     /// Renders the configuration files, and stores everything that the hosts will fetch as artifacts.

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail, ensure};
+use axum::http::uri::PathAndQuery;
 use hearsay_control::model::text;
 use hearsay_service::address::ServiceAddress;
 use hearsay_service::tls;
-use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Bytes;
-use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue};
-use hyper::{Request, StatusCode, Uri};
+use reqwest::StatusCode;
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use serde_json::Value;
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
@@ -33,25 +33,24 @@ pub(super) struct ModelEndpoint {
     /// The address as `HOST:PORT`.
     server: String,
     tls: Option<Arc<ClientConfig>>,
-    path: Uri,
+    path: PathAndQuery,
     /// The API key, and the name and value of the header that carries it.
     key: Option<(String, HeaderName, HeaderValue)>,
     pub(super) format: ResponseFormat,
 }
 
 impl ModelEndpoint {
-    pub(super) fn new(model: &Model) -> Result<Self, String> {
+    pub(super) fn new(model: &Model) -> Result<Self> {
         // The two lists are the default ports without and with TLS, and the options that may follow the URL's `?`.
         let address = ServiceAddress::parse(
             &model.url,
             "http",
             [80, 443],
             &["ca", "format", "api-version", "key-header"],
-        )?;
+        )
+        .map_err(|error| anyhow!(error))?;
         let ([server], None) = (&address.servers[..], &address.login) else {
-            return Err(
-                "name one server without a login, as in https://HOST/v1. HEARSAY_LLM_KEY has the key".to_owned(),
-            );
+            bail!("name one server without a login, as in https://HOST/v1. HEARSAY_LLM_KEY has the key");
         };
 
         let option = |name: &str| address.options.get(name).map(String::as_str);
@@ -59,7 +58,7 @@ impl ModelEndpoint {
             None | Some("json_schema") => ResponseFormat::JsonSchema,
             Some("json_object") => ResponseFormat::JsonObject,
             Some("text") => ResponseFormat::Text,
-            Some(_) => return Err("`format=` is json_schema, json_object or text".to_owned()),
+            Some(_) => bail!("`format=` is json_schema, json_object or text"),
         };
 
         let is_word = |text: &str| {
@@ -71,7 +70,7 @@ impl ModelEndpoint {
         let query = match option("api-version") {
             None => String::new(),
             Some(version) if is_word(version) => format!("?api-version={version}"),
-            Some(_) => return Err("`api-version=` needs a version such as 2024-10-21".to_owned()),
+            Some(_) => bail!("`api-version=` needs a version such as 2024-10-21"),
         };
         let path = format!(
             "{}/chat/completions{query}",
@@ -79,14 +78,14 @@ impl ModelEndpoint {
         );
         let path = path
             .parse()
-            .map_err(|_| "the path of the URL has a space or another character that it cannot have")?;
+            .map_err(|_| anyhow!("the path of the URL has a space or another character that it cannot have"))?;
 
         // Only Azure has an `api-version` in its URLs. It needs the key in `api-key`, because it treats a bearer token
         // as a token of Entra ID.
         let default_header = if query.is_empty() { "authorization" } else { "api-key" };
         let name = option("key-header").unwrap_or(default_header);
-        let name =
-            HeaderName::try_from(name).map_err(|_| "`key-header=` needs the name of a header, such as api-key")?;
+        let name = HeaderName::try_from(name)
+            .map_err(|_| anyhow!("`key-header=` needs the name of a header, such as api-key"))?;
         let key = model.key.as_deref().map(str::trim).filter(|key| !key.is_empty());
         let key = key.map(|key| {
             let header_text = if name == AUTHORIZATION {
@@ -96,12 +95,12 @@ impl ModelEndpoint {
             };
             HeaderValue::try_from(header_text)
                 .map(|value| (key.to_owned(), name, value))
-                .map_err(|_| "HEARSAY_LLM_KEY has a control character")
+                .map_err(|_| anyhow!("HEARSAY_LLM_KEY has a control character"))
         });
 
         Ok(Self {
             server: server.clone(),
-            tls: tls::client_config(&address)?,
+            tls: tls::client_config(&address).map_err(|error| anyhow!(error))?,
             path,
             key: key.transpose()?,
             format,
@@ -114,9 +113,9 @@ impl ModelEndpoint {
 
     /// Requests a chat completion, and returns the body of the response. The text of an error completes the sentence
     /// "the model …".
-    pub(super) async fn complete(&self, request: &Value) -> Result<Bytes, String> {
+    pub(super) async fn complete(&self, request: &Value) -> Result<Vec<u8>> {
         let too_slow = |_| {
-            format!(
+            anyhow!(
                 "has not answered within {} s: use a faster one",
                 EXCHANGE_TIMEOUT.as_secs()
             )
@@ -124,12 +123,12 @@ impl ModelEndpoint {
         let (status, body) = timeout(EXCHANGE_TIMEOUT, self.exchange(request))
             .await
             .map_err(too_slow)?
-            .map_err(|error| format!("cannot be reached: {error}. Start it, or correct the server's --llm"))?;
+            .map_err(|error| anyhow!("cannot be reached: {error:#}. Start it, or correct the server's --llm"))?;
 
         match status {
             _ if status.is_success() => Ok(body),
             // The body of these errors is not shown, because it may quote a part of the key.
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(format!(
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(anyhow!(
                 "responds with {status}: check the server's HEARSAY_LLM_KEY, and ?key-header= in its --llm"
             )),
             StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY if self.format != ResponseFormat::Text => {
@@ -141,26 +140,27 @@ impl ModelEndpoint {
                 };
                 let remedy =
                     format!("If it refuses the `response_format`, add ?format={simpler_format} to the server's --llm");
-                Err(format!(
+                Err(anyhow!(
                     "responds with {status}: {}. {remedy}",
                     message.trim_end_matches('.')
                 ))
             }
-            _ => Err(format!("responds with {status}: {}", self.error_message(&body))),
+            _ => Err(anyhow!("responds with {status}: {}", self.error_message(&body))),
         }
     }
 
     /// Sends the request and reads the response. Dropping the future closes the connection, which stops the model.
-    async fn exchange(&self, request: &Value) -> Result<(StatusCode, Bytes), http_client::HttpClientError> {
-        let mut head = Request::builder().uri(self.path.clone());
-        if let Some((_, name, value)) = &self.key {
-            head = head.header(name, value);
+    async fn exchange(&self, request: &Value) -> Result<(StatusCode, Vec<u8>)> {
+        let headers = HeaderMap::from_iter(self.key.iter().map(|(_, name, value)| (name.clone(), value.clone())));
+        let json = request.to_string();
+        let mut response = http_client::post_json(&self.server, self.tls.as_ref(), &self.path, headers, json).await?;
+
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await.map_err(http_client::root_cause)? {
+            ensure!(body.len() + chunk.len() <= RESPONSE_BYTES_MAX, "length limit exceeded");
+            body.extend_from_slice(&chunk);
         }
-        let (head, body) = http_client::post_json(&self.server, self.tls.as_ref(), head, request.to_string())
-            .await?
-            .into_parts();
-        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
-        Ok((head.status, body))
+        Ok((response.status(), body))
     }
 
     /// Extracts the message from an error response in any of the usual forms, and removes the API key from it.
@@ -192,7 +192,7 @@ mod tests {
         ] {
             let model = Model::new(format!("http://127.0.0.1/v1?{query}"), "m".to_owned(), None);
             assert!(
-                ModelEndpoint::new(&model).err().expect(query).contains(reason),
+                format!("{:#}", ModelEndpoint::new(&model).err().expect(query)).contains(reason),
                 "{query}"
             );
         }
