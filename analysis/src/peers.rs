@@ -18,7 +18,7 @@ use crate::plot::peers::{Line, times};
 use crate::report::format::{NONE, bytes, interval, ms, significant};
 use crate::report::page::ReportPage;
 use crate::report::sheet::{Cell, Sheet, SheetBuilder};
-use crate::report::{Block, Options, Report, ReportError};
+use crate::report::{Block, Options, ReportError};
 use crate::stats::{Interval, bootstrap_medians, median, percentile_interval, rng};
 
 /// The minimum number of events that a run needs to appear in the figure. Runs with fewer events, and runs with
