@@ -136,7 +136,7 @@ pub use model::event::{EventId, EventOptions, Priority, QueryOptions, Via};
 #[cfg(feature = "keyring")]
 pub use model::keyring::{self, Key, Keyring, KeyringError, Plain};
 pub use model::member::{Claim, INCARNATION_MAX, METADATA_MAX, MemberState, Metadata};
-pub use node::{Change, Member, Node, NodeBuilder, SEEDS_MAX, SHORT_LEN};
+pub use node::{ChangedMember, Member, Node, NodeBuilder, SEEDS_MAX, SHORT_LEN};
 #[doc(hidden)]
 pub use node::{HELLO_QUESTION, NOT_AN_AGENT};
 // A program that records its node needs these, as `examples/record_replay.rs` shows.

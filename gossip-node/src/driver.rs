@@ -18,7 +18,7 @@ use crate::calls::Calls;
 use crate::exposure::Exposure;
 use crate::handle::DriverCall;
 use crate::history::History;
-use crate::hook::{Hook, Step, Way};
+use crate::hook::{DatagramDirection, Hook, Step};
 use crate::leave::Leaving;
 use crate::network::Network;
 use crate::news::ReportingState;
@@ -31,7 +31,7 @@ use crate::tags::LongTags;
 use crate::timer::{Time, Timer};
 use crate::uploads::UploadStore;
 use crate::wall::WallClock;
-use crate::warnings::{Trouble, Warnings};
+use crate::warnings::{Diagnosis, Warnings};
 
 /// The maximum number of datagrams that are read in one go, before timers and callers get their turn.
 const READ_BATCH_MAX: usize = 64;
@@ -189,7 +189,7 @@ impl Driver {
                 result = self.network.socket.readable() => {
                     match result {
                         Ok(()) => self.receive_batch(&mut datagram),
-                        Err(error) => self.warnings.report(Trouble::ReceiveFailed(error.to_string())),
+                        Err(error) => self.warnings.report(Diagnosis::ReceiveFailed(error.to_string())),
                     }
                     // During a flood this branch is always ready, so callers would starve without this.
                     if let Ok(call) = calls.try_recv() {
@@ -246,13 +246,13 @@ impl Driver {
     fn run_due_work(&mut self) -> Duration {
         let now = self.now();
         // The hook releases the datagrams that it has delayed.
-        while let Some((way, peer, bytes)) = self.hook.release(now) {
-            match way {
-                Way::In => {
+        while let Some((direction, peer, bytes)) = self.hook.release(now) {
+            match direction {
+                DatagramDirection::In => {
                     let at = self.now();
                     self.on_datagram(at, peer, &bytes);
                 }
-                Way::Out => self.network.send(now, &self.node, peer, &bytes),
+                DatagramDirection::Out => self.network.send(now, &self.node, peer, &bytes),
             }
         }
 
@@ -300,7 +300,7 @@ impl Driver {
     fn drain_outputs(&mut self, at: Instant) {
         while let Some(Transmit { to, len }) = self.node.poll_transmit(at, &mut self.send_buffer) {
             let bytes = &self.send_buffer[..len];
-            if !self.hook.intercept(at, Way::Out, to, bytes) {
+            if !self.hook.intercept(at, DatagramDirection::Out, to, bytes) {
                 self.network.send(at, &self.node, to, bytes);
             }
         }

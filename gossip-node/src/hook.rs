@@ -21,15 +21,15 @@ pub trait Hook: Send {
     /// Observes every input and output of the node, in order.
     fn observe(&mut self, _at: Instant, _step: Step<'_>) {}
 
-    /// Sees each datagram before the socket (`Way::Out`) or the node (`Way::In`) does. Returns true to take the
+    /// Sees each datagram before the socket (`Out`) or the node (`In`) does. Returns true to take the
     /// datagram, which is then lost unless [`release`](Self::release) returns it later.
-    fn intercept(&mut self, _at: Instant, _way: Way, _peer: SocketAddr, _bytes: &[u8]) -> bool {
+    fn intercept(&mut self, _at: Instant, _way: DatagramDirection, _peer: SocketAddr, _bytes: &[u8]) -> bool {
         false
     }
 
     /// Returns an intercepted datagram that is now due, with its direction and peer. Each time the driver wakes up, it
     /// calls this method until the result is `None`.
-    fn release(&mut self, _at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
+    fn release(&mut self, _at: Instant) -> Option<(DatagramDirection, SocketAddr, Bytes)> {
         None
     }
 
@@ -50,7 +50,7 @@ impl Hook for () {}
 
 /// Direction of a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub enum DatagramDirection {
     /// To this agent.
     In,
     /// From this agent.

@@ -119,7 +119,7 @@ pub use gossip_core::{Bytes, CommandError, EventOptions, Priority};
 #[doc(hidden)]
 pub use hearsay_base::text::read as read_text;
 pub use history::{Change, Event, EventKind, Events};
-pub use hook::{Hook, Step, Way};
+pub use hook::{DatagramDirection, Hook, Step};
 pub use leave::LeaveOptions;
 #[cfg(feature = "long-messages")]
 pub use long::{LONG_MESSAGE_MAX, LongMessage};

@@ -12,11 +12,11 @@ use tokio::task::JoinSet;
 
 use crate::Driver;
 use crate::handle::WeakHandle;
-use crate::hook::Way;
+use crate::hook::DatagramDirection;
 use crate::paths::{AgentView, InboundDatagram, PathOutput, Paths};
 use crate::seeds::SeedBook;
 use crate::socket::Socket;
-use crate::warnings::{Trouble, Warnings};
+use crate::warnings::{Diagnosis, Warnings};
 
 /// The socket, and what the agent knows about how to reach other agents.
 pub(crate) struct Network {
@@ -42,7 +42,7 @@ impl Network {
             && error.kind() != io::ErrorKind::WouldBlock
             && (node.member(&to).is_some_and(|member| member.state.is_live()) || node.seeds().contains(&to))
         {
-            let trouble = Trouble::SendFailed { from: node.local(), to, reason: error.to_string() };
+            let trouble = Diagnosis::SendFailed { from: node.local(), to, reason: error.to_string() };
             self.warnings.report(trouble.clone());
             self.paths.record_failure(now, to, trouble);
         }
@@ -57,10 +57,10 @@ impl Network {
 
     /// Adapts the reason why a seed does not let the agent join to the kind of socket.
     #[cfg_attr(not(feature = "tls"), allow(clippy::unused_self))]
-    pub(crate) fn explain(&self, cause: Trouble) -> Trouble {
+    pub(crate) fn explain(&self, cause: Diagnosis) -> Diagnosis {
         #[cfg(feature = "tls")]
-        if let (Trouble::NoAnswer(seed), Some(_)) = (&cause, &self.socket.tls) {
-            return Trouble::Tls(crate::tls::TlsTrouble::NoAnswer(*seed));
+        if let (Diagnosis::NoAnswer(seed), Some(_)) = (&cause, &self.socket.tls) {
+            return Diagnosis::Tls(crate::tls::TlsTrouble::NoAnswer(*seed));
         }
         cause
     }
@@ -98,7 +98,7 @@ impl Driver {
     /// Gives the core a datagram, unless it is intercepted by the hook, which a program can install to observe the
     /// agent's inputs and outputs.
     fn deliver(&mut self, at: Instant, from: SocketAddr, bytes: &[u8]) {
-        if !self.hook.intercept(at, Way::In, from, bytes) {
+        if !self.hook.intercept(at, DatagramDirection::In, from, bytes) {
             self.on_datagram(at, from, bytes);
         }
     }
@@ -111,7 +111,7 @@ impl Driver {
 
     /// Takes the outcome of a TLS connection to `to`, which is `None` if it has been established.
     #[cfg(feature = "tls")]
-    pub(crate) fn on_connection_attempt(&mut self, to: SocketAddr, trouble: Option<Trouble>) {
+    pub(crate) fn on_connection_attempt(&mut self, to: SocketAddr, trouble: Option<Diagnosis>) {
         let Some(trouble) = trouble else {
             return self.network.paths.forget_connection_failure(to);
         };

@@ -15,7 +15,7 @@ use tracing::warn;
 use crate::driver::AgentPhase;
 use crate::history::{Change, EventKind};
 use crate::members::name_or_address;
-use crate::warnings::Trouble;
+use crate::warnings::Diagnosis;
 use crate::{Driver, Stamp, frame};
 use members::Arrivals;
 pub(crate) use members::{INTRODUCTION_TIMEOUT, SUCCESSION_TIMEOUT};
@@ -85,7 +85,8 @@ impl Driver {
             Event::QueryClosed { id, .. } => self.queries.on_closed(id.sequence),
             Event::NameConflict { addr, other } => {
                 let name = self.member_name(addr);
-                self.warnings.report(Trouble::SameName { name, members: [other, addr] });
+                self.warnings
+                    .report(Diagnosis::SameName { name, members: [other, addr] });
             }
             Event::Left => self.phase = AgentPhase::Left,
             _ => {}
@@ -95,13 +96,13 @@ impl Driver {
     /// Counts an event or query that does not have the layout that agents write, and warns of it.
     pub(crate) fn refuse_frame(&mut self, origin: SocketAddr) {
         self.reporting.frames_refused += 1;
-        self.warnings.report(Trouble::UnnamedEvent(self.member_name(origin)));
+        self.warnings.report(Diagnosis::UnnamedEvent(self.member_name(origin)));
     }
 
     /// Warns if a received event or query is longer than this agent's own `datagram_max` allows.
     fn warn_if_too_long(&self, origin: SocketAddr, payload: &[u8]) {
         if payload.len() > event_payload_max::<SocketAddr>(self.node.config()) {
-            self.warnings.report(Trouble::EventTooLong(self.member_name(origin)));
+            self.warnings.report(Diagnosis::EventTooLong(self.member_name(origin)));
         }
     }
 

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout_at};
 use crate::agent::check_name;
 use crate::handle::WeakHandle;
 use crate::history::EventKind;
-use crate::warnings::Trouble;
+use crate::warnings::Diagnosis;
 use crate::{Agent, Driver, Error, Stamp, frame};
 
 /// The pause before the first waiting event tries again to find room.
@@ -176,7 +176,7 @@ pub(crate) async fn watch_contact(agent: WeakHandle) {
         for member in driver.node.members_out_of_contact(now).take(WARNING_NAMES_MAX) {
             driver
                 .warnings
-                .report(Trouble::OutOfContact(driver.member_name(member)));
+                .report(Diagnosis::OutOfContact(driver.member_name(member)));
         }
         driver.warn_of_lag();
         driver.uploads.expire(now);

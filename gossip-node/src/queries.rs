@@ -26,7 +26,7 @@ use tokio::sync::mpsc;
 use crate::history::EventKind;
 use crate::parts::Assembly;
 use crate::uploads::UploadKind;
-use crate::warnings::Trouble;
+use crate::warnings::Diagnosis;
 use crate::{Driver, Error, Origin, Stamp, frame};
 pub use answer::RESPONSE_MAX;
 pub use request::REQUEST_MAX;
@@ -345,7 +345,7 @@ impl Driver {
                 };
                 let has_dropped_unanswered = self.queries.remember_incoming(now, line, incoming);
                 if has_dropped_unanswered {
-                    self.warnings.report(Trouble::QueriesDropped);
+                    self.warnings.report(Diagnosis::QueriesDropped);
                 }
             }
             None => self.queries.finished.push(id),

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::handle::WeakHandle;
 use crate::paths::AgentView;
-use crate::warnings::Trouble;
+use crate::warnings::Diagnosis;
 use crate::{Agent, Driver, Error};
 pub(crate) use book::SeedBook;
 pub(crate) use found::{FoundSeeds, seeds_in_snapshot};
@@ -77,7 +77,7 @@ impl Agent {
             if is_hopeless || Instant::now() >= deadline {
                 return Err(match &causes[..] {
                     [] if !seeds.is_empty() => Error::NotJoined("the seeds lead only to this agent itself".to_owned()),
-                    all if all.iter().all(|cause| matches!(cause, Trouble::NoAnswer(_))) => Error::NoAnswer,
+                    all if all.iter().all(|cause| matches!(cause, Diagnosis::NoAnswer(_))) => Error::NoAnswer,
                     _ => not_joined_error(causes),
                 });
             }
@@ -99,7 +99,7 @@ impl Agent {
                 .with(move |driver| driver.poll_seed_failures(&asked, Some(added_at)))
                 .await?;
             if causes.iter().all(has_no_address) || Instant::now() >= deadline {
-                return Ok(causes.iter().map(Trouble::to_string).collect());
+                return Ok(causes.iter().map(Diagnosis::to_string).collect());
             }
             sleep(JOIN_POLL_INTERVAL).await;
         }
@@ -116,14 +116,14 @@ impl Agent {
 }
 
 /// Returns true if the cause is that a seed has no usable address, so that waiting for a response is pointless.
-fn has_no_address(cause: &Trouble) -> bool {
-    matches!(cause, Trouble::Unresolved { .. } | Trouble::OtherAddressFamily(_))
+fn has_no_address(cause: &Diagnosis) -> bool {
+    matches!(cause, Diagnosis::Unresolved { .. } | Diagnosis::OtherAddressFamily(_))
 }
 
 /// Builds the error for a failed join. Silent seeds come last, so that the limit cuts off the least specific causes.
-fn not_joined_error(mut causes: Vec<Trouble>) -> Error {
-    causes.sort_by_key(|cause| matches!(cause, Trouble::NoAnswer(_)));
-    let texts: Vec<String> = causes.iter().take(CAUSES_MAX).map(Trouble::to_string).collect();
+fn not_joined_error(mut causes: Vec<Diagnosis>) -> Error {
+    causes.sort_by_key(|cause| matches!(cause, Diagnosis::NoAnswer(_)));
+    let texts: Vec<String> = causes.iter().take(CAUSES_MAX).map(Diagnosis::to_string).collect();
     Error::NotJoined(texts.join("; "))
 }
 
@@ -206,7 +206,7 @@ impl Driver {
         &mut self,
         texts: &[String],
         since: Option<gossip_core::Instant>,
-    ) -> Result<(), Vec<Trouble>> {
+    ) -> Result<(), Vec<Diagnosis>> {
         let causes = self.poll_seed_failures(texts, since);
         let now = self.now();
         let (network, view) = self.network_and_view(now);
@@ -224,7 +224,7 @@ impl Driver {
     /// Returns a cause for each host of the seeds in `texts` that is neither this agent nor a member that has responded
     /// at or after `since`. It also starts the work on seeds that is due, and schedules another call if a member is
     /// silent.
-    fn poll_seed_failures(&mut self, texts: &[String], since: Option<gossip_core::Instant>) -> Vec<Trouble> {
+    fn poll_seed_failures(&mut self, texts: &[String], since: Option<gossip_core::Instant>) -> Vec<Diagnosis> {
         self.serve_seeds();
 
         let now = self.now();
@@ -244,7 +244,7 @@ impl Driver {
             .seed_book
             .select_seeds(texts)
             .flat_map(|seed| seed.failure_causes(view, &network.paths));
-        let causes = causes.chain(silent.into_iter().map(Trouble::NoAnswer));
+        let causes = causes.chain(silent.into_iter().map(Diagnosis::NoAnswer));
         causes.map(|cause| network.explain(cause)).collect()
     }
 

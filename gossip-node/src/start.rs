@@ -32,7 +32,7 @@ use crate::socket::{OpenedSocket, Socket};
 use crate::state::{Replication, StateUpdates};
 use crate::timer::Timer;
 use crate::wall::WallClock;
-use crate::warnings::{Trouble, Warnings, watch_losses};
+use crate::warnings::{Diagnosis, Warnings, watch_losses};
 use crate::{Agent, Config, Error, MemoryNetwork, Transport, seeds};
 use birth::NodeBirth;
 
@@ -234,7 +234,7 @@ async fn ask_before_binding(
 fn log_start(config: &Config, own: LocalAddresses, exposure: Exposure, socket: &Socket, warnings: &Warnings) {
     let local = own.advertised;
     if own.is_guess && config.advertise.is_none() && !config.join.is_empty() {
-        warnings.report(Trouble::GuessedAddress(local));
+        warnings.report(Diagnosis::GuessedAddress(local));
     }
 
     if config.uses_tls() {

@@ -3,7 +3,7 @@
 //! The agent's tasks report a trouble each time they notice it. A separate task decides when to log it: at once, then
 //! after one minute and after ten more, and then each hour, for as long as the trouble lasts.
 
-mod trouble;
+mod diagnosis;
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tracing::warn;
 
 use crate::handle::WeakHandle;
 use crate::socket::receive_buffer_overflows;
-pub(crate) use trouble::Trouble;
+pub(crate) use diagnosis::Diagnosis;
 
 /// The maximum number of troubles that wait for the logging task, and also of those that it remembers. Further troubles
 /// are not logged, but the agent's counters still count everything.
@@ -41,7 +41,7 @@ const SHORTENED_EXCHANGES_MIN: u64 = 3;
 
 /// A sender of troubles to the task that logs them. Sending never waits.
 #[derive(Debug, Clone)]
-pub(crate) struct Warnings(mpsc::Sender<Trouble>);
+pub(crate) struct Warnings(mpsc::Sender<Diagnosis>);
 
 impl Warnings {
     /// Returns the sender, and the logging task for the caller to spawn.
@@ -51,7 +51,7 @@ impl Warnings {
     }
 
     /// Reports a trouble. It is dropped if too many are waiting.
-    pub(crate) fn report(&self, trouble: Trouble) {
+    pub(crate) fn report(&self, trouble: Diagnosis) {
         let _ = self.0.try_send(trouble);
     }
 }
@@ -90,7 +90,7 @@ struct LossCounters {
 
 impl LossCounters {
     /// Takes the present counts, and returns a trouble for each kind of loss that has grown enough.
-    fn check(&mut self, overflows: u64, shortened: u64) -> impl Iterator<Item = Trouble> + use<> {
+    fn check(&mut self, overflows: u64, shortened: u64) -> impl Iterator<Item = Diagnosis> + use<> {
         let has_overflowed = overflows > self.overflows;
         let loses_long_datagrams = shortened >= self.shortened + SHORTENED_EXCHANGES_MIN;
 
@@ -101,15 +101,15 @@ impl LossCounters {
         }
 
         let troubles = [
-            has_overflowed.then_some(Trouble::FullBuffer),
-            loses_long_datagrams.then_some(Trouble::LongDatagramsLost),
+            has_overflowed.then_some(Diagnosis::FullBuffer),
+            loses_long_datagrams.then_some(Diagnosis::LongDatagramsLost),
         ];
         troubles.into_iter().flatten()
     }
 }
 
 /// Logs the reported troubles, as often as the schedule allows.
-async fn log_troubles(mut troubles: mpsc::Receiver<Trouble>) {
+async fn log_troubles(mut troubles: mpsc::Receiver<Diagnosis>) {
     let mut schedule = WarningSchedule::default();
     while let Some(trouble) = troubles.recv().await {
         let cause = trouble.cause();
@@ -184,9 +184,9 @@ mod tests {
         let mut reported = |overflows, shortened| losses.check(overflows, shortened).collect::<Vec<_>>();
 
         assert!(reported(0, 1).is_empty());
-        assert_eq!(reported(7, 2), [Trouble::FullBuffer]);
-        assert_eq!(reported(7, 3), [Trouble::LongDatagramsLost]);
-        assert_eq!(reported(8, 6), [Trouble::FullBuffer, Trouble::LongDatagramsLost]);
+        assert_eq!(reported(7, 2), [Diagnosis::FullBuffer]);
+        assert_eq!(reported(7, 3), [Diagnosis::LongDatagramsLost]);
+        assert_eq!(reported(8, 6), [Diagnosis::FullBuffer, Diagnosis::LongDatagramsLost]);
         assert!(
             (7..40)
                 .step_by(2)

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use gossip_node::{Agent, Builder, Config, Hook, Way};
+use gossip_node::{Agent, Builder, Config, DatagramDirection, Hook};
 use hearsay_testing::{until_async, within_async};
 use tracing::subscriber::DefaultGuard;
 
@@ -114,7 +114,13 @@ async fn an_event_without_a_name_is_reported_with_its_origin() {
 struct NoRelayHook;
 
 impl Hook for NoRelayHook {
-    fn intercept(&mut self, _: gossip_node::gossip_core::Instant, _: Way, _: SocketAddr, bytes: &[u8]) -> bool {
+    fn intercept(
+        &mut self,
+        _: gossip_node::gossip_core::Instant,
+        _: DatagramDirection,
+        _: SocketAddr,
+        bytes: &[u8],
+    ) -> bool {
         // Byte 8 is the datagram's kind, and 132 is `Relay`. The bit 64 only asks for short responses.
         bytes.get(8).is_some_and(|kind| kind & !64 == 132)
     }
@@ -124,7 +130,7 @@ impl Hook for NoRelayHook {
 struct BlockPeerHook(SocketAddr);
 
 impl Hook for BlockPeerHook {
-    fn intercept(&mut self, _: gossip_core::Instant, _: Way, peer: SocketAddr, _: &[u8]) -> bool {
+    fn intercept(&mut self, _: gossip_core::Instant, _: DatagramDirection, peer: SocketAddr, _: &[u8]) -> bool {
         peer == self.0
     }
 }

@@ -192,7 +192,7 @@ pub struct Run {
     /// The node and time of each note that an application on a node recorded.
     pub notes: Vec<(StayId, Nanos)>,
     /// Changes of member states as the nodes saw them.
-    pub changes: Vec<Change>,
+    pub changes: Vec<StateChange>,
 }
 
 /// The convergence of a cluster: the state in which every node sees every other node as a member.
@@ -280,7 +280,7 @@ pub struct Applied {
 
 /// A change of a member's state in the member table of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Change {
+pub struct StateChange {
     /// The node whose table changed.
     pub observer: StayId,
     /// Address of the member.

@@ -10,8 +10,8 @@ use gossip_records::read::{Log, ReadError, Summary, Visit, manifest_of, visit};
 use gossip_records::record::{EventKey, Line, MASTER, NETWORK, RecordBody, network_victim};
 
 use super::{
-    Applied, Change, Convergence, Event, Experiment, Gone, Learning, Nanos, Order, Outcome, Run, Settled, Snapshot,
-    Stay, StayId, Traffic,
+    Applied, Convergence, Event, Experiment, Gone, Learning, Nanos, Order, Outcome, Run, Settled, Snapshot,
+    StateChange, Stay, StayId, Traffic,
 };
 use crate::clock::{Offsets, TIMESTAMP_MAX};
 
@@ -471,7 +471,7 @@ impl Loader {
             RecordBody::MemberChanged { member, state, incarnation, .. } => {
                 self.experiment.has_member_changes = true;
                 self.experiment.stays[stay].joined.get_or_insert(at);
-                let change = Change {
+                let change = StateChange {
                     observer: stay,
                     member: *member,
                     state: *state,

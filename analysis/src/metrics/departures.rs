@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use gossip_records::record::MemberState;
 
 use crate::curves::Curve;
-use crate::load::{Change, Experiment, Gone, Nanos, Run, StayId};
+use crate::load::{Experiment, Gone, Nanos, Run, StateChange, StayId};
 use crate::metrics::stay_index::StayIndex;
 use crate::metrics::times::ms;
 
@@ -29,7 +29,7 @@ pub(crate) struct DepartedNode {
     /// The time until any node declared the departed one dead, in milliseconds.
     pub first_declaration_ms: Option<f64>,
     /// The changes that the survivors made to the node's member state during that time.
-    changes: Vec<Change>,
+    changes: Vec<StateChange>,
 }
 
 impl DepartedNode {
@@ -45,7 +45,7 @@ impl DepartedNode {
         let ends: Vec<(StayId, (Nanos, Gone))> = (0..stays.len()).filter_map(|id| Some((id, end(id)?))).collect();
 
         // If a large share of the nodes crashes, a search of all changes for each of them would take cubic time.
-        let mut changes_by_member: BTreeMap<SocketAddr, Vec<&Change>> = ends
+        let mut changes_by_member: BTreeMap<SocketAddr, Vec<&StateChange>> = ends
             .iter()
             .filter_map(|(id, _)| Some((stays[*id].addr?, Vec::new())))
             .collect();
@@ -57,7 +57,7 @@ impl DepartedNode {
 
         // The index is needed only if a node restarts, and building it takes long in an experiment of many runs.
         let stay_index = LazyCell::new(|| StayIndex::new(experiment, run.index));
-        let is_about_living_node = |change: &Change| {
+        let is_about_living_node = |change: &StateChange| {
             let living = stay_index.stay_at(change.member, change.at);
             living.is_some_and(|id| !stay_index.is_old_news(id, change))
         };
@@ -77,11 +77,11 @@ impl DepartedNode {
             let is_restarted = stays
                 .iter()
                 .any(|other| (at..=until).contains(&other.from) && other.addr == addr);
-            let is_false_alarm = |change: &Change| {
+            let is_false_alarm = |change: &StateChange| {
                 let is_alarm = matches!(change.state, MemberState::Suspect | MemberState::Dead);
                 is_restarted && is_alarm && is_about_living_node(change)
             };
-            let changes: Vec<Change> = about_address
+            let changes: Vec<StateChange> = about_address
                 .iter()
                 .filter(|change| (at..=until).contains(&change.at) && !is_false_alarm(change))
                 .map(|change| **change)

@@ -196,7 +196,7 @@ mod tests {
 
     use super::*;
     use crate::load::tests::empty_experiment;
-    use crate::load::{Change, Stay};
+    use crate::load::{StateChange, Stay};
 
     /// Creates the stay of a node whose address ends in the byte `last`.
     fn stay(name: &str, last: u8, from: Nanos, gone: Option<(Nanos, Gone)>) -> Stay {
@@ -219,7 +219,7 @@ mod tests {
 
     /// Creates an experiment in which node a lives throughout. Node b is killed at 10 ns, and another b takes its place
     /// at 50 ns.
-    fn experiment(changes: Vec<Change>) -> Experiment {
+    fn experiment(changes: Vec<StateChange>) -> Experiment {
         let mut experiment =
             empty_experiment(Plan::parse("t", "name = \"t\"\n[cluster]\nsizes = [2]\n").expect("a plan"));
         experiment.stays = vec![
@@ -233,8 +233,8 @@ mod tests {
     }
 
     /// Returns the change in which node a declares node b dead.
-    fn declared_dead(at: Nanos, incarnation: u32) -> Change {
-        Change {
+    fn declared_dead(at: Nanos, incarnation: u32) -> StateChange {
+        StateChange {
             observer: 0,
             member: addr(2),
             state: MemberState::Dead,
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn a_false_alarm_about_the_restarted_node_does_not_detect_its_crash() {
-        let change = |at, state, incarnation| Change { state, ..declared_dead(at, incarnation) };
+        let change = |at, state, incarnation| StateChange { state, ..declared_dead(at, incarnation) };
         let experiment = experiment(vec![
             change(1, MemberState::Alive, 3),
             change(60, MemberState::Suspect, 4),
@@ -290,7 +290,7 @@ mod tests {
 
     #[test]
     fn a_preloaded_node_that_is_first_suspected_after_its_restart_has_its_crash_detected() {
-        let suspicion = Change {
+        let suspicion = StateChange {
             state: MemberState::Suspect,
             ..declared_dead(60, 0)
         };
@@ -322,7 +322,7 @@ mod tests {
 
     #[test]
     fn a_suspicion_that_ends_with_the_suspect_alive_is_a_refutation() {
-        let change = |at, state| Change {
+        let change = |at, state| StateChange {
             observer: 0,
             member: addr(2),
             state,

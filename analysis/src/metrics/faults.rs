@@ -11,7 +11,7 @@ use gossip_plan::Action;
 use gossip_records::record::{FaultCounts, MemberState};
 use netem::spec::{Delay, Distribution};
 
-use crate::load::{Change, Experiment, Gone, Run, Stay};
+use crate::load::{Experiment, Gone, Run, StateChange, Stay};
 use crate::metrics::counters::QueueCounts;
 use crate::metrics::departures::DepartedNode;
 use crate::metrics::exposure;
@@ -336,7 +336,7 @@ fn burst_inflation(probability: f64, burst: f64) -> f64 {
 /// as having left.
 fn has_left(experiment: &Experiment, run: &Run, departed: &DepartedNode) -> bool {
     let stay = &experiment.stays[departed.node];
-    let is_goodbye = |change: &Change| {
+    let is_goodbye = |change: &StateChange| {
         Some(change.member) == stay.addr && change.state == MemberState::Left && change.at >= departed.at
     };
     stay.stopped.is_some() || run.changes.iter().any(is_goodbye)

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use gossip_plan::Backend;
 
-use crate::load::{Change, Experiment, Nanos, Run, StayId};
+use crate::load::{Experiment, Nanos, Run, StateChange, StayId};
 
 /// An index of the nodes by address. It finds the node that had an address at a given time.
 pub(super) struct StayIndex<'a> {
@@ -30,7 +30,7 @@ impl<'a> StayIndex<'a> {
 
     /// Returns true if `change` is about an earlier node at the address that the node `id` has now. That is the case if
     /// the change's incarnation was already known before `id` started.
-    pub(super) fn is_old_news(&self, id: StayId, change: &Change) -> bool {
+    pub(super) fn is_old_news(&self, id: StayId, change: &StateChange) -> bool {
         let stays = &self.experiment.stays;
         let stay = &stays[id];
 

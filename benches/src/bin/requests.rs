@@ -10,7 +10,7 @@ use std::error::Error;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use gossip_node::{Agent, Hook, Way};
+use gossip_node::{Agent, DatagramDirection, Hook};
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use tokio::net::UdpSocket;
@@ -71,8 +71,8 @@ struct RandomLoss {
 }
 
 impl Hook for RandomLoss {
-    fn intercept(&mut self, _: gossip_core::Instant, way: Way, _: SocketAddr, _: &[u8]) -> bool {
-        way == Way::Out && self.rng.next_u64() % 100 < self.percent
+    fn intercept(&mut self, _: gossip_core::Instant, direction: DatagramDirection, _: SocketAddr, _: &[u8]) -> bool {
+        direction == DatagramDirection::Out && self.rng.next_u64() % 100 < self.percent
     }
 }
 

@@ -78,7 +78,7 @@ use former::FormerMembers;
 use gossip::GossipRound;
 pub use hello::{HELLO_QUESTION, NOT_AN_AGENT};
 use outbox::Outbox;
-pub use read::{Change, Member};
+pub use read::{ChangedMember, Member};
 pub use setup::Setup;
 use strangers::Proofs;
 use timers::{Timer, Timers};

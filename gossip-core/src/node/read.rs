@@ -30,7 +30,7 @@ pub struct Member<'a, A> {
 
 /// A member that changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Change<'a, A> {
+pub struct ChangedMember<'a, A> {
     /// Its address.
     pub addr: A,
     /// The member as it is now. `None` if it is no longer remembered.
@@ -183,8 +183,8 @@ impl<A: Address> Node<A> {
     ///
     /// Returns `None` if there were more changes than [`changes_max`](crate::Config::changes_max). In that case, read
     /// all [`members`](Self::members).
-    pub fn changes_since(&self, version: u64) -> Option<impl Iterator<Item = Change<'_, A>>> {
+    pub fn changes_since(&self, version: u64) -> Option<impl Iterator<Item = ChangedMember<'_, A>>> {
         let changed = self.members.changes().since(version)?;
-        Some(changed.map(|addr| Change { addr, member: self.member(&addr) }))
+        Some(changed.map(|addr| ChangedMember { addr, member: self.member(&addr) }))
     }
 }

@@ -16,7 +16,7 @@ use crate::departed::DepartedNames;
 use crate::history::Change;
 use crate::members::name_or_address;
 use crate::roster::MemberRecord;
-use crate::warnings::Trouble;
+use crate::warnings::Diagnosis;
 use crate::{Driver, State};
 
 /// The longest time that the line about a new member waits for its name and tags. They come with one of its first
@@ -350,7 +350,7 @@ impl Driver {
             Change::Alive => {
                 if let Some(old) = departed.take(address).filter(|old| old != name) {
                     self.warnings
-                        .report(Trouble::AddressReused { address, names: [old, name.to_owned()] });
+                        .report(Diagnosis::AddressReused { address, names: [old, name.to_owned()] });
                 }
             }
             _ => {}

@@ -18,7 +18,7 @@ use siphasher::sip::SipHasher24;
 use super::wire::{FLAG_INDIRECT, FLAG_REDIRECTED, FLAG_TRANSLATED, Handshake, HandshakeKind, Packet};
 use super::{AgentView, PathOutput, Paths, REORDERING_WINDOW};
 use crate::socket::SendRoute;
-use crate::warnings::Trouble;
+use crate::warnings::Diagnosis;
 
 /// The maximum number of bytes that are sent for each byte received from an address that has not been validated.
 const AMPLIFICATION_MAX: usize = 3;
@@ -242,7 +242,11 @@ impl Paths {
         // A `Seen` without the `Welcome` suggests that the peer cannot reach this agent's advertised address.
         if kind == HandshakeKind::Seen && from == called {
             if !is_repeated {
-                self.record_failure(now, called, Trouble::NotReached { by: called, advertised: local, seen });
+                self.record_failure(
+                    now,
+                    called,
+                    Diagnosis::NotReached { by: called, advertised: local, seen },
+                );
             }
             return;
         }
@@ -313,12 +317,12 @@ fn refusal_reason(view: AgentView<'_>, message: &Handshake, bytes: &[u8], code: 
 }
 
 /// Converts a kind of refusal into the warning for the user. Returns `None` for the kinds that are no refusals.
-fn refusal_warning(refusal: HandshakeKind, peer: SocketAddr) -> Option<Trouble> {
+fn refusal_warning(refusal: HandshakeKind, peer: SocketAddr) -> Option<Diagnosis> {
     match refusal {
-        HandshakeKind::OtherNetwork => Some(Trouble::OtherNetwork(peer)),
-        HandshakeKind::OtherKeys => Some(Trouble::OtherKeys(peer)),
-        HandshakeKind::OtherFamily => Some(Trouble::OtherAddressFamily(peer.to_string())),
-        HandshakeKind::SameAddress => Some(Trouble::SameAddress(peer)),
+        HandshakeKind::OtherNetwork => Some(Diagnosis::OtherNetwork(peer)),
+        HandshakeKind::OtherKeys => Some(Diagnosis::OtherKeys(peer)),
+        HandshakeKind::OtherFamily => Some(Diagnosis::OtherAddressFamily(peer.to_string())),
+        HandshakeKind::SameAddress => Some(Diagnosis::SameAddress(peer)),
         HandshakeKind::Hello | HandshakeKind::Welcome | HandshakeKind::Seen | HandshakeKind::Grant => None,
     }
 }

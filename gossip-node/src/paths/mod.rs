@@ -25,7 +25,7 @@ use gossip_core::wire::{DecodeError, MAGIC, MAGIC_SEALED, VERSION};
 use gossip_core::{Event, Instant, Keyring, MemberState, Node, Plain};
 
 use crate::socket::SendRoute;
-use crate::warnings::Trouble;
+use crate::warnings::Diagnosis;
 use admission::HeldProve;
 use table::AddressTable;
 use wire::{FLAG_TRANSLATED, Packet};
@@ -69,7 +69,7 @@ pub(crate) enum PathOutput {
     Deliver(SocketAddr, Vec<u8>),
     /// This non-member can now be reached with envelopes, so a `Join` that failed before may succeed.
     Opened(SocketAddr),
-    Warn(Trouble),
+    Warn(Diagnosis),
 }
 
 /// A received datagram to pass to the core, without its envelope.
@@ -100,7 +100,7 @@ pub(crate) struct Paths {
     /// For each called address, the advertised address of the agent that responded there.
     identities: AddressTable<SocketAddr>,
     /// For each called address, the last reason why it could not be joined.
-    failures: AddressTable<Trouble>,
+    failures: AddressTable<Diagnosis>,
     /// The `Prove` messages that `admission` holds back from the core, by their source address.
     held_proves: AddressTable<HeldProve>,
     outputs: VecDeque<PathOutput>,
@@ -213,10 +213,10 @@ impl Paths {
     /// address, so a handshake is started to tell these causes apart.
     pub(crate) fn on_refused(&mut self, view: AgentView<'_>, from: SocketAddr, bytes: &[u8], error: DecodeError) {
         let trouble = match error {
-            DecodeError::Cluster(_) => Trouble::OtherNetwork(from),
+            DecodeError::Cluster(_) => Diagnosis::OtherNetwork(from),
             // This agent has no keys at all, refuses unencrypted datagrams, or lacks the datagram's key.
-            DecodeError::Sealed | DecodeError::Plain | DecodeError::UnknownKey(_) => Trouble::OtherKeys(from),
-            DecodeError::Version(version) if version < VERSION => Trouble::OldPeer(from),
+            DecodeError::Sealed | DecodeError::Plain | DecodeError::UnknownKey(_) => Diagnosis::OtherKeys(from),
+            DecodeError::Version(version) if version < VERSION => Diagnosis::OldPeer(from),
             DecodeError::Forged => {
                 let flags = 0;
                 return self.greet_in_response(view, from, flags, bytes.len());
@@ -237,20 +237,20 @@ impl Paths {
     }
 
     /// Notes why an address cannot be joined.
-    pub(crate) fn record_failure(&mut self, now: Instant, called: SocketAddr, trouble: Trouble) {
+    pub(crate) fn record_failure(&mut self, now: Instant, called: SocketAddr, trouble: Diagnosis) {
         self.failures.insert(now, called, trouble);
     }
 
     /// Forgets that no TLS connection to an address was possible. Other reasons why it cannot be joined remain.
     #[cfg(feature = "tls")]
     pub(crate) fn forget_connection_failure(&mut self, called: SocketAddr) {
-        if matches!(self.failures.get(called), Some(Trouble::Tls(_))) {
+        if matches!(self.failures.get(called), Some(Diagnosis::Tls(_))) {
             self.failures.remove(called);
         }
     }
 
     /// Returns the reason why a called address could not be joined, if it is recent.
-    pub(crate) fn recent_failure(&self, now: Instant, called: SocketAddr) -> Option<&Trouble> {
+    pub(crate) fn recent_failure(&self, now: Instant, called: SocketAddr) -> Option<&Diagnosis> {
         self.failures.recent(now, called, FAILURE_LIFETIME)
     }
 

@@ -16,7 +16,7 @@ use super::seed::Seed;
 use crate::address::LocalAddresses;
 use crate::paths::{AgentView, Paths};
 use crate::socket::SendRoute;
-use crate::warnings::Trouble;
+use crate::warnings::Diagnosis;
 
 /// The interval between the first handshakes with a seed that is not a member.
 const GREET_INTERVAL_FIRST: Duration = Duration::from_millis(500);
@@ -296,11 +296,11 @@ impl SeedBook {
     }
 
     /// Returns the causes that are worth a warning. A silent seed is not worth one while the agent has other members.
-    pub(super) fn warnings(&self, view: AgentView<'_>, paths: &Paths) -> Vec<Trouble> {
+    pub(super) fn warnings(&self, view: AgentView<'_>, paths: &Paths) -> Vec<Diagnosis> {
         let warnings_of_seed = |seed: &Seed| {
             let is_late = view.now.since(seed.changed_at.max(self.joined_at)) >= SEED_TIMEOUT;
             // A cause that is not certain could be a mere delay or a lost datagram, so it is reported only late.
-            let is_due = move |cause: &Trouble| is_late || cause.is_certain();
+            let is_due = move |cause: &Diagnosis| is_late || cause.is_certain();
             seed.failure_causes(view, paths).into_iter().filter(is_due)
         };
 

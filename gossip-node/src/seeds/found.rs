@@ -8,7 +8,7 @@ use std::time::Duration;
 use gossip_core::{Instant, SEEDS_MAX, Snapshot};
 
 use super::source::SourceAnswer;
-use crate::warnings::Trouble;
+use crate::warnings::Diagnosis;
 
 /// The pause after a source's first answer. It doubles with each answer.
 const SOURCE_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ pub(crate) struct FoundSeeds {
     /// The seeds of the source's last successful answer.
     from_source: Vec<String>,
     /// The reason why the source has not provided seeds the last time, if there is a source.
-    source_trouble: Option<Trouble>,
+    source_trouble: Option<Diagnosis>,
     /// The time of the source's last answer, and the pause after it before any limit is applied.
     answered: Option<(Instant, Duration)>,
 }
@@ -41,7 +41,7 @@ impl FoundSeeds {
     pub(crate) fn new(from_snapshot: &[SocketAddr], has_source: bool) -> Self {
         Self {
             from_snapshot: from_snapshot.iter().map(SocketAddr::to_string).collect(),
-            source_trouble: has_source.then_some(Trouble::SeedSourcePending),
+            source_trouble: has_source.then_some(Diagnosis::SeedSourcePending),
             ..Self::default()
         }
     }
@@ -54,7 +54,7 @@ impl FoundSeeds {
         &self.from_source
     }
 
-    pub(super) const fn source_trouble(&self) -> Option<&Trouble> {
+    pub(super) const fn source_trouble(&self) -> Option<&Diagnosis> {
         self.source_trouble.as_ref()
     }
 
@@ -82,7 +82,7 @@ impl FoundSeeds {
             }
             Err(reason) => {
                 let pause = pause.min(SOURCE_PAUSE_ALONE);
-                self.source_trouble = Some(Trouble::SeedSourceFailed { pause, reason });
+                self.source_trouble = Some(Diagnosis::SeedSourceFailed { pause, reason });
                 0
             }
         }

@@ -13,7 +13,7 @@ use super::resolve::ResolvedAddress;
 use crate::PORT;
 use crate::address::LocalAddresses;
 use crate::paths::{AgentView, Paths};
-use crate::warnings::Trouble;
+use crate::warnings::Diagnosis;
 
 /// The time between the first two lookups of a name. It doubles with each lookup, up to `LOOKUP_INTERVAL_MAX`.
 const LOOKUP_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -31,12 +31,12 @@ pub(super) struct Seed {
     /// The time between the next result and the lookup after it.
     lookup_interval: Duration,
     /// For each host, the addresses at which its agent may listen, or the reason why the seed has no hosts.
-    hosts: Result<Vec<Vec<SocketAddr>>, Trouble>,
+    hosts: Result<Vec<Vec<SocketAddr>>, Diagnosis>,
 }
 
 impl Seed {
     pub(super) fn new(now: Instant, text: String) -> Self {
-        let hosts = Err(Trouble::Resolving(text.clone()));
+        let hosts = Err(Diagnosis::Resolving(text.clone()));
         Self {
             text,
             added_at: now,
@@ -78,8 +78,8 @@ impl Seed {
         }
 
         self.hosts = match result {
-            Err(reason) => Err(Trouble::Unresolved { host, pause, reason }),
-            Ok(_) if hosts.is_empty() => Err(Trouble::OtherAddressFamily(host)),
+            Err(reason) => Err(Diagnosis::Unresolved { host, pause, reason }),
+            Ok(_) if hosts.is_empty() => Err(Diagnosis::OtherAddressFamily(host)),
             Ok(_) => Ok(hosts),
         };
         surplus
@@ -117,7 +117,7 @@ impl Seed {
     }
 
     /// Returns a cause for each host that is neither a live member nor this agent.
-    pub(super) fn failure_causes(&self, view: AgentView<'_>, paths: &Paths) -> Vec<Trouble> {
+    pub(super) fn failure_causes(&self, view: AgentView<'_>, paths: &Paths) -> Vec<Diagnosis> {
         match &self.hosts {
             Ok(hosts) => hosts
                 .iter()
@@ -160,19 +160,19 @@ fn candidate_addresses(own: &LocalAddresses, found: &ResolvedAddress) -> Option<
 
 /// Returns the reasons why a host has not led to a live member, or nothing if it has. Silence is reported only if no
 /// more specific cause is known for any of the host's ports.
-fn host_failure_causes(view: AgentView<'_>, paths: &Paths, host: &[SocketAddr]) -> Vec<Trouble> {
+fn host_failure_causes(view: AgentView<'_>, paths: &Paths, host: &[SocketAddr]) -> Vec<Diagnosis> {
     let targets = || host.iter().map(|&seed| (seed, paths.target(view, seed)));
     if targets().any(|(_, member)| view.is_live(member)) {
         return Vec::new();
     }
 
     let known = targets().filter_map(|(seed, member)| match paths.recent_failure(view.now, member) {
-        None | Some(Trouble::SendFailed { .. }) if member != seed => Some(Trouble::Misadvertised { seed, member }),
+        None | Some(Diagnosis::SendFailed { .. }) if member != seed => Some(Diagnosis::Misadvertised { seed, member }),
         failure => failure.cloned(),
     });
     // With TLS, a port at which nothing listens has a cause too. It must not hide that of the other port.
     match known.min_by_key(|cause| !cause.is_certain()) {
         Some(cause) => vec![cause],
-        None => host.iter().copied().map(Trouble::NoAnswer).collect(),
+        None => host.iter().copied().map(Diagnosis::NoAnswer).collect(),
     }
 }

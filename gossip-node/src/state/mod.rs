@@ -28,7 +28,7 @@ use gossip_core::raw::Request;
 use gossip_core::{CommandError, Event, Instant};
 use serde::{Deserialize, Serialize};
 
-use crate::warnings::Trouble;
+use crate::warnings::Diagnosis;
 use crate::{Agent, Config, Driver, Error};
 use fetch::StateOffer;
 use log::StateLogEntries;
@@ -360,7 +360,7 @@ impl Driver {
     pub(crate) fn warn_of_lag(&mut self) {
         let longest = self.state_lag().into_iter().next();
         if let Some(owner) = longest.filter(|owner| owner.lag >= LAG_WARNING_THRESHOLD) {
-            self.warnings.report(Trouble::StateLags(owner.who));
+            self.warnings.report(Diagnosis::StateLags(owner.who));
         }
     }
 
@@ -437,7 +437,7 @@ impl Driver {
 
         let refused = self.state.replicator.refused_states();
         if std::mem::replace(&mut self.state.refused_at_last_warning, refused) < refused {
-            self.warnings.report(Trouble::StateMemoryFull);
+            self.warnings.report(Diagnosis::StateMemoryFull);
         }
 
         due.into_iter().chain(self.state.name_waits.next_due()).min()

@@ -62,10 +62,10 @@ impl TlsEndpoint {
     pub(crate) async fn connect_for_long_message(
         &self,
         to: SocketAddr,
-    ) -> Result<super::MemberStream, crate::warnings::Trouble> {
+    ) -> Result<super::MemberStream, crate::warnings::Diagnosis> {
         match Box::pin(connect(self, to, Purpose::LongMessage)).await {
             Ok(connection) => Ok(connection.stream.stream),
-            Err(failure) => Err(crate::warnings::Trouble::Tls(super::TlsTrouble::Outgoing {
+            Err(failure) => Err(crate::warnings::Diagnosis::Tls(super::TlsTrouble::Outgoing {
                 to,
                 failure,
             })),

@@ -15,7 +15,7 @@ use super::trouble::{ConnectionFailure, TlsTrouble};
 use crate::Driver;
 use crate::address::LocalAddresses;
 use crate::handle::WeakHandle;
-use crate::warnings::{Trouble, Warnings};
+use crate::warnings::{Diagnosis, Warnings};
 
 /// This agent's end of all its TLS connections.
 #[derive(Debug)]
@@ -97,7 +97,7 @@ impl TlsEndpoint {
     }
 
     pub(super) fn warn(&self, trouble: TlsTrouble) {
-        self.warnings.report(Trouble::Tls(trouble));
+        self.warnings.report(Diagnosis::Tls(trouble));
     }
 
     /// Logs the failure of an accepted connection, unless a crash of the caller or a probe of the port explains it.
@@ -110,7 +110,7 @@ impl TlsEndpoint {
 
     /// Tells the agent how an attempt to connect has ended, so that it can explain why a seed does not let it join.
     pub(super) async fn report_outgoing(&self, to: SocketAddr, failure: Option<ConnectionFailure>) {
-        let trouble = failure.map(|failure| Trouble::Tls(TlsTrouble::Outgoing { to, failure }));
+        let trouble = failure.map(|failure| Diagnosis::Tls(TlsTrouble::Outgoing { to, failure }));
         let report = move |driver: &mut Driver| driver.on_connection_attempt(to, trouble);
         // This fails only if the agent has ended.
         let _ = self.agent.with(report).await;

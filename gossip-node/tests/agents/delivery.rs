@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use gossip_node::{Agent, Builder, Error, EventKind, Events, Hook, Way};
+use gossip_node::{Agent, Builder, DatagramDirection, Error, EventKind, Events, Hook};
 use hearsay_testing::until_async;
 use tokio::task::JoinSet;
 
@@ -23,7 +23,7 @@ impl OutageHook {
 }
 
 impl Hook for OutageHook {
-    fn intercept(&mut self, _: gossip_core::Instant, _: Way, _: SocketAddr, _: &[u8]) -> bool {
+    fn intercept(&mut self, _: gossip_core::Instant, _: DatagramDirection, _: SocketAddr, _: &[u8]) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }

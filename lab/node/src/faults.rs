@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use gossip_core::Instant;
-use gossip_node::Way;
+use gossip_node::DatagramDirection;
 use gossip_plan::NodeNetwork;
 use gossip_records::control::Impairment;
 use gossip_records::record::FaultCounts;
@@ -73,16 +73,16 @@ impl Faults {
 
     /// Decides the fate of a datagram. Returns true if it is dropped or delayed, and false if the caller is to pass it
     /// on at once.
-    pub(crate) fn intercept(&mut self, at: Instant, way: Way, peer: SocketAddr, bytes: &[u8]) -> bool {
+    pub(crate) fn intercept(&mut self, at: Instant, way: DatagramDirection, peer: SocketAddr, bytes: &[u8]) -> bool {
         let (direction, queue) = match way {
-            Way::In => (Direction::In, &mut self.delayed_in),
-            Way::Out => (Direction::Out, &mut self.delayed_out),
+            DatagramDirection::In => (Direction::In, &mut self.delayed_in),
+            DatagramDirection::Out => (Direction::Out, &mut self.delayed_out),
         };
 
         let at = since_origin(at);
         let len = (self.counted_len)(bytes);
         let (delay, passage) = match self.netem.judge(at, direction, endpoint_of(peer), len) {
-            Fate::AT_ONCE if way == Way::In => return self.hold_if_paused(at, peer, bytes),
+            Fate::AT_ONCE if way == DatagramDirection::In => return self.hold_if_paused(at, peer, bytes),
             Fate::AT_ONCE => return self.pass_to_network(at, peer, bytes),
             Fate::Deliver { delay } => (delay, None),
             Fate::Queue { delay, passage } => (delay, Some(passage)),
@@ -119,16 +119,16 @@ impl Faults {
     }
 
     /// Returns the next datagram whose delay is over, with its direction and its peer.
-    pub(crate) fn release(&mut self, at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
+    pub(crate) fn release(&mut self, at: Instant) -> Option<(DatagramDirection, SocketAddr, Bytes)> {
         let at = since_origin(at);
 
         if let Some((to, bytes)) = self.release_outgoing(at) {
-            return Some((Way::Out, to, bytes));
+            return Some((DatagramDirection::Out, to, bytes));
         }
 
         while let Some((_, from, bytes)) = pop_released(&mut self.delayed_in, &mut self.netem, at) {
             if !self.hold_if_paused(at, from, &bytes) {
-                return Some((Way::In, from, bytes));
+                return Some((DatagramDirection::In, from, bytes));
             }
         }
 
@@ -137,7 +137,7 @@ impl Faults {
             return None;
         }
         let (from, bytes) = self.inbox.pop_front()?;
-        Some((Way::In, from, bytes))
+        Some((DatagramDirection::In, from, bytes))
     }
 
     fn release_outgoing(&mut self, at: Duration) -> Option<(SocketAddr, Bytes)> {
@@ -324,7 +324,7 @@ mod tests {
             Impairment::DropNext(DropNext { count: 1, direction: Direction::In }),
         );
 
-        let intercepted = [1, 2, 3].map(|ms| faults.intercept(at(ms), Way::In, peer(), b"x"));
+        let intercepted = [1, 2, 3].map(|ms| faults.intercept(at(ms), DatagramDirection::In, peer(), b"x"));
 
         assert_eq!(intercepted, [true, false, false]);
         assert_eq!((faults.counts().next_dropped, faults.counts().judged_in), (1, 3));
@@ -345,9 +345,12 @@ mod tests {
         let at = Instant::from_millis;
         faults.impair(at(1), 0, Impairment::Delay(delay));
 
-        assert!(faults.intercept(at(10), Way::Out, peer(), b"late"));
+        assert!(faults.intercept(at(10), DatagramDirection::Out, peer(), b"late"));
         assert_eq!((faults.release(at(29)), faults.next_due()), (None, Some(at(30))));
-        assert_eq!(faults.release(at(30)), Some((Way::Out, peer(), Bytes::from("late"))));
+        assert_eq!(
+            faults.release(at(30)),
+            Some((DatagramDirection::Out, peer(), Bytes::from("late")))
+        );
         assert_eq!(faults.release(at(99)), None);
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use gossip_core::raw::Outcome;
 use gossip_core::{Event, Instant};
-use gossip_node::{Counters, Hook, Step, Way};
+use gossip_node::{Counters, DatagramDirection, Hook, Step};
 use gossip_plan::NodeNetwork;
 use gossip_records::clock::process_cpu_ns;
 use gossip_records::control::{Impairment, Outage};
@@ -130,20 +130,21 @@ impl Hook for Laboratory {
     }
 
     /// Returns true if the datagram is taken from the agent, because it is an order or a fault drops or delays it.
-    fn intercept(&mut self, at: Instant, way: Way, peer: SocketAddr, bytes: &[u8]) -> bool {
+    fn intercept(&mut self, at: Instant, direction: DatagramDirection, peer: SocketAddr, bytes: &[u8]) -> bool {
         let mut state = self.lock();
         if state.crash.is_some() {
             return true;
         }
-        if let Some(recording) = state.recording.as_mut().filter(|_| way == Way::Out) {
+        if let Some(recording) = state.recording.as_mut().filter(|_| direction == DatagramDirection::Out) {
             recording.transmit(peer, bytes);
         }
 
         let at = state.to_fault_time(at);
-        (way == Way::In && state.try_obey_datagram(bytes)) || state.faults.intercept(at, way, peer, bytes)
+        (direction == DatagramDirection::In && state.try_obey_datagram(bytes))
+            || state.faults.intercept(at, direction, peer, bytes)
     }
 
-    fn release(&mut self, at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
+    fn release(&mut self, at: Instant) -> Option<(DatagramDirection, SocketAddr, Bytes)> {
         self.lock().release(at)
     }
 
@@ -256,7 +257,7 @@ impl Inside {
 
     /// Records the end of faults that have expired, flushes the recording if that is due, and returns the next delayed
     /// datagram that is due.
-    fn release(&mut self, at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
+    fn release(&mut self, at: Instant) -> Option<(DatagramDirection, SocketAddr, Bytes)> {
         if self.crash.is_some() {
             return None;
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use gossip_core::raw::Command;
 use gossip_core::{CommandError, Instant};
-use gossip_node::{Agent, Builder, Driver, Error, Hook as _, Way};
+use gossip_node::{Agent, Builder, DatagramDirection, Driver, Error, Hook as _};
 use gossip_records::clock::{boot_id, now_ns};
 use gossip_records::control::{Order, Report};
 use gossip_records::token::Token;
@@ -371,8 +371,8 @@ async fn send_held_datagrams(mut laboratory: Laboratory, address: SocketAddr) {
         let Some(socket) = &socket else { continue };
 
         let at = laboratory.clock(now());
-        while let Some((way, peer, datagram)) = laboratory.release(at) {
-            if way == Way::Out {
+        while let Some((direction, peer, datagram)) = laboratory.release(at) {
+            if direction == DatagramDirection::Out {
                 let _ = socket.send_to(&datagram, peer);
             }
         }

@@ -266,7 +266,7 @@ mod tests {
     use gossip_core::Config;
     use gossip_core::raw::{Command, Input, Setup};
     use gossip_core::recording::Reader;
-    use gossip_node::{Hook as _, Way};
+    use gossip_node::{DatagramDirection, Hook as _};
 
     use super::*;
     use crate::faults::Faults;
@@ -347,7 +347,7 @@ mod tests {
         assert_eq!(laboratory.release(at(251)), None);
         assert_eq!((laboratory.poll_timeout(), entries(&path).len()), (None, 1));
 
-        laboratory.intercept(at(252), Way::Out, addr(), b"goodbye");
+        laboratory.intercept(at(252), DatagramDirection::Out, addr(), b"goodbye");
         laboratory.observe(at(252), Step::Drained);
         laboratory.observe(at(253), Step::Drained);
         laboratory.observe(at(254), Step::End { counters: &gossip_node::Counters::new() });

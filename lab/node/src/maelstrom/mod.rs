@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use gossip_core::Instant;
-use gossip_node::{Counters, Hook as _, Time, Timer, Way};
+use gossip_node::{Counters, DatagramDirection, Hook as _, Time, Timer};
 use gossip_plan::Topology;
 use gossip_records::clock::{boot_id, now_ns};
 use gossip_records::control::{Order, Report};
@@ -252,8 +252,8 @@ impl MaelstromAdapter {
 
         // These are the datagrams that a fault, the emulated network or a pause has held back until now.
         let released: Vec<_> = std::iter::from_fn(|| self.laboratory.release(at)).collect();
-        for (way, peer, datagram) in released {
-            self.deliver(way, peer, &datagram);
+        for (direction, peer, datagram) in released {
+            self.deliver(direction, peer, &datagram);
         }
 
         let batch_size = if self.takes_datagrams() { RECEIVE_BATCH_MAX } else { 0 };
@@ -262,7 +262,7 @@ impl MaelstromAdapter {
                 break;
             };
             self.count_datagram(["datagrams_received", "datagram_bytes_received"], &buffer[..len]);
-            self.apply_faults(Way::In, peer, &buffer[..len]);
+            self.apply_faults(DatagramDirection::In, peer, &buffer[..len]);
         }
 
         if let Some(failure) = self.failure.take_if(|_| self.reports.is_connected()) {
@@ -299,26 +299,26 @@ impl MaelstromAdapter {
     }
 
     /// Passes a datagram through the fault models.
-    fn apply_faults(&mut self, way: Way, peer: SocketAddr, datagram: &[u8]) {
+    fn apply_faults(&mut self, direction: DatagramDirection, peer: SocketAddr, datagram: &[u8]) {
         let at = self.laboratory.clock(now());
-        if !self.laboratory.intercept(at, way, peer, datagram) {
-            self.deliver(way, peer, datagram);
+        if !self.laboratory.intercept(at, direction, peer, datagram) {
+            self.deliver(direction, peer, datagram);
         }
     }
 
     /// Delivers a datagram that has passed the fault models: an outgoing one to the socket, and an incoming one to the
     /// program. Incoming datagrams from unknown addresses are dropped.
-    fn deliver(&mut self, way: Way, peer: SocketAddr, datagram: &[u8]) {
+    fn deliver(&mut self, direction: DatagramDirection, peer: SocketAddr, datagram: &[u8]) {
         let time = self.session_time();
-        match (way, &mut self.session) {
-            (Way::Out, _) => match SockRef::from(&self.socket).send_to(datagram, &peer.into()) {
+        match (direction, &mut self.session) {
+            (DatagramDirection::Out, _) => match SockRef::from(&self.socket).send_to(datagram, &peer.into()) {
                 Ok(_) => self.count_datagram(["datagrams_sent", "datagram_bytes_sent"], datagram),
                 Err(_) => *self.counters.entry("send_errors").or_default() += 1,
             },
-            (Way::In, Some(session)) if self.process.is_some() && self.nodes.contains(&peer) => {
+            (DatagramDirection::In, Some(session)) if self.process.is_some() && self.nodes.contains(&peer) => {
                 session.handle_datagram(time, datagram);
             }
-            (Way::In, _) => {}
+            (DatagramDirection::In, _) => {}
         }
     }
 
@@ -361,7 +361,9 @@ impl MaelstromAdapter {
 
         for output in outputs {
             match output {
-                SessionOutput::Send(to, datagram) => self.apply_faults(Way::Out, self.nodes[to as usize], &datagram),
+                SessionOutput::Send(to, datagram) => {
+                    self.apply_faults(DatagramDirection::Out, self.nodes[to as usize], &datagram)
+                }
                 SessionOutput::SwitchToClocked => {
                     let setup = self.clocked_setup.take().expect("a program responds to init only once");
                     self.session = Some(Box::new(ClockedSession::new(time, &setup)));

@@ -10,7 +10,7 @@ use crate::versions::RELEASE_MIN;
 
 /// A problem that keeps an agent from joining its members or from working with them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Trouble {
+pub(crate) enum Diagnosis {
     /// A seed does not respond.
     NoAnswer(SocketAddr),
     /// The first lookup of a seed's name has not finished yet.
@@ -88,7 +88,7 @@ pub(crate) enum Trouble {
     Tls(crate::tls::TlsTrouble),
 }
 
-impl Trouble {
+impl Diagnosis {
     /// Returns true if the trouble is certain, and false if a mere delay or a lost datagram can look the same.
     pub(crate) const fn is_certain(&self) -> bool {
         #[cfg(feature = "tls")]
@@ -201,7 +201,7 @@ impl Trouble {
     }
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for Diagnosis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.cause(), self.remedy())
     }
