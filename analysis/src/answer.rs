@@ -81,8 +81,8 @@ fn parse_point(row: &CsvRow<'_>, [x, y, low, high]: [&str; 4]) -> anyhow::Result
     })
 }
 
-/// Reads a table in the format of a result's `curves.csv`. Returns the spread curves of the table's first setting (a
-/// named variant of the experiment), by cluster size.
+/// Reads a table in the format of a result's `curves.csv`. Returns the spread curves of the table's first setting, by
+/// cluster size.
 fn read_container_curves(path: &Path) -> anyhow::Result<BTreeMap<u32, Vec<Curve>>> {
     // The times of receipt in milliseconds, by cluster size, run and event.
     let mut events: BTreeMap<(u32, u32, u32), Vec<f64>> = BTreeMap::new();

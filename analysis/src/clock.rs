@@ -1,4 +1,4 @@
-//! Converts the nodes' timestamps to the clock of the master, the program that conducts an experiment.
+//! Converts the nodes' timestamps to the master's clock.
 //!
 //! The master measures the offset of each node's clock, and writes it into the log. The loader collects these offsets
 //! first, and then corrects the timestamp of every line.

@@ -2,8 +2,8 @@
 //!
 //! Each node gossips at a fixed moment of the gossip interval, its phase. All events of one cluster meet the same
 //! phases, so they are not independent samples, whereas clusters with different seeds are. The statistics therefore
-//! take one value from each cluster: the median of its events' times until all nodes knew them. An event that missed
-//! its deadline is *unfinished*, and its time is infinite.
+//! take one value from each cluster: the median of its events' times until all nodes knew them. The time of an
+//! unfinished event is infinite.
 
 use std::f64::consts::FRAC_PI_2;
 
@@ -23,7 +23,7 @@ pub(crate) const CLUSTERS_MIN: usize = 3;
 /// The minimum number of events for a 99th percentile. With fewer events, the slowest event is reported instead.
 pub(crate) const PERCENTILE_EVENTS_MIN: usize = 100;
 
-/// All clusters of one size under one setting (a named variant of the experiment).
+/// All clusters of one size under one setting.
 #[derive(Debug, Clone)]
 pub(crate) struct ClusterGroup {
     /// Size and setting.

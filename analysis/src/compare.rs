@@ -1,6 +1,5 @@
 //! Compares the results of experiments run by run, for the command `gossip-analysis compare`. The main use is to
-//! compare the same plan on two backends, above all on real nodes and in the simulator. A run measures one setting (a
-//! named variant of the plan) at one cluster size.
+//! compare the same plan on two backends, above all on real nodes and in the simulator.
 //!
 //! Each side of the comparison may have several clusters, either from results with other seeds or from repetitions
 //! within a result. In that case the permutation test exchanges whole clusters instead of events. The reason is that

@@ -1,15 +1,6 @@
 //! Computes spread curves, which give the number of nodes that have received an event against time. There is one step
 //! curve per event, and a median and a 10–90 % band over the events. The origin, which started the event, counts as
 //! informed at time 0.
-//!
-//! A curve keeps two lists of times:
-//!
-//! - `reached_ms` covers the *expected* nodes: those that count by the rule of [`gossip_records::audience`].
-//! - `all_ms` covers every node that was in the cluster when the event started, including nodes that slept or left. The
-//!   thin curves in the figures show this list.
-//!
-//! An event starts at `t0`, and is *settled* when the master, which conducts the experiment, stops waiting for it. A
-//! `Stay` is the time of a node in the cluster, from one start to its end. A *nap* is one sleep of a node.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +9,7 @@ use gossip_records::audience::{Fate, NEVER, Rule};
 use crate::load::{Event, Experiment, Gone, Nanos, Run, Stay, StayId};
 use crate::stats::quantile;
 
-/// The nodes of a cluster, grouped by whether an event had to reach them. A `StayId` identifies a node from one start
-/// to its end.
+/// The nodes of a cluster, grouped by whether an event had to reach them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Audience {
     /// The expected nodes, the origin included.
@@ -30,8 +20,8 @@ pub(crate) struct Audience {
     pub gone: Vec<StayId>,
 }
 
-/// Returns the time at which the master, which conducts the experiment, stopped waiting for `event`. If the log does
-/// not record that time, returns the end of the run.
+/// Returns the time at which the master stopped waiting for `event`. If the log does not record that time, returns the
+/// end of the run.
 #[must_use]
 pub(crate) fn waited_until(run: &Run, event: &Event) -> Nanos {
     event
@@ -108,12 +98,14 @@ fn departure(stay: &Stay, run: &Run) -> Option<Nanos> {
 pub struct Curve {
     /// Index of the event within its run.
     pub event: u32,
-    /// The number of expected nodes, which the event had to reach.
+    /// The number of *expected* nodes, which the event had to reach by the rule of [`gossip_records::audience`].
     pub expected: usize,
     /// The times at which the expected nodes received the event, in milliseconds since its start, sorted. The list is
     /// shorter than `expected` if some nodes never received it.
     pub reached_ms: Vec<f64>,
-    /// The times at which any node of the cluster received the event, in milliseconds since its start, sorted.
+    /// The times at which any node of the cluster received the event, in milliseconds since its start, sorted. This
+    /// covers every node that was in the cluster when the event started, including nodes that slept or left. The thin
+    /// curves in the figures show this list.
     pub all_ms: Vec<f64>,
 }
 

@@ -1,7 +1,4 @@
 //! Writes the numbers behind a report's plots as the CSV files `curves.csv`, `times.csv` and `departures.csv`.
-//!
-//! A `Study` is a loaded experiment with the metrics of its runs. A run measures one setting (a named variant of the
-//! experiment) at one cluster size. A *stay* is the time of a node in the cluster, from one start to its end.
 
 use std::path::Path;
 

@@ -411,7 +411,6 @@ fn mistaken_share(truth: &Fitted, sizes: &[&SizeTimes], points: &[(u32, f64, f64
             .map(|(residuals, point)| {
                 let draw: Vec<f64> = residuals
                     .iter()
-                    // `below` draws a random index.
                     .map(|_| residuals[below(rng, residuals.len())])
                     .collect();
                 truth.at(f64::from(point.0)) + median(&draw).unwrap_or(0.0)

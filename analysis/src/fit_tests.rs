@@ -1,9 +1,4 @@
 //! Tests the fit of the log and log-log laws of growth to times that were generated for several cluster sizes.
-//!
-//! The last two arguments of `compare` only seed its bootstrap. A fitted line has the intercept `a` and the slope `b`.
-//!
-//! A positive `delta_aic` is evidence for the log law. `log_mistaken` is the share of the data sets drawn from the log
-//! law for which log log was preferred, and `loglog_mistaken` is the reverse.
 
 use super::*;
 use crate::stats::unit;
@@ -17,7 +12,6 @@ fn generate_times(sizes: &[u32], events: usize, scatter: f64, law: impl Fn(f64) 
         .map(|&size| SizeTimes {
             size,
             times_ms: (0..events)
-                // `unit` draws a random number between 0 and 1.
                 .map(|_| law(f64::from(size)) + scatter * (2.0 * unit(&mut rng) - 1.0))
                 .collect(),
         })

@@ -1,5 +1,4 @@
-//! Chooses the names under which reports show the settings of an experiment's plan. A setting is a named variant of the
-//! plan, with its own faults.
+//! Chooses the names under which reports show the settings of an experiment's plan.
 
 use gossip_plan::{Plan, RunKey};
 

@@ -1,8 +1,5 @@
 //! Compares Hearsay's agent with another gossip agent, such as Serf, in experiments with the same plans. It writes the
 //! report of `gossip-analysis peers`, which has the times and costs of both agents, and the ratios of their times.
-//!
-//! A `Sheet` is a table for both the page and a CSV file. `add` takes a column's heading and its CSV names, and
-//! `Cell::new` the text for the page and the numbers for the file. A `Curve` describes the spread of one event.
 
 use std::path::{Path, PathBuf};
 
@@ -46,7 +43,7 @@ struct AgentResults {
     metrics: RunMetrics,
 }
 
-/// The results of both agents at one cluster size, under one setting (a named variant) of one plan.
+/// The results of both agents at one cluster size, under one setting of one plan.
 #[derive(Debug, Clone)]
 struct PairedRun {
     plan: String,

@@ -1,8 +1,5 @@
 //! Reads the times of simulated clusters, against which a report checks the times of real clusters. They are in the
 //! file `simulated.csv`, which `gossip-sim times` writes into a result folder.
-//!
-//! The *band* is the range in which the middle 95 % of the simulated clusters lie. A *setting* is a named variant of
-//! the experiment's plan.
 
 use std::collections::BTreeMap;
 use std::fmt;

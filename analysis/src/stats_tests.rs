@@ -1,6 +1,4 @@
 //! Tests the basic statistics, such as quantiles, the bootstrap and least squares, against known results.
-//!
-//! `weighted_line` takes points as (x, y, variance of y), and fits the line y = a + b·x.
 
 use super::*;
 

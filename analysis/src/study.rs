@@ -1,8 +1,4 @@
 //! Computes the measurements of a whole experiment log, from which the report is written.
-//!
-//! A `Study` has the metrics of every *run*, the measurement of one setting (a variant of the experiment) on one
-//! cluster. For every setting it also has the times against the cluster size N, with fitted growth laws and the
-//! prediction of a model.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -36,7 +32,7 @@ pub struct Study {
     pub metrics: Vec<RunMetrics>,
     /// Each setting that has a run with events, in the order of the plan.
     pub settings: Vec<SettingStudy>,
-    /// The ranges of the simulated clusters' times (the *bands*), or the reason why there are none.
+    /// The bands of the simulated clusters' times, or the reason why there are none.
     pub(crate) simulated: Result<SimulatedBands, NoBandReason>,
     /// For each run, the deliveries that were made within the plan's time limit.
     pub(crate) timely: Vec<TimelyDeliveries>,
@@ -315,7 +311,6 @@ fn predict(model: Model, runs: &[usize], experiment: &Experiment, metrics: &[Run
 /// on the node's address.
 pub(crate) fn calls_per_round(model: &Model, experiment: &Experiment, run: &Run) -> Vec<u32> {
     let unknown_addr = SocketAddr::from(([0, 0, 0, 0], 0));
-    // A stay is the time of a node in the cluster, from one start to its end.
     let present = experiment.stays.iter().filter(|stay| stay.present(run.from));
     let addrs: Vec<SocketAddr> = present.map(|stay| stay.addr.unwrap_or(unknown_addr)).collect();
 

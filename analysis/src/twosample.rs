@@ -9,9 +9,6 @@
 //! The p-values come from permutations of the units between the samples. They are exact for any size, including
 //! ties and events that never arrived, if the units are exchangeable. If there are few ways to divide the units,
 //! all of them are evaluated.
-//!
-//! A [`Curve`] describes the spread of one event. `expected` is the number of nodes that it had to reach, and
-//! `reached_ms` has the sorted times at which they received it.
 
 use rand_core::Rng;
 
@@ -419,7 +416,6 @@ pub(crate) fn distance<T: Copy>(
 
 /// Resamples with replacement: whole clusters if there are several, and otherwise the values of the only cluster.
 fn resample<T: Copy>(sample: &[Vec<T>], rng: &mut impl Rng) -> Vec<T> {
-    // `below` draws a uniform index below the given length.
     match sample {
         [only] => only.iter().map(|_| only[below(rng, only.len())]).collect(),
         clusters => clusters

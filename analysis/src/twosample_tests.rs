@@ -1,10 +1,7 @@
 //! Tests the comparison of two samples against small worked examples, and checks its error rates on random data.
 //!
 //! The number before the random generator in a call is the count of permutations or bootstrap replicates. It is 0 where
-//! only the statistic matters. `unit` draws a random number between 0 and 1.
-//!
-//! `distance` returns the difference of a statistic between two samples, with bootstrap intervals. `ways(n, k)` is the
-//! binomial coefficient C(n, k).
+//! only the statistic matters.
 
 use super::*;
 use crate::stats::{rng, unit};
@@ -294,7 +291,7 @@ fn the_interval_of_the_difference_holds_the_true_one_as_often_as_it_says() {
     let mut rng = rng(5, "coverage");
     // Of 300 intervals at 95 %, 285 should contain the true shift, and four standard errors are 15. For 100 trials
     // these numbers are 95 and 9. There is no upper bound, because the percentile interval of a median tends to be too
-    // wide. `size` returns its first argument in a short test run, and its second in a full one.
+    // wide.
     let (trials, covered_min) = hearsay_testing::size((100, 86), (300, 270));
     let shift = 3.0;
     let mut covered = 0;

@@ -1,8 +1,6 @@
 //! Counts the unfinished events on the two sides of a comparison, the baseline and the candidate. An event is
 //! unfinished if a node still lacked it when the wait for it ended. `gossip-analysis compare` reports these events
 //! separately, because a median does not show them until they are half of all events.
-//!
-//! A *size* is a number of nodes, and a *setting* is a named variant of an experiment's plan.
 
 use std::collections::BTreeMap;
 use std::fmt;

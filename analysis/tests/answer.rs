@@ -1,4 +1,4 @@
-//! Tests `gossip-analysis answer`, which draws the three figures of the laboratory's findings from three CSV tables.
+//! Tests `gossip-analysis answer`.
 
 use std::fs;
 use std::process::Command;

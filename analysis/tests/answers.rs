@@ -1,9 +1,5 @@
 //! Tests the analysis with a log whose answers are known. Every number in the metrics and in the report can be worked
 //! out by hand from the records in the function `full_script`.
-//!
-//! A `Script` is a log that is written by hand. The first argument of its `record_*` methods is the index of the run,
-//! which is always 0 here. `record_node` then takes the index of the node, and the time in nanoseconds. The *master* is
-//! the program that conducts the experiment.
 
 mod synthetic;
 
@@ -440,7 +436,7 @@ fn an_event_that_misses_a_node_is_named_and_not_dropped() {
     let (study, folder) = write_and_analyse("answers-missing", &script);
     let metrics = run_metrics(&study);
     assert_eq!(metrics.times.events[1], [40.0, 80.0, f64::INFINITY, f64::INFINITY]);
-    // Index 3 is the time until all nodes have an event. `censored` counts the events that never got that far.
+    // Index 3 is the time until all nodes have an event.
     assert_eq!(
         (metrics.times.summary[3].median, metrics.times.summary[3].censored),
         (f64::INFINITY, 1)

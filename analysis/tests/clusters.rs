@@ -1,15 +1,5 @@
 //! Runs `gossip-analysis` on scripted logs of several clusters with known times. The tests cover late deliveries,
-//! confidence intervals, the band (the range of times that simulated clusters give), idle traffic, the reflector (which
-//! injects faults in the network), CSV files, `merge`, and `compare --fail-if-slower`.
-//!
-//! `Sweep::new` starts a log from extra top-level keys of the plan, the number of nodes, the number of events and the
-//! end of the plan. `add_cluster` takes the run's number, the delay in milliseconds for each event and node, and a
-//! closure that adds further records. `analyse` returns the terminal's output and the Markdown report. `event_start`
-//! returns the start time of an event, and `BEGIN` and `END` are the times at which each run begins and ends. The
-//! methods of a `script` take the run's number first, and `record_node` then takes the node's index.
-//!
-//! `Sweep::from_medians` makes one cluster of four nodes for each given median, in milliseconds. `Part::new(i, n)` is
-//! part i of a plan whose runs are split into n parts.
+//! confidence intervals, the band, idle traffic, the reflector, CSV files, `merge`, and `compare --fail-if-slower`.
 
 mod synthetic;
 

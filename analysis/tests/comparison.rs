@@ -1,8 +1,4 @@
-//! Tests `gossip-analysis compare`, which decides whether events spread differently in two sets of results. The results
-//! are synthetic logs.
-//!
-//! `event.learnt` holds each node's first receipt of an event, with its time `at` in nanoseconds. `energy` is the test
-//! that compares whole spread curves, and `area` is the area between the mean curves of the two sides.
+//! Tests `gossip-analysis compare` on synthetic logs.
 
 mod synthetic;
 
@@ -25,9 +21,7 @@ fn fresh_folder(name: &str) -> PathBuf {
 /// Writes the log of a synthetic cluster of 32 nodes into `folder`, and returns its path. The plan has this seed, and
 /// `more` appended.
 fn write_log(folder: &Path, seed: u64, more: &str) -> PathBuf {
-    // The greater number is for a full run of the tests.
     let events = hearsay_testing::size(30, 60);
-    // With `idle_calls`, a node gossips in every round, even if it has nothing to send.
     let text = format!(
         "name = \"synthetic\"\nseed = {seed}\n[cluster]\nsizes = [32]\n[protocol]\npreset = \"local\"\nfanout = 1\n\
          idle_calls = true\n[events]\ncount = {events}\n{more}"
@@ -114,7 +108,6 @@ fn a_cluster_in_which_everybody_learns_later_is_told_apart_with_sign_and_size() 
         run.energy,
         run.area
     );
-    // `by_chance_ms` is the area that 95 % of the random permutations stay below.
     assert!(run.area.ms > run.area.by_chance_ms);
 
     for time in &run.times {
@@ -184,7 +177,6 @@ fn several_results_of_a_side_are_clusters_that_are_exchanged_whole() {
         "no other way to part them puts them as far apart"
     );
     for time in &run.times {
-        // For each side, this is the range of its clusters' medians.
         let [a, b] = time.of_clusters.map(|range| range.expect("several clusters"));
         assert!(
             a.low <= time.medians[0] && time.medians[0] <= a.high && a.high < b.low,

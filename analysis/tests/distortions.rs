@@ -1,10 +1,6 @@
 //! Tests that the report does not make a result look better or worse than it is. The cases are late events in a stream
 //! (events that start at fixed intervals, without waiting for each other), clusters of which only some finish, an
 //! overloaded machine, and faults that leave other traces than their relatives.
-//!
-//! `Sweep::new` starts a log from extra top-level keys of the plan, the number of nodes, the number of events and the
-//! end of the plan. `add_cluster` takes the run's number, the delay in milliseconds for each event and node, and a
-//! closure that adds further records. `analyse` returns the terminal's output and the Markdown report.
 
 mod synthetic;
 
@@ -17,8 +13,8 @@ use synthetic::sweep::{BEGIN, END, Sweep, assert_contains, run_analysis};
 use synthetic::{MS, Script};
 
 /// Returns the log of a stream of three events, with further records from `more`. The last node receives the first
-/// event after 6 s, although the limit is 1.5 s. The master, which conducts the experiment, waits for all events of a
-/// stream together until the run's `END`, so it records no node as missing.
+/// event after 6 s, although the limit is 1.5 s. The master waits for all events of a stream together until the run's
+/// `END`, so it records no node as missing.
 fn stream_with_a_late_event(more: impl Fn(&mut Script)) -> Sweep {
     let mut sweep = Sweep::new("", 4, 3, "every = \"2s\"");
     sweep.add_cluster(0, |event, node| if (event, node) == (0, 3) { 6_000 } else { 100 }, more);

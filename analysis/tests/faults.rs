@@ -1,12 +1,5 @@
 //! Tests what the report says about faults: how many events met a fault (spread while it was in effect), repeated
 //! outages, crashes and leaves, and packets that bypassed the network's faults ("unjudged" packets).
-//!
-//! `Sweep::new` starts a log from extra top-level keys of the plan, the number of nodes, the number of events and the
-//! end of the plan. `add_cluster` takes the run's number, the delay in milliseconds for each event and node, and a
-//! closure that adds further records. `analyse` returns the terminal's output and the Markdown report.
-//!
-//! `record_node` takes the run's number, the node's index and the time in nanoseconds. `record_master` adds a record of
-//! the master, the program that conducts the experiment. A run lasts from `BEGIN` to `END`.
 
 mod synthetic;
 

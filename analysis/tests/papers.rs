@@ -1,9 +1,5 @@
 //! Tests the parts of a report that papers on gossip print: reliability, the time of detection, and published results
 //! beside the measured ones.
-//!
-//! `Sweep::new` starts a log from extra top-level keys of the plan, the number of nodes, the number of events and the
-//! end of the plan. `add_cluster` takes the run's number, the delay in milliseconds for each event and node, and a
-//! closure that adds further records. `analyse` returns the terminal's output and the Markdown report.
 
 mod synthetic;
 

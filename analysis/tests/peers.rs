@@ -1,5 +1,4 @@
-//! Tests `gossip-analysis peers`, which compares the results of two agents, such as Hearsay and Serf, under one plan.
-//! Both results here are synthetic logs that differ only in their seed.
+//! Tests `gossip-analysis peers` on two synthetic logs that differ only in their seed.
 
 mod synthetic;
 

@@ -1,7 +1,4 @@
 //! Tests that results written by earlier releases still open, and give the values that their own release computed.
-//!
-//! `LABS` names the stored samples of results, each by the commit of its release. `run` starts a program in a folder
-//! and checks its exit code, which is the last argument.
 
 #[path = "released/release_0_1_4.rs"]
 mod release_0_1_4;

@@ -8,8 +8,7 @@ use std::process::{Command, Output};
 
 use gossip_plan::Plan;
 
-/// The plan of the synthetic experiment. With `idle_calls`, nodes gossip even when they have no news. `quiet` is the
-/// time after an event's start in which no records are collected from the nodes.
+/// The plan of the synthetic experiment.
 const PLAN: &str = r#"
 name = "synthetic"
 question = "How does the time to inform everybody grow with N, <quietly> & under faults?"

@@ -1,10 +1,5 @@
 //! Tests the reports of experiments that compare alternatives: programs other than Hearsay as nodes, settings with
 //! their own protocol configuration, and sweeps over the values of one parameter.
-//!
-//! `Sweep::new` starts a log from extra top-level keys of the plan, the number of nodes, the number of events and the
-//! end of the plan. `add_cluster` takes the run's number, the delay in milliseconds for each event and node, and a
-//! closure that adds further records. `record_node` takes the run's number, the node's index, a time and the record.
-//! `analyse` returns the terminal's output and the Markdown report.
 
 mod synthetic;
 

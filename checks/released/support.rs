@@ -9,12 +9,11 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-/// The folders with the data of the laboratory, one per release. The *laboratory* is the set of programs that run and
-/// analyse gossip experiments.
+/// The folders with the data of the laboratory, one per release.
 pub(crate) const LABS: [&str; 5] = ["ac33f68", "5318529/lab", "a4a1164/lab", "7f75236/lab", "76bf420/lab"];
 
-/// The folders of `LABS` that also have a node's snapshot and a *chaos plan*, the nodes and faults of a simulated test
-/// that `gossip-sim replay` runs. Later releases have not changed these formats.
+/// The folders of `LABS` that also have a node's snapshot and a chaos plan. Later releases have not changed these
+/// formats.
 pub(crate) const EARLY_LABS: [&str; 3] = ["ac33f68", "5318529/lab", "a4a1164/lab"];
 
 /// Returns the folder `released`.

@@ -1,10 +1,4 @@
 //! Runs a few chaos tests; CI runs many more.
-//!
-//! A chaos plan is generated from a seed. It has *acts*, which are faults and commands of applications, and ends with
-//! the *calm*, a phase in which the cluster must recover. A run fails if a checker finds that a property of the
-//! protocol is violated.
-//!
-//! `run(&plan, None)` runs a plan without a trace. `size(small, full)` chooses a value by the size of the test run.
 
 use gossip_sim::chaos::{Outcome, Plan, plan_of, run};
 use hearsay_testing::size;

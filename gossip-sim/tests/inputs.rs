@@ -1,8 +1,4 @@
-//! Tests the replay of recordings. A recording holds the configuration of one node (its *birth*) and all its inputs,
-//! and lets a replay check that the node's outputs are the same. The tests use intact, changed, damaged, encrypted and
-//! older recordings.
-//!
-//! The last two arguments of `play` are the keys of an encrypted recording and an observer, which is `()` for none.
+//! Tests the replay of intact, changed, damaged, encrypted and older recordings.
 
 use std::net::SocketAddr;
 use std::time::Duration;

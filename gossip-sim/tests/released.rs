@@ -1,9 +1,4 @@
 //! The released commands, results, recordings, chaos plans and gate tables of the simulator still work.
-//!
-//! The folder `released` keeps the files that each release wrote, under the hash of its commit, such as `ac33f68`.
-//! `LABS` lists the laboratory's folders there, `EARLY_LABS` those that have a chaos plan, and `unpack` returns a
-//! private copy of one. The last argument of `run` is the expected exit code. A *gate table* is the stored baseline
-//! against which the command `gate` judges new results.
 
 #[path = "released/release_0_1_4.rs"]
 mod release_0_1_4;

@@ -1,6 +1,5 @@
-//! Tests `gossip_sim::run`, which carries out the plan of an experiment in virtual time. Its records must be
-//! repeatable, and must look like those that real agents and their master, the program that conducts an experiment,
-//! would write. `Show::No` turns the progress display off.
+//! Tests `gossip_sim::run`. Its records must be repeatable, and must look like those that real agents and their master
+//! would write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -36,9 +35,6 @@ fn simulate(text: &str, out: &Path, threads: usize) -> (Finished, Log) {
 }
 
 /// A plan of four runs: two cluster sizes, each once without faults and once with several kinds of faults.
-///
-/// With `idle_calls`, a node gossips in every round, even without news. `quiet` is the time after an event's start in
-/// which the master collects no records.
 const FAULTS_PLAN: &str = r#"
 name = "faults"
 seed = 5
@@ -257,7 +253,6 @@ fn the_targets_of_faults_are_those_that_a_master_draws() {
 
     for run in plan.runs() {
         let names: Vec<String> = (0..run.key.size).map(node_name).collect();
-        // A strike is one occurrence of a fault, with the index of that fault and the nodes that it affects.
         let strikes = plan.strikes(&run, &names).expect("drawn");
         let drawn = strikes
             .iter()
@@ -280,7 +275,6 @@ fn the_targets_of_faults_are_those_that_a_master_draws() {
     }
 }
 
-/// In a preloaded cluster, all nodes know each other from the start.
 #[test]
 fn a_preloaded_cluster_does_not_join_and_survives_churn() {
     let text = r#"

@@ -1,10 +1,7 @@
 //! Predicts how fast gossip spreads, with a model that has no fitted parameters. The report shows these predictions
 //! beside the measured times.
 //!
-//! [`phases`] models a fixed gossip interval in which each node calls at its own random phase, as real nodes do. It
-//! gives the growth rate from an eigenvalue equation, and simulates the spread of an event node by node.
-//!
-//! A prediction is made only for what the model of phases covers: any strategy with unsynchronised rounds, either
+//! A prediction is made only for what the model in [`phases`] covers: any strategy with unsynchronised rounds, either
 //! without faults or with loss and delay at all nodes.
 
 pub mod phases;
@@ -18,7 +15,7 @@ use netem::spec::{Delay, Direction, Distribution, Span};
 
 use phases::{How, Model, Probes};
 
-/// Builds the model of `setting`, one named variant of the experiment that `plan` describes.
+/// Builds the model of `setting` in `plan`.
 ///
 /// # Errors
 /// Returns a sentence for the report that says why the model does not cover this setting.
@@ -37,7 +34,6 @@ pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
     }
 
     let config: Config = plan.protocol.config()?;
-    // `How` is the model's own type for the strategy.
     let how = match config.strategy {
         Strategy::Push => How::Push,
         Strategy::Pull => How::Pull,
@@ -57,7 +53,6 @@ pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
         interval_ms: ms(config.gossip_interval),
         how,
         fanout: config.fanout,
-        // With idle calls, a node calls in every round even if it has no news.
         idle_calls: config.idle_calls,
         multiplier: Some(config.retransmit_multiplier.into()),
         // Probes and anti-entropy exchanges carry events too.

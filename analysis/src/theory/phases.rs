@@ -266,8 +266,7 @@ mod tests {
     /// nodes, which does not include them.
     #[test]
     fn the_simulated_spread_grows_at_the_rate_of_the_equation() {
-        // `size` chooses between a short and a full test. A quarter of the runs doubles the standard error, so the
-        // short test has twice the tolerance.
+        // A quarter of the runs doubles the standard error, so the short test has twice the tolerance.
         let (runs, tolerance) = size((50, 0.24), (200, 0.12));
         let model = Model::plain(100.0, 1);
         let median_t50 = |nodes: usize| {

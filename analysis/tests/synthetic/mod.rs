@@ -71,7 +71,7 @@ pub struct Script {
 }
 
 impl Script {
-    /// Adds a record of the master, the program that conducts an experiment.
+    /// Adds a record of the master.
     pub fn record_master(&mut self, run: u32, at_ns: u64, what: RecordBody) {
         self.record(run, MASTER, at_ns, what);
     }
@@ -149,7 +149,6 @@ pub fn simulate(plan: &Plan) -> Script {
             script.record_node(run, index, now, started);
             nodes.push(SyntheticNode {
                 index,
-                // `unit` draws a uniform number between 0 and 1.
                 phase: unit(&mut rng),
                 datagrams: 0,
                 counts: FaultCounts::default(),

@@ -55,7 +55,6 @@ pub(crate) fn run(arguments: &CostArguments) -> anyhow::Result<ExitCode> {
                 path.display()
             );
         }
-        // `idle` is the time before a run's first event, in which the idle traffic is measured.
         if plan.events.idle.get().is_zero() {
             bail!(
                 "{}: idle traffic cannot be measured in no time: remove `idle`",
@@ -134,7 +133,6 @@ fn table_row(plan: &Plan, key: &RunKey, clusters: &[&ClusterCost]) -> Vec<String
 }
 
 /// Returns the probability that a datagram is lost in the network, or by the fault that a sweep of `loss` adds.
-/// A *sweep* varies one parameter of a plan, and each of its values is a *point*.
 fn total_loss(plan: &Plan, setting: &str) -> f64 {
     let network_loss = plan.network_of(setting).loss.value();
     let point = plan

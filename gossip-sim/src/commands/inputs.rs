@@ -1,6 +1,5 @@
 //! `gossip-sim inputs` replays recordings of real nodes. It feeds the recorded inputs to a new node, and checks that
-//! this node produces the recorded outputs. A recording begins with the node's *birth*: the time, configuration and
-//! seed with which it was created.
+//! this node produces the recorded outputs.
 
 mod members;
 

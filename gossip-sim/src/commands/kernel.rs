@@ -1,6 +1,5 @@
 //! `gossip-sim kernel` computes how many synchronous rounds a rumor needs to spread if every node can call every other
-//! node. The *kernel* is this round model, and does not run the real protocol. It either samples an exact Markov chain
-//! of the number of informed nodes, or simulates every node.
+//! node.
 
 use std::io::Write as _;
 use std::num::NonZeroUsize;
@@ -215,8 +214,8 @@ impl KernelRunArguments {
         })
     }
 
-    /// Formats a run as one human-readable line. `traffic.rumor` counts the datagrams that carried the rumor. The peaks
-    /// are the most datagrams of one node in one round: sent of its own accord, sent as answers, and received.
+    /// Formats a run as one human-readable line. The peaks are the most datagrams of one node in one round: sent of its
+    /// own accord, sent as answers, and received.
     fn text_line(&self, spec: &Spec, run: u64, outcome: &Outcome) -> String {
         let reached = &outcome.reached;
         let traffic = &outcome.traffic;

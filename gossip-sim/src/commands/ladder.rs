@@ -1,9 +1,6 @@
 //! `gossip-sim ladder` checks that the mathematical models of rumor spreading describe real nodes. The *ladder* has
 //! three steps, which lead from the exact Markov chains through the simulated library to real containers. Each step
 //! compares two neighbouring levels, and prints a table with a verdict for each row.
-//!
-//! The steps are `chain`, `phases` and `containers`. The first two use `spread`, which measures the rounds that one
-//! event needs in a simulated cluster.
 
 mod chain;
 mod containers;
@@ -87,7 +84,6 @@ pub(crate) fn run(arguments: &LadderArguments) -> ExitCode {
 
 /// Runs the chosen step and prints its table. Returns true if all rows are within the tolerance.
 fn run_step(arguments: &LadderArguments) -> anyhow::Result<bool> {
-    // `Show::Yes` prints the progress on standard error, and `noun` names what it counts.
     let batch = Batch {
         noun: "batches of clusters",
         threads: super::run::thread_count(arguments.threads),

@@ -1,5 +1,4 @@
 //! Loads the plan of an experiment for the simulator, from a plan file or from the result folder of an earlier run.
-//! Several `gossip-sim` commands share these functions.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,9 +1,6 @@
 //! `gossip-sim rounds` determines for each gossip strategy whether the rounds until all N nodes know a rumor grow like
 //! log N or like log log N. It computes the rounds with Markov chains, and looks at how many rounds each squaring of N
 //! adds.
-//!
-//! `law` has the rule that tells the two kinds of growth apart. `played` implements `--node-by-node`, which simulates
-//! every single call. `rows` lists the rows of the tables, each a strategy with a probability of loss.
 
 mod law;
 mod played;
@@ -65,7 +62,6 @@ pub(crate) struct RoundsArguments {
 }
 
 pub(crate) fn run(arguments: &RoundsArguments) -> anyhow::Result<ExitCode> {
-    // A `Batch` runs jobs on several threads. `noun` and `show` configure its progress display.
     let batch = Batch {
         noun: "sizes",
         threads: super::run::thread_count(arguments.threads),
@@ -96,7 +92,7 @@ pub(crate) fn run(arguments: &RoundsArguments) -> anyhow::Result<ExitCode> {
         row.simulate_calls(LOAD_NODES, arguments.runs, arguments.seed)
             .map(|played| played.busiest)
     };
-    // The second argument of `map` estimates the cost of a job, which is the same for all.
+    // All jobs cost the same.
     let loads = Batch { noun: "loads", ..batch }.map(&ROWS, |_| 1.0, peak_load)?;
     let rounds = curves
         .iter()
@@ -183,8 +179,6 @@ fn value_cells(
     digits: usize,
     [law_width, load_width]: [usize; 2],
 ) -> impl Iterator<Item = String> {
-    // The additions A₁, A₂, A₃ are the rounds that each squaring of N adds. `ratio_low` is the lower 95 % limit of
-    // A₃/A₂, and `excess_high` is the upper one of A₃ − A₂.
     let growth = Growth::from_rounds(rounds);
     let values = rounds
         .map(|estimate| estimate.value)

@@ -1,6 +1,5 @@
 //! `gossip-sim run` runs the plan of an experiment on simulated clusters in virtual time, and writes a result folder.
-//! It can also resume an unfinished result. A `Sweep` carries out the runs of a plan: one for each size, setting (a
-//! named set of faults) and repetition.
+//! It can also resume an unfinished result.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

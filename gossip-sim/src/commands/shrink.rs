@@ -1,7 +1,7 @@
 //! `gossip-sim shrink SEED|PLAN` reduces the plan of a failing chaos test to a smaller plan that fails in the same way.
 //!
-//! The *acts* of a plan are its timed faults and commands. Each candidate plan runs in a process of its own, because a
-//! broken invariant terminates the process, and an endless run has to be killed.
+//! Each candidate plan runs in a process of its own, because a broken invariant terminates the process, and an endless
+//! run has to be killed.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};

@@ -54,7 +54,6 @@ pub(crate) fn run(arguments: &TimesArguments) -> anyhow::Result<ExitCode> {
     if let Some(latency) = arguments.latency {
         plans::set_latency(&mut plan, latency);
     }
-    // The plan now runs this many clusters of each size and setting, without idle time and with seeds of their own.
     let plan = plans::comparison_plan(plan, arguments.clusters);
 
     let out = arguments

@@ -1,5 +1,5 @@
-//! The errors of the round kernel, which models the spread of a rumor in rounds. Each error means that the caller's
-//! request is invalid, and is found before anything is simulated.
+//! The errors of the round kernel. Each error means that the caller's request is invalid, and is found before anything
+//! is simulated.
 
 use super::strategy::Strategy;
 

@@ -8,11 +8,7 @@
 //! of the run, on every machine and with any number of threads.
 //!
 //! The kernel is not the protocol. Its nodes have neither clocks nor latencies, all start their round together, and an
-//! answer carries what was known when the round began. `docs/kernel.md` has the equations, their accuracy and the table
-//! of results.
-//!
-//! Two strategies have models of their own. In `skewed`, a few nodes get most of the calls. In `tree`, the nodes are
-//! split into ever smaller ranges, and the head of each range informs the heads of its parts.
+//! answer carries what was known when the round began. `docs/kernel.md` has the equations and their accuracy.
 
 pub mod chain;
 mod error;

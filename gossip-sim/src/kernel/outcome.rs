@@ -1,5 +1,5 @@
-//! The result of one run of the round kernel, which models the spread of a rumor: how many nodes were informed at what
-//! time, and how many datagrams were sent.
+//! The result of one run of the round kernel: how many nodes were informed at what time, and how many datagrams were
+//! sent.
 
 /// The times at which given shares of the nodes were informed, in rounds after the start.
 ///
@@ -39,9 +39,8 @@ impl Reached {
     }
 }
 
-/// The datagrams of a run, up to and including the round in which the last node was informed. For the median counter, a
-/// strategy in which each node decides when to stop sending, the count continues until all nodes are silent. Lost
-/// datagrams count too, because they were sent.
+/// The datagrams of a run, up to and including the round in which the last node was informed. For the median counter,
+/// the count continues until all nodes are silent. Lost datagrams count too, because they were sent.
 ///
 /// An informed node's call carries the rumor. An uninformed node's call is a request, which the receiver answers only
 /// if it has something to tell. A call between two uninformed nodes therefore costs one datagram, not two.

@@ -1,5 +1,5 @@
-//! The random numbers of the round kernel, which models the spread of a rumor: a separate stream for each purpose, and
-//! the basic draws from which all other distributions are built.
+//! The random numbers of the round kernel: a separate stream for each purpose, and the basic draws from which all other
+//! distributions are built.
 //!
 //! A stream is identified by numbers (run, round, purpose, chunk), so that a chunk of nodes draws the same values
 //! whichever thread simulates it. Logarithms come from the `libm` crate, because the platform's logarithms differ in

@@ -1,8 +1,4 @@
 //! Defines the gossip strategies of the simulator's kernel, their parameters, and the specification of a run.
-//!
-//! The kernel is a model that counts the synchronous rounds in which a rumor spreads among N nodes. In a round, a
-//! node *calls* (contacts) other nodes. The number of its calls per round is its *fan-out*, and a node that knows the
-//! rumor is *informed*.
 
 use std::fmt;
 

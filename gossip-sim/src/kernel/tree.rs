@@ -1,6 +1,5 @@
 //! Computes the number of rounds in which the √-tree strategy informs all nodes if no datagram is lost.
 //!
-//! In this strategy, the head of a range of m nodes splits it into ⌈√m⌉ parts and sends each part to a new head.
 //! Without loss, the number of rounds does not depend on chance.
 
 /// The largest range that is not split: its head informs all its nodes in one round. `nodes/sqrt_tree.rs` uses the same

@@ -1,12 +1,4 @@
-//! Checks that different methods of simulating the same strategy agree.
-//!
-//! The kernel can simulate every node, or draw from a Markov chain that tracks only the number of informed nodes. These
-//! tests compare the two methods with each other, and with the naive simulations in `brute.rs`.
-//!
-//! A `Stream` is a seeded generator of random numbers. `Detail` says whether a simulation skips the calls that can
-//! have no effect (`Fast`), draws them all (`EveryCall`), or also counts the datagrams at each node (`Loads`).
-//! `hearsay_testing::size` selects its first argument in a small test run, and its second in a full one. `scaled_runs`
-//! divides a number of runs by 25 in a small test run.
+//! Checks that the simulation of every node, the Markov chain and the naive simulations in `brute.rs` agree.
 
 use gossip_sim::kernel::{Detail, HeavyTail, Options, Outcome, Spec, Strategy, Stream, simulate_chain, simulate_nodes};
 
@@ -125,7 +117,6 @@ fn calls_that_are_left_out_would_have_changed_nothing() {
 /// Makes one run of `strategy` with its naive simulation.
 fn run_naive(strategy: Strategy, n: usize, loss: f64, stream: &mut Stream) -> brute::NaiveOutcome {
     let uniform = |fanout: u32| vec![fanout as usize; n];
-    // The two flags of `brute::calls` say whether the nodes push and whether they pull.
     match strategy {
         Strategy::Push { fanout } => brute::calls(&uniform(fanout), true, false, loss, stream),
         Strategy::Pull { fanout } => brute::calls(&uniform(fanout), false, true, loss, stream),

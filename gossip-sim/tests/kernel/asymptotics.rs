@@ -61,7 +61,6 @@ fn the_time_grows_from_decade_to_decade_as_the_theorems_say() {
             p,
             Box::new(|n| log(1.0 + (1.0 - p) + (1.0 - p) * (1.0 - p), n) + ln(n) / (1.0 - p - libm::log(q))),
         ),
-        // This is push-pull in which a node takes only one of the calls that reach it in a round.
         (
             Strategy::OneAnswer,
             0.0,

@@ -1,9 +1,8 @@
 //! Naive second implementations of the kernel's strategies for spreading a rumor, against which other tests check the
-//! kernel. The *kernel* is the simulator's fast model of gossip in synchronous rounds.
+//! kernel.
 //!
 //! They follow the descriptions of the strategies literally: they keep lists of nodes and draw every call, so they suit
-//! only small clusters. They share nothing with the kernel except the random number generator, `Stream`, whose
-//! method `unit` draws uniformly from [0, 1).
+//! only small clusters. They share nothing with the kernel except the random number generator.
 
 use gossip_sim::kernel::Stream;
 

@@ -1,5 +1,5 @@
-//! Tests the strategies whose partners are not uniformly random: skewed partners, where nodes are ranked and the first
-//! ranks get most calls, and the √-tree. Their fast computations must agree with a simulation of every node.
+//! Tests the strategies whose partners are not uniformly random: skewed partners and the √-tree. Their fast
+//! computations must agree with a simulation of every node.
 
 use gossip_sim::kernel::skewed::Skewed;
 use gossip_sim::kernel::tree::tree_rounds;
@@ -9,7 +9,6 @@ use crate::stats::{assert_p_value, counts, scaled_runs, two_sample_p};
 
 #[test]
 fn the_chain_of_ranks_has_the_rounds_of_every_node() {
-    // The first number is for a small test run, and the second for a full one.
     let largest = hearsay_testing::size(20_000, 100_000);
 
     for (nodes, count) in [(30, 40_000), (300, 20_000), (3_000, 5_000), (largest, 400)] {
@@ -17,7 +16,6 @@ fn the_chain_of_ranks_has_the_rounds_of_every_node() {
             let seed = 5;
             let skewed = Skewed::new(nodes, loss, seed).unwrap();
             let by_nodes: Vec<Outcome> = (0..scaled_runs(count)).map(|run| skewed.node_by_node(run)).collect();
-            // `chain` draws a run from an approximate Markov chain that groups the ranks into classes.
             let by_chain: Vec<Outcome> = (0..scaled_runs(40_000)).map(|run| skewed.chain(run)).collect();
 
             let rounds_to_half = |sample: &[Outcome]| counts(sample.iter().map(|run| run.reached.half.unwrap() as u64));
@@ -39,7 +37,6 @@ fn the_first_rank_receives_n_to_the_power_of_four_fifths() {
     let nodes = 100_000;
     let loss = 0.0;
     let seed = 1;
-    // `in_max` is the most datagrams that arrived at one node in one round.
     let most_received = Skewed::new(nodes, loss, seed)
         .unwrap()
         .node_by_node(0)
@@ -59,7 +56,6 @@ fn the_recursion_has_the_rounds_of_the_tree() {
             loss: 0.0,
             seed: 1,
         };
-        // This simulates run number 0. The closure could watch the progress after each round.
         let outcome = simulate_nodes(&spec, 0, &Options::default(), &mut |_, _| {}).unwrap();
         assert_eq!(outcome.reached.all, Some(tree_rounds(nodes).into()), "{nodes} nodes");
     }

@@ -1,6 +1,5 @@
 //! Computes exact probability distributions ("laws") by dynamic programming, against which `laws.rs` checks the kernel.
-//! The *kernel* is the simulator's model of how a rumor spreads in synchronous rounds. The computation here uses whole
-//! transition matrices and no random draws, so it suits only small clusters.
+//! The computation here uses whole transition matrices and no random draws, so it suits only small clusters.
 
 /// Returns ln k! for each k from 0 to `k_max`.
 fn ln_factorials(k_max: usize) -> Vec<f64> {

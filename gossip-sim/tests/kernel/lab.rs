@@ -109,7 +109,6 @@ fn model_rounds(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
         let span = (LATENCY_RANGE.1 - LATENCY_RANGE.0).as_nanos() as u64;
         let mut serial = 0;
         let mut send = |flights: &mut BTreeMap<_, _>, at: u64, flight, stream: &mut Stream| {
-            // `unit` draws a random number from 0 up to 1.
             if stream.unit() >= loss {
                 serial += 1;
                 flights.insert(
@@ -135,8 +134,7 @@ fn model_rounds(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
 
 #[test]
 fn the_real_core_takes_the_rounds_of_its_model() {
-    // `hearsay_testing::size` returns its first argument in a small test run, and its second in a full one. In a small
-    // one, `scaled_runs` divides the runs by 25. The largest cluster is then left out, because two runs show nothing.
+    // A small test run leaves out the largest cluster, because two runs show nothing.
     let largest = hearsay_testing::size(None, Some((10_000, 0.0, 40)));
     let medium = hearsay_testing::size(256, 1024);
 

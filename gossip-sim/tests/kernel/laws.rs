@@ -1,10 +1,4 @@
-//! Checks the kernel's Markov chain and its samplers against the exact probability distributions ("laws") from
-//! `exact.rs`. The *kernel* is the simulator's model of gossip in synchronous rounds. `scaled_runs` reduces a number of
-//! runs when the tests run at their small size.
-//!
-//! An occupancy is the number of distinct bins that are hit when balls fall at random into bins. The kernel has three
-//! methods of drawing it, and chooses one by the numbers of balls and bins. `Thrown` throws the balls one by one,
-//! `Collected` fills the bins one by one, and `Matched` approximates by a binomial of the same mean and variance.
+//! Checks the kernel's Markov chain and its samplers against the exact distributions from `exact.rs`.
 
 use gossip_sim::kernel::chain::{Method, Occupancy};
 use gossip_sim::kernel::{Spec, Strategy, Stream, simulate_chain};
@@ -24,7 +18,6 @@ fn the_chain_follows_the_exact_law_of_the_time_to_all() {
         for (strategy, push, pull) in strategies {
             let law = rounds_to_all(nodes, fanout as usize, loss, push, pull);
             let spec = Spec { strategy, nodes: nodes as u64, loss, seed: 11 };
-            // `reached.all` is the number of rounds after which all nodes knew the rumor.
             let draw_rounds = |run| {
                 simulate_chain(&spec, run)
                     .expect("a count")

@@ -1,8 +1,5 @@
 //! Checks that the kernel reproduces the mean rounds of an independent prototype, written in another language. The
 //! prototype's figures are known to a tenth of a round.
-//!
-//! The *kernel* simulates the spread of one rumor in rounds. `simulate_nodes` simulates every node, whereas
-//! `simulate_chain` draws only the counts of nodes from their exact distribution.
 
 use gossip_sim::kernel::{HeavyTail, Options, Outcome, Spec, Strategy, simulate_chain, simulate_nodes};
 
@@ -15,8 +12,6 @@ const SIZES: [f64; 8] = [1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e12, 1e18];
 /// sizes up to 10⁷.
 type PrototypeRow = (Strategy, [f64; 8], [f64; 6]);
 
-/// `HeavyTail` draws each node's fan-out from a power law with the given exponent. In `PushPullGrow`, the fan-out grows
-/// with the cluster.
 const PROTOTYPE_TABLE: [PrototypeRow; 7] = [
     (
         Strategy::Push { fanout: 1 },
@@ -99,8 +94,6 @@ fn the_table_of_the_prototype_is_reproduced() {
 
 #[test]
 fn the_trees_of_the_prototype_are_reproduced() {
-    // In a √-tree, the head of m nodes splits them into ⌈√m⌉ parts, and informs a new head in each. With `repair`, all
-    // nodes also run push-pull.
     let sizes = [100, 1000, 10_000, 100_000];
     for (loss, repair, rounds) in [(0.0, false, [3.0, 3.0, 4.0, 4.0]), (0.05, true, [4.0, 5.1, 6.6, 7.5])] {
         for (nodes, reference) in sizes.into_iter().zip(rounds) {

@@ -1,5 +1,4 @@
 //! Statistical helpers for the tests of the kernel: two-sample tests and goodness-of-fit tests, which return p-values.
-//! The tests of these helpers are at the end of the file.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,4 @@
 //! Tests that a run in virtual time is aborted, with the node and the cause, when a user's program fails.
-//!
-//! The number after a command line is its expected exit code.
 
 use super::*;
 use crate::programs::prepare_own;

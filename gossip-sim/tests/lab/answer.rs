@@ -1,11 +1,4 @@
 //! Tests the commands `rounds` and `ladder` with few runs.
-//!
-//! `rounds` answers whether the time to spread an event grows like log N or like log log N. `ladder` checks step by
-//! step that the models describe the real protocol code. The number after a command line is its expected exit code.
-//!
-//! The *chain* is the model that follows only the counts of nodes from round to round. `rows(text, start)` returns
-//! the cells of each CSV line that begins with `start`. `Workdir::with_plan("")` is a temporary folder with an empty
-//! plan file.
 
 use crate::{Workdir, assert_contains, rows};
 

@@ -1,18 +1,13 @@
-//! Tests `gossip-sim gate`, which simulates a plan and compares the result with a stored table. The gate must detect
-//! planted regressions, and must not fail by chance.
+//! Tests that `gossip-sim gate` detects planted regressions, and does not fail by chance.
 //!
-//! Its exit code is 0 if the plan passes, 1 if it is worse than the table, and 2 if the gate cannot decide. The
-//! number after a command line is the expected exit code.
-//!
-//! `rows(table, "20,")` returns the cells of each line that begins with `20,`, which are the rows for 20 nodes.
-//! `size(small, full)` chooses a number by whether this is a small or a full run of the tests.
+//! Its exit code is 0 if the plan passes, 1 if it is worse than the table, and 2 if the gate cannot decide.
 
 use hearsay_testing::size;
 
 use crate::{Workdir, assert_contains, rows};
 
-/// Returns a plan of preloaded nodes, which know each other from the start. `events` has the keys of an inline table,
-/// and `protocol` and `rest` are lines of TOML.
+/// Returns a plan of preloaded nodes. `events` has the keys of an inline table, and `protocol` and `rest` are lines of
+/// TOML.
 fn plan(nodes: u32, events: &str, protocol: &str, rest: &str) -> String {
     format!(
         "name = 'p'\nseed = 1\ncluster = {{ sizes = [{nodes}], start = 'preloaded' }}\nevents = {{ {events} }}\n\

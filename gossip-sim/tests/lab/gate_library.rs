@@ -1,5 +1,4 @@
-//! Tests the library functions of the regression gate, which compares a plan's simulated results with a stored table.
-//! The test uses the shipped plan `experiments/gate.toml`.
+//! Tests the library functions of the regression gate with the shipped plan `experiments/gate.toml`.
 
 use gossip_plan::Plan;
 use gossip_sim::gate::{Measurement, Table, compare};
@@ -17,7 +16,6 @@ fn measure_with_fanout(fanout: &str) -> Table {
     let text = losses
         .replace("sizes = [50, 150]", "sizes = [50]")
         .replace("\"logarithmic\"", fanout);
-    // A small test run uses two seeds, and a full one four.
     let seeds = hearsay_testing::size(2, 4);
     let threads = 2;
 

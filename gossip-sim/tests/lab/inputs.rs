@@ -1,8 +1,5 @@
 //! Tests how `gossip-sim` handles awkward input files: tables and results that were edited or saved by a spreadsheet,
 //! files of latencies, and plans that are too large for the memory.
-//!
-//! The *gate* is the command that compares a plan's results with a stored table. The number after a command is its
-//! expected exit code.
 
 use std::process::Command;
 

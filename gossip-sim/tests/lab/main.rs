@@ -1,10 +1,5 @@
 //! Tests the laboratory's commands by running the program `gossip-sim` as a process. This file has the helpers that the
 //! test modules share.
-//!
-//! `answer` tests the commands `rounds` and `ladder`, and `repetitions` the keys `repeat` and `idle`. The *gate*
-//! compares a plan's results with a stored table. `inputs` tests awkward input files, `script` the shell scripts in
-//! `experiments`, `sweeps` resumed and split plans, and `timelines` the timing of faults. `programs` runs users'
-//! programs in virtual time, and `aborts` makes them fail.
 
 mod aborts;
 mod answer;

@@ -1,7 +1,5 @@
 //! Runs users' programs in virtual time. The programs are Python scripts on top of the module `hearsay_lab.py`. Virtual
 //! time is exact, so the tests assert exact times.
-//!
-//! The number after a command line is its expected exit code.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
-//! Tests how the simulator handles repetitions, idle times, bursts of loss and
-//! `network.time_per_byte`. The number after a command line is its expected exit code.
+//! Tests how the simulator handles repetitions, idle times, bursts of loss and `network.time_per_byte`.
 
 use std::collections::BTreeSet;
 
@@ -113,7 +112,6 @@ fn receipt_times(log: &Log) -> Vec<u64> {
 #[test]
 fn the_place_changes_nothing_and_bursts_lengthen_the_outages() {
     let with_fault = |fault: &str| {
-        // Preloaded nodes know each other from the start.
         let plan = "cluster = { sizes = [2], start = 'preloaded' }\nevents = { count = 400, every = '100ms' }";
         simulate(&format!("{plan}\n[[setting]]\nname = 'a'\n[[setting.fault]]\n{fault}"))
     };

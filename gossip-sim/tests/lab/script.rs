@@ -1,7 +1,7 @@
 //! Tests the shell script `experiments/answer.sh`.
 //!
 //! `answer.sh` recomputes the numbers in `FINDINGS.md` with the commands that `answer.csv` lists. Here, a `cat` of a
-//! prepared file stands in for those computations. The last argument of `run_command` is the expected exit code.
+//! prepared file stands in for those computations.
 
 use std::path::Path;
 use std::process::Command;

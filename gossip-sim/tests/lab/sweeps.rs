@@ -1,7 +1,5 @@
-//! Tests that a sweep, which is a plan with many runs, gives the same records when it is interrupted and resumed, or
-//! when it is run in parts that are then merged. The number after a command is its expected exit code.
-//!
-//! A `Workdir` is a temporary folder with the plan in `p.toml`. Its commands run with `HEARSAY_COMMIT=abc`.
+//! Tests that a sweep gives the same records when it is interrupted and resumed, or when it is run in parts that are
+//! then merged.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;

@@ -1,7 +1,5 @@
 //! Runs plans in the simulator and checks the timing in their records. The tests cover faults that end, repeat or
 //! affect single links, limits on bandwidth, sweeps over a parameter, and traffic of applications.
-//!
-//! A *setting* is a named variant of a plan. The number after a command line is its expected exit code.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,4 @@
-//! Tests the commands `times` and `cost`, which report how long the events of a plan take and how much traffic they
-//! cause. Also tests `ladder containers`, which compares real clusters with simulated ones, and `fanouts`.
-//!
-//! The number after a command line is its expected exit code. `rows(text, start)` returns the cells of the CSV lines
-//! that begin with `start`.
-//!
-//! In a plan, `idle_calls` makes a node gossip even in rounds in which it has nothing to send, and with
-//! `start = 'preloaded'` all nodes know each other from the start.
+//! Tests the commands `times`, `cost`, `ladder containers` and `fanouts`.
 
 use gossip_records::record::RecordBody;
 

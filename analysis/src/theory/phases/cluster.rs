@@ -1,9 +1,5 @@
 //! Runs the discrete-event simulation behind `Model::cluster`: nodes that gossip at random phases, the events that they
 //! spread, and the datagrams between them. All times are in milliseconds.
-//!
-//! A *call* is a gossip message of a round. An *exchange* is an anti-entropy exchange, in which two nodes find the
-//! events that one of them lacks and send them. `Model::how` is the gossip strategy, and `Model::multiplier` is the
-//! retransmit multiplier, which limits how often a node sends an event.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;

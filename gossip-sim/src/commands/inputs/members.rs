@@ -1,5 +1,5 @@
 //! `gossip-sim inputs --members` replays the recording of a real node up to a given time, and prints the member list
-//! that the node had then. The recording's `Birth` says when and with which configuration the node was created.
+//! that the node had then.
 
 use std::io::Write;
 use std::net::SocketAddr;

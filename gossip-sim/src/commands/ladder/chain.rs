@@ -1,6 +1,5 @@
-//! Step 1 of `gossip-sim ladder`, which checks the models against real nodes. It runs the library's real code in
-//! simulated clusters with synchronous rounds, and compares the rounds until all nodes know an event with those of the
-//! exact Markov chain.
+//! Step 1 of `gossip-sim ladder` runs the library's real code in simulated clusters with synchronous rounds, and
+//! compares the rounds until all nodes know an event with those of the exact Markov chain.
 
 use anyhow::Context as _;
 use gossip_core::{Fanout, Strategy};
@@ -61,7 +60,6 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
         }
     }
 
-    // `map` runs one job per row. Its first closure gives a job's relative duration, and its second does the work.
     let chain_batch = Batch { noun: "chains", ..batch };
     let chains = chain_batch.map(
         &rows,

@@ -1,7 +1,5 @@
-//! Step 3 of `gossip-sim ladder`, which checks the models against real nodes. It reads the result of an experiment with
-//! real clusters, simulates the same plan, and compares the times until all nodes know an event.
-//!
-//! A *setting* is a named variant within the plan, and the *master* is the program that conducted the experiment.
+//! Step 3 of `gossip-sim ladder` reads the result of an experiment with real clusters, simulates the same plan, and
+//! compares the times until all nodes know an event.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -61,7 +59,6 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
     }
 
     plan.seed = seed;
-    // The plan now repeats each size and setting `clusters` times, with seeds of their own.
     let plan = plans::comparison_plan(plan, clusters);
     let threads = plans::threads_for(&plan, &plan.runs(), threads)?;
     let show_progress = Show::Yes;
@@ -94,7 +91,7 @@ fn comparison_row(key: &RunKey, real: &[f64], simulated: &[f64]) -> (Vec<String>
     let real_log = mean_log(real);
     let simulated_log = mean_log(simulated);
     let difference = real_log.minus(simulated_log);
-    // `t_95` is Student's t for a 95 % interval. The smaller sample's degrees of freedom give a slightly wide one.
+    // The smaller sample's degrees of freedom give a slightly wide interval.
     let (low, high) = difference.interval(t_95(real.len().min(simulated.len()) - 1));
 
     let times = [real_log.value, simulated_log.value].map(|value| format!("{:.1}", libm::exp(value)));

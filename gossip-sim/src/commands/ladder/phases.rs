@@ -1,5 +1,5 @@
-//! Step 2 of `gossip-sim ladder`, which checks the models against real nodes. It runs the library's real code in
-//! simulated clusters whose gossip rounds have random phases, and compares the spreading with a growth equation.
+//! Step 2 of `gossip-sim ladder` runs the library's real code in simulated clusters whose gossip rounds have random
+//! phases, and compares the spreading with a growth equation.
 //!
 //! While few nodes know an event, their number grows like e^(x·t), with t in rounds. A cluster that is ten times as
 //! large therefore takes ln 10 / x more rounds until half of its nodes know the event.

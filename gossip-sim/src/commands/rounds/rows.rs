@@ -51,8 +51,7 @@ const CLUSTERS: StrategyRow = StrategyRow {
     loss: 0.0,
 };
 
-/// The rows that can be computed at any size. With a heavy tail, the nodes' fan-outs follow a power law with the given
-/// exponent. In the "growing" rows, the fan-out grows with the number of nodes.
+/// The rows that can be computed at any size.
 pub(super) const ROWS: [StrategyRow; 11] = [
     uniform_row("push 1", |_| Strategy::Push { fanout: 1 }, 0.0),
     uniform_row("push-pull 1", |_| Strategy::PushPull { fanout: 1 }, 0.0),
@@ -94,7 +93,6 @@ impl StrategyRow {
     pub(super) fn compute_rounds(&self, nodes: u64, runs: u64, seed: u64) -> anyhow::Result<Option<Estimate>> {
         let loss = self.loss;
         let seed = self.derive_seed(nodes, seed);
-        // A chain keeps only counts of nodes, and draws each run from the exact distribution.
         let outcomes = match self.model {
             PartnerModel::Uniform(strategy) => (0..runs)
                 .map(|run| simulate_chain(&Spec { strategy: strategy(nodes), nodes, loss, seed }, run))
@@ -112,7 +110,6 @@ impl StrategyRow {
     pub(super) fn simulate_calls(&self, nodes: u64, runs: u64, seed: u64) -> anyhow::Result<RunSummary> {
         let loss = self.loss;
         let seed = self.derive_seed(nodes, seed);
-        // `Loads` also counts the datagrams that each node receives. The empty closure ignores each round's progress.
         let options = Options { threads: 1, detail: Detail::Loads };
         let simulate =
             |strategy, run| simulate_nodes(&Spec { strategy, nodes, loss, seed }, run, &options, &mut |_, _| {});

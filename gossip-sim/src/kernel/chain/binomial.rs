@@ -1,5 +1,4 @@
-//! Draws from binomial and hypergeometric distributions of any size, for the Markov chains that model the spread of a
-//! rumor.
+//! Draws from binomial and hypergeometric distributions of any size.
 
 use super::law::{Unimodal, ln_binomial, ln_hypergeometric, skewed_normal};
 use crate::kernel::random::Stream;

@@ -1,6 +1,6 @@
-//! The Markov chain of rumor spreading by push-pull, in which each node has a fixed fan-out (calls per round) from a
-//! heavy-tailed distribution. Nodes with the same fan-out form a class, and the state is the number of uninformed nodes
-//! in each class.
+//! The Markov chain of rumor spreading by push-pull, in which each node has a fixed fan-out from a heavy-tailed
+//! distribution. Nodes with the same fan-out form a class, and the state is the number of uninformed nodes in each
+//! class.
 //!
 //! The sizes of the classes are drawn once, from a multinomial distribution. There are n nodes, of which U are
 //! uninformed. The class with fan-out c has N_c nodes, of which U_c are uninformed. A datagram is lost with probability
@@ -116,7 +116,7 @@ impl Chain for HeavyTailChain {
         let uninformed = self.uninformed();
         let probabilities = RoundProbabilities::new(self.nodes, uninformed, self.loss);
         let mut traffic = Traffic {
-            // This is the most datagrams that one node sends of its own accord. The last class has the largest fan-out.
+            // The last class has the largest fan-out.
             out_max: self.classes.last().map_or(0, |class| class.fanout),
             ..Traffic::default()
         };
@@ -127,7 +127,6 @@ impl Chain for HeavyTailChain {
             .iter()
             .map(|class| calls(class.nodes - class.uninformed, class))
             .sum();
-        // `rumor` counts only the datagrams that carry the rumor: pushes, and answers to pulls.
         traffic.rumor = pushes;
         traffic.datagrams = pushes;
         let balls = binomial(pushes, probabilities.push, stream);

@@ -1,5 +1,5 @@
-//! The Markov chain of rumor spreading by push, pull or push-pull, in which all nodes have the same fan-out k (calls
-//! per round). The state is the number of informed nodes.
+//! The Markov chain of rumor spreading by push, pull or push-pull, in which all nodes have the same fan-out k. The
+//! state is the number of informed nodes.
 //!
 //! Of n nodes, I are informed and U = n − I are not. A datagram is lost with probability p. Occ(M, U) is the number of
 //! bins that M random balls hit among U bins. One round is:
@@ -25,9 +25,6 @@ use crate::kernel::random::Stream;
 use crate::kernel::strategy::{Spec, aged_fanout};
 
 /// The chain of equations (1) to (5).
-///
-/// In the `Traffic` of a round, `rumor` counts the datagrams that carry the rumor, and `out_max` is the most calls that
-/// one node makes.
 pub(super) struct CountChain {
     nodes: u64,
     uninformed: u64,

@@ -1,6 +1,5 @@
 //! Computes binomial and hypergeometric probabilities that are accurate to the last digits at any size, and draws from
-//! them by rejection sampling. The Markov chains that model the spread of a rumor use them. "Law" means probability
-//! distribution.
+//! them by rejection sampling. "Law" means probability distribution.
 //!
 //! A float cannot hold the factorial of a number such as 10¹⁸ precisely enough, even as a logarithm. The probabilities
 //! are therefore computed from deviations from the mean (Loader, *Fast and accurate computation of binomial

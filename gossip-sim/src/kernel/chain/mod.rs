@@ -1,10 +1,5 @@
 //! Markov chains for the spread of a rumor in rounds. A chain draws how many nodes learn the rumor in each round,
-//! instead of simulating each node.
-//!
-//! There is one file for each kind of state: `count` (the number of informed nodes), `classes` (that number for each
-//! fan-out), `one_answer` (a node takes only one of the calls that reach it), `poisson` (in continuous time), and
-//! `ranks` (skewed partners, the only chain that is not exact). They draw from the probability distributions in
-//! `occupancy`, `binomial` and `law`.
+//! instead of simulating each node. Only the chain in `ranks` is not exact.
 
 mod binomial;
 mod classes;
@@ -57,8 +52,6 @@ pub fn simulate_chain(spec: &Spec, run: u64) -> Result<Outcome, KernelError> {
         Strategy::Push { fanout } => Ok(run_counts(fanout, true, false)),
         Strategy::Pull { fanout } => Ok(run_counts(fanout, false, true)),
         Strategy::PushPull { fanout } => Ok(run_counts(fanout, true, true)),
-        // The fan-out grows with the size of the cluster in `PushPullGrow`, and with the rumor's age in
-        // `PushPullAging`.
         Strategy::PushPullGrow => Ok(run_counts(grown_fanout(spec.nodes), true, true)),
         Strategy::PushPullAging => Ok(run_chain(spec.nodes, count::CountChain::aging(spec), &mut stream)),
         Strategy::HeavyTail(tail) => {

@@ -73,8 +73,7 @@ impl Chain for OneAnswerChain {
 
         self.uninformed -=
             learnt_by_push + learnt_by_pull - hypergeometric(uninformed, learnt_by_push, learnt_by_pull, stream);
-        // `rumor` counts the datagrams that carry the rumor. The maxima are the most calls, answers and received
-        // datagrams of one node. This chain does not count the received datagrams.
+        // This chain does not count the received datagrams.
         Traffic {
             rumor: u128::from(informed) + u128::from(answers),
             datagrams: u128::from(self.nodes) + u128::from(answers),

@@ -56,7 +56,6 @@ pub(super) fn simulate(spec: &Spec, stream: &mut Stream) -> Outcome {
     }
 
     let answers = (n - 1.0) / (1.0 + arrive);
-    // `rumor` counts the datagrams that carry the rumor, and `out_max` is the most calls of one node in a round.
     outcome.traffic.rumor = (pushes + answers).round() as u128;
     outcome.traffic.datagrams = (n * time + answers).round() as u128;
     outcome.traffic.out_max = 1;

@@ -16,7 +16,6 @@ impl AgingProtocol {
     pub(super) fn new(nodes: u64) -> Self {
         Self {
             nodes,
-            // `fanout` is for the informed nodes, and `pull_fanout` for the others.
             uniform: UniformCalls {
                 fanout: Fanout::Same(1),
                 pull_fanout: Some(Fanout::Same(1)),

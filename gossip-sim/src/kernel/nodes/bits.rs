@@ -1,5 +1,4 @@
-//! A bit set with one bit per node, in which many threads can set bits at once. The node-by-node simulation of rumor
-//! spreading uses it for the informed nodes.
+//! A bit set with one bit per node, in which many threads can set bits at once.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

@@ -18,11 +18,6 @@
 //!
 //! A lost datagram leaves its addressee with a stale leader or with none, and phase 5 reaches such nodes. The
 //! simulation runs on one thread.
-//!
-//! `sent_traffic` takes the number of datagrams with the rumor, the number of all datagrams, and the most that one node
-//! sent. `World::count_arrival` and `World::count_answer` add a received datagram or a sent answer to a node's load.
-//! `informed_before` has the nodes that knew the rumor when the round began, and `informed_after` also those that have
-//! learnt it since.
 
 use super::Protocol;
 use super::uniform::sent_traffic;

@@ -1,5 +1,4 @@
-//! The fan-out of each node, which is the number of calls that it makes in a round, in the node-by-node simulation of
-//! rumor spreading.
+//! The fan-out of each node in the node-by-node simulation.
 
 use crate::kernel::random::{StreamKey, unit_from_bits};
 use crate::kernel::strategy::HeavyTail;

@@ -179,7 +179,6 @@ impl MedianCounter {
 impl Protocol for MedianCounter {
     fn round(&mut self, world: &World) -> RoundResult {
         self.age += 1;
-        // The first argument of `map_chunks` numbers the phases of the round, each of which has its own random streams.
         let mut result =
             RoundResult::sum(world.map_chunks(1, |words, stream| self.simulate_calls(world, words, stream)));
         let changes = world.map_chunks(2, |words, _| self.advance_states(world, words));

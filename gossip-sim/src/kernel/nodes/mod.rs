@@ -4,11 +4,6 @@
 //! Each strategy is one small file that implements [`Protocol`]. The work is divided into chunks of 65,536 nodes, each
 //! with a random stream of its own in each round and phase. Chunks affect each other only by setting bits and adding
 //! numbers, and these operations commute. A run is therefore the same on any number of threads.
-//!
-//! Push, pull and push-pull are built from `uniform`, a round of calls to random nodes. In `aging`, the fan-out grows
-//! with the rumor's age. In `median_counter`, counters decide when to stop. In `one_answer`, a node takes only one call
-//! per round. `poisson` has no rounds, only a random clock at each node. `sqrt_tree` splits the nodes into ever smaller
-//! ranges, and `cluster` merges them into ever larger groups. `world` is the state that all strategies share.
 
 mod aging;
 mod bits;
@@ -120,7 +115,6 @@ pub fn simulate_nodes(
         }
         Strategy::MedianCounter => Box::new(median_counter::MedianCounter::new(spec.nodes)),
         Strategy::OneAnswer => Box::new(one_answer::OneAnswerProtocol::new(spec.nodes)),
-        // `split_max` limits the number of parts of a range. With `repair`, the nodes also run push-pull.
         Strategy::SqrtTree { split_max, repair } => Box::new(sqrt_tree::SqrtTree::new(
             spec.nodes,
             split_max,

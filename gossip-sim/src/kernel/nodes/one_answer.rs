@@ -26,8 +26,7 @@ impl OneAnswerProtocol {
 
 impl Protocol for OneAnswerProtocol {
     fn round(&mut self, world: &World) -> RoundResult {
-        // In phase 1 all nodes call, and in phase 2 each handles the call that it took. A chunk of nodes is a range of
-        // words of 64 nodes. The first argument of `map_chunks` gives each phase its own random streams.
+        // In phase 1 all nodes call, and in phase 2 each handles the call that it took.
         world.map_chunks(1, |words, mut stream| {
             for node in words.start * 64..(words.end * 64).min(world.nodes) {
                 let called = stream.below(world.nodes);
@@ -66,7 +65,6 @@ impl Protocol for OneAnswerProtocol {
                     (true, true) | (false, false) => {}
                 }
             }
-            // `sent_traffic` takes the datagrams with the rumor, all datagrams, and the most that a node sent unasked.
             RoundResult { traffic: sent_traffic(answers, answers, 1), learnt }
         }));
 

@@ -1,5 +1,4 @@
-//! Distributes pieces of work over threads, for the node-by-node simulation of rumor spreading. The number of threads
-//! affects only the running time, not the results.
+//! Distributes pieces of work over threads. The number of threads affects only the running time, not the results.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

@@ -15,8 +15,6 @@ pub(super) fn simulate(spec: &Spec, random: &mut Stream) -> Outcome {
     let mut informed = 1;
     knows.insert(0);
     outcome.reached.record(time, informed, nodes);
-    // `out_max` is the most datagrams that one node sends of its own accord at a time. `rumor`, below, counts the
-    // datagrams that carry the rumor.
     outcome.traffic.out_max = 1;
 
     while informed < nodes {

@@ -119,7 +119,6 @@ impl RangeSender<'_> {
         let mut is_acknowledged = false;
         if self.world.draw_arrival(stream) {
             self.world.count_arrival(head.into());
-            // `informed_after` has the nodes that know the rumor, including those that have learnt it in this round.
             self.result.learnt += u64::from(self.world.informed_after.insert(head.into()));
             if length > 1 {
                 self.next_tasks
@@ -172,7 +171,6 @@ impl Protocol for SqrtTree {
         }
     }
 
-    /// Returns true if no node will ever send again.
     fn is_silent(&self) -> bool {
         self.tasks.is_empty() && self.repair.is_none()
     }

@@ -12,11 +12,6 @@
 //!   uninformed nodes are left, only the gaps between hits are drawn, and each hit picks from a list of those nodes.
 //!
 //! The remaining cost is in the pushes of the middle rounds, each of which accesses a random bit in memory.
-//!
-//! The first argument of `World::map_chunks` and `World::stream` gives each phase of a round its own random streams.
-//! `mask(word, false)` selects the informed nodes among the 64 nodes of a word, and `mask(word, true)` the others.
-//! `informed_before` has the nodes that knew the rumor when the round began, and `informed_after` also those that have
-//! learnt it since.
 
 use super::Detail;
 use super::bits::set_bits;

@@ -1,5 +1,5 @@
-//! The state that all strategies share in the node-by-node simulation of rumor spreading: which nodes are informed, and
-//! the random streams of each round.
+//! The state that all strategies share in the node-by-node simulation: which nodes are informed, and the random streams
+//! of each round.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
