@@ -1,5 +1,9 @@
 #!/usr/bin/env bash
 # Builds the laboratory, and passes its arguments to `hearsay-lab run`, which takes a plan to its report.
+#
+#   experiments/run.sh [PLAN] [--backend auto|docker|netns|local|sim] [--out DIR] [--page] [--bin DIR]
+#
+# PLAN is a file or the name of one in experiments/plans. `hearsay-lab run --help` lists all options.
 # With --bin DIR it takes the programs from that folder, instead of building them.
 set -euo pipefail
 
@@ -44,6 +48,9 @@ bin=''
 arguments=()
 while [ $# -gt 0 ]; do
     case $1 in
+        -h | --help)
+            sed -n '2,7s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"
+            exit ;;
         --bin=*) bin=${1#*=} ;;
         --bin)
             [ $# -ge 2 ] || fail '--bin needs a value'

@@ -13,20 +13,22 @@ use gossip_records::read::manifest_of;
 pub(crate) struct Results {
     folder: PathBuf,
     earlier: BTreeSet<PathBuf>,
+    /// The text of the run's plan, whose file the user may edit during the run.
+    plan_text: Option<String>,
 }
 
 impl Results {
-    pub(crate) fn before_run(folder: &Path) -> Self {
+    pub(crate) fn before_run(folder: &Path, plan: &Path) -> Self {
         Self {
             folder: folder.to_owned(),
             earlier: subfolders(folder),
+            plan_text: read_text(plan).ok(),
         }
     }
 
-    /// Returns the result that has appeared since, and is of this plan and this kind of backend.
-    pub(crate) fn find_new(&self, plan: &Path, is_simulated: bool) -> Option<(PathBuf, Manifest)> {
-        let plan_text = read_text(plan).ok();
-        let has_plan = |folder: &Path| read_text(&folder.join(PLAN)).ok() == plan_text;
+    /// Returns the result that has appeared since, and is of the run's plan and kind of backend.
+    pub(crate) fn find_new(&self, is_simulated: bool) -> Option<(PathBuf, Manifest)> {
+        let has_plan = |folder: &Path| read_text(&folder.join(PLAN)).ok() == self.plan_text;
 
         let new = subfolders(&self.folder)
             .into_iter()
@@ -79,13 +81,14 @@ mod tests {
         fs::write(&plan, format!("\u{feff}{OWN}")).unwrap();
 
         leave("0-earlier", Backend::Local, OWN);
-        let results = Results::before_run(out.path());
+        let results = Results::before_run(out.path(), &plan);
+        fs::write(&plan, OTHER).unwrap();
         leave("1-other", Backend::Local, OTHER);
         leave("2-simulated", Backend::Sim, OWN);
-        assert!(results.find_new(&plan, false).is_none());
+        assert!(results.find_new(false).is_none());
 
         leave("3-own", Backend::Local, OWN);
         leave("4-other", Backend::Local, OTHER);
-        assert_eq!(results.find_new(&plan, false).unwrap().0, out.path().join("3-own"));
+        assert_eq!(results.find_new(false).unwrap().0, out.path().join("3-own"));
     }
 }

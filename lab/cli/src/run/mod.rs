@@ -46,7 +46,7 @@ pub(crate) async fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
 
     let out = &arguments.out;
     std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
-    let results = Results::before_run(out);
+    let results = Results::before_run(out, &experiment.plan);
     let log_before = experiment.resumed.as_ref().map(|(folder, _)| log_state(folder));
     let page = match arguments.page {
         true => Some(LivePage::start(arguments).await?),
@@ -58,7 +58,7 @@ pub(crate) async fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
     let found = experiment
         .resumed
         .take()
-        .or_else(|| results.find_new(&experiment.plan, experiment.is_simulated));
+        .or_else(|| results.find_new(experiment.is_simulated));
     let Some((result, manifest)) = found else {
         print_error(&format!(
             "nothing was recorded ({} ended with {code})",
