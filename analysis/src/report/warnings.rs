@@ -38,7 +38,7 @@ pub(super) fn collect_warnings(study: &Study) -> Vec<String> {
     let planned = study.experiment.planned_runs.len();
     if let Some(part) = study.experiment.manifest.part {
         warnings.push(format!(
-            "This is part {part}, with {} of the plan's {planned} runs. Join all parts with gossip-analysis merge.",
+            "This is part {part}, with {} of the plan's {planned} runs. Join all parts with hearsay-lab merge.",
             experiment.runs.len()
         ));
     }

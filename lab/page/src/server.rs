@@ -106,7 +106,7 @@ fn result_file(shared: &SharedFollower, name: &str, kind: &'static str) -> Respo
     match path.and_then(|path| gossip_plan::file::read(&path).ok()) {
         Some(bytes) => ([(CONTENT_TYPE, kind), (CONTENT_SECURITY_POLICY, REPORT_POLICY)], bytes).into_response(),
         None => {
-            let text = format!("This result has no {name}. gossip-analysis writes the report and its tables.\n");
+            let text = format!("This result has no {name}. hearsay-lab report writes the report and its tables.\n");
             (StatusCode::NOT_FOUND, text).into_response()
         }
     }

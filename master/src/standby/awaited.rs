@@ -97,7 +97,7 @@ impl StandbyBackend {
         let mut warned = BTreeSet::new();
         while standbys.len() < count as usize {
             let Ok(Some(arrival)) = timeout_at(deadline, arrivals.recv()).await else {
-                let advice = "start `gossip-master standby --master HOST` once for each node, or raise --await-timeout";
+                let advice = "start `hearsay-lab standby --master HOST` once for each node, or raise --await-timeout";
                 return Err(fail(format!(
                     "only {} have connected within {limit:?}: {advice}",
                     standbys.len()
