@@ -1,5 +1,5 @@
-//! Parses the URLs of outside services such as Kafka, Redis and NATS, for the control server and the smart home. A URL
-//! may contain a password, so no error message repeats the URL.
+//! Parses the URLs of outside services such as Kafka, Redis and NATS. A URL may contain a password, so no error message
+//! repeats the URL.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Loads and checks the TLS certificate and private key with which the control server or the smart home serves its API.
+//! Loads and checks the TLS certificate and private key with which a server serves its API.
 
 use std::fmt::{self, Debug, Display, Formatter};
 use std::net::SocketAddr;

@@ -1,5 +1,4 @@
-//! Locks the data folder of a server, so that only one process uses it, and writes secret files into it. Both the
-//! control server and the smart home use this module.
+//! Locks the data folder of a server, so that only one process uses it, and writes secret files into it.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read as _, Seek as _, Write as _};

@@ -1,5 +1,5 @@
-//! Creates and loads a server's identity, which is its private key and its self-signed certificate. The control server
-//! and the smart home each have one. The agents on hosts trust only this certificate, so it is never renewed.
+//! Creates and loads a server's identity, which is its private key and its self-signed certificate. The agents on hosts
+//! trust only this certificate, so it is never renewed.
 
 use std::fs;
 use std::path::Path;

@@ -1,8 +1,5 @@
 //! Code that the server of the control plane and the smart home share. It is internal to Hearsay, and may change with
 //! any release.
-//!
-//! `address` parses the URLs of outside services, `folder` locks a server's data folder, and `identity` holds a
-//! server's private key and self-signed certificate.
 
 #[cfg(feature = "clients")]
 pub mod address;

@@ -1,5 +1,5 @@
-//! Accepts and serves the HTTP and HTTPS connections of an API, for the control server and the smart home. It limits
-//! the number of connections and the size of request bodies, and closes idle connections.
+//! Accepts and serves the HTTP and HTTPS connections of an API. It limits the number of connections and the size of
+//! request bodies, and closes idle connections.
 
 use std::future::pending;
 use std::net::SocketAddr;

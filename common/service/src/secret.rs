@@ -1,5 +1,4 @@
-//! Generates random secrets such as tokens, and hashes them for storage. The control server and the smart home both use
-//! this module.
+//! Generates random secrets such as tokens, and hashes them for storage.
 
 use anyhow::Context as _;
 use base64::Engine as _;

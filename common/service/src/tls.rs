@@ -1,5 +1,4 @@
 //! Opens TCP connections to outside services, with or without TLS, and builds the TLS settings that their URLs ask for.
-//! The control server and the smart home both use this module.
 
 use std::fmt::Display;
 use std::io;

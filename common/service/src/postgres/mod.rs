@@ -1,9 +1,5 @@
-//! Connects to PostgreSQL from a URL, which may name several servers, and chooses the server that fits best. The
-//! control server and the smart home both use this module. *The driver* is the crate `tokio-postgres`.
-//!
-//! The modules `url`, `security` and `role` interpret the URL's parameters as libpq does. `session` has a connection to
-//! one address. `tls` makes rustls a transport for the driver, and `verify` checks the server's certificate by libpq's
-//! rules.
+//! Connects to PostgreSQL from a URL, which may name several servers, and chooses the server that fits best. *The
+//! driver* is the crate `tokio-postgres`.
 
 mod cancel;
 mod role;

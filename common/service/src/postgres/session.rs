@@ -1,5 +1,5 @@
 //! Opens and closes a connection to one address of a PostgreSQL server, and asks the server whether it is a primary or
-//! a standby. *The driver* is the crate `tokio-postgres`.
+//! a standby.
 
 use std::fmt;
 use std::time::{Duration, Instant};

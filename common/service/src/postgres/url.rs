@@ -1,5 +1,5 @@
 //! Parses the URL of a PostgreSQL database by the rules of libpq. Parameters that need no special handling are passed
-//! on to the driver, `tokio-postgres`.
+//! on to the driver.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
