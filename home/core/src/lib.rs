@@ -4,8 +4,7 @@
 //! - [`devices`] translates between MQTT messages and points.
 //! - [`house`] decides about the readings, commands, rules and notifications of one home.
 //!
-//! Each of them imports only those before it. A *point* is one value of a device, the *module* is the process in a
-//! household, and a *provider* is the service that gives many homes access from outside.
+//! Each of them imports only those before it.
 
 #![forbid(unsafe_code)]
 #![allow(

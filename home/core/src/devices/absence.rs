@@ -1,8 +1,5 @@
 //! Detects a sensor that has vanished from the periodic reports in which its device lists all its sensors, as a Tasmota
-//! does. The sensor's points (its individual values) then become unavailable.
-//!
-//! A message is *fresh* if the device has just sent it, as opposed to a retained one. The `FuelMeter` limits the work
-//! that one message may cause. A `PointHandle` wraps the point's index in `points`.
+//! does. The sensor's points then become unavailable.
 
 use serde_json::Value as Json;
 

@@ -1,5 +1,5 @@
-//! Turns a wanted value of a point (one settable value of a device) into the MQTT messages that set it. Each family of
-//! devices builds a `CommandSpec` for every writable point that it finds in a device's description.
+//! Turns a wanted value of a point into the MQTT messages that set it. Each family of devices builds a `CommandSpec`
+//! for every writable point that it finds in a device's description.
 
 use std::sync::Arc;
 

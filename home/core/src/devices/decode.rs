@@ -1,5 +1,4 @@
-//! Converts a text from an MQTT message into the value of a point (one value of a device, such as a temperature). The
-//! module `reading` has already extracted that text from the payload.
+//! Converts a text from an MQTT message into the value of a point.
 
 use serde_json::Value as Json;
 

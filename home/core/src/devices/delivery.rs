@@ -1,12 +1,5 @@
-//! Applies an MQTT message to the points (the individual values of devices) that listen to its topic, on behalf of the
-//! registry. It also remembers why a point could not use a message, for the list of skipped messages.
-//!
-//! A point listens to *inputs*, which carry its values, and to *signals*, which say whether it is available. A *slot*
-//! is an index into its inputs followed by its signals.
-//!
-//! A *description* is the message in which a device announces its points. A message is *fresh* if the device has just
-//! sent it, as opposed to a retained one. The `FuelMeter` limits the work that one message may cause, which it counts
-//! in units of *fuel*. A `PointHandle` wraps the index of its point.
+//! Applies an MQTT message to the points that listen to its topic, on behalf of the registry. It also remembers why a
+//! point could not use a message, for the list of skipped messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

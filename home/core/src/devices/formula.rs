@@ -1,6 +1,4 @@
 //! Runs the template of a computed point, with the same engine and limits as the templates of devices.
-//!
-//! A computed point is a value of the home that follows from other points, its *inputs*.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

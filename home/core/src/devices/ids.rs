@@ -1,11 +1,10 @@
-//! Resolves conflicts between the ids of points (the individual values of a device).
+//! Resolves conflicts between the ids of points.
 //!
-//! In Home Assistant's discovery, an *entity* is one function of a device. Two entities may want the same point id. One
-//! of them owns the id, and the other gets an alternative of the form `KIND.OBJECT@NODE`.
+//! Two entities may want the same point id. One of them owns the id, and the other gets an alternative of the form
+//! `KIND.OBJECT@NODE`.
 //!
 //! The owner of a contested id is saved, so each entity keeps its ids in whatever order descriptions are withdrawn and
-//! published. A *description* is the message in which a device announces its entities, and a *restore* replays the
-//! saved descriptions when the smart home starts.
+//! published.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,8 +1,5 @@
 //! Limits the memory and the work that devices can cause with their MQTT messages, and counts how often each limit is
 //! exceeded.
-//!
-//! A *description* is a message in which a device announces its *points*, the values that it reports or that can be
-//! set. Work is measured in units of *fuel*.
 
 use super::template::TemplateClock;
 
@@ -76,7 +73,8 @@ const LIMIT_NAMES: [&str; 10] = [
     "message_fuel",
 ];
 
-/// Counts exceeded limits, and the fuel that the current message has used.
+/// Counts exceeded limits, and the fuel that the current message has used. *Fuel* is the unit of work, and each message
+/// may use only so much of it.
 #[derive(Default)]
 pub(super) struct FuelMeter {
     excess_counts: [u64; LIMIT_NAMES.len()],

@@ -1,16 +1,11 @@
-//! Translates between the MQTT messages of smart-home devices and their points, without IO or clocks. A *point* is one
-//! value that a device reports or that can be set, such as a temperature or a relay.
+//! Translates between the MQTT messages of devices and their points, without IO or clocks.
 //!
 //! A device announces its points in a *description*. Each family of devices (`discovery`, `tasmota`, `shelly`) turns a
 //! description into `spec::PointSpec`s, which say where a point's values come from and how it is set. The `registry`
-//! holds the specs, and applies all other messages to them. A message is either *fresh* or a *replay*, such as a
-//! retained message that the broker delivers again.
+//! holds the specs, and applies all other messages to them.
 //!
-//! `topics` records which points listen to a topic, and `delivery` applies a message to them: `reading` extracts a
-//! point's text from the payload, and `decode` turns it into a value. `absence` detects sensors that have vanished from
-//! their device's reports, and `skipped` lists the topics whose messages are not used.
-//!
-//! The household's logic in `house` passes messages to `DeviceTranslator`, and acts on the resulting `DeviceChange`s.
+//! A message is *fresh* if the device has just sent it. Otherwise it is a *replay*, such as a retained message that the
+//! broker delivers again.
 
 mod absence;
 mod color;
@@ -178,7 +173,6 @@ pub struct DeviceTranslator {
     call_count: AtomicU32,
     registry: PointRegistry,
     templates: TemplateCache,
-    /// Counts exceeded limits, and the work (*fuel*) that the current message causes. `refill` resets the fuel.
     meter: FuelMeter,
 }
 
@@ -583,9 +577,8 @@ impl DeviceTranslator {
         }
     }
 
-    /// Installs a Shelly's *outline*, the summary of its answers that serves as its description, under `current_topic`.
-    /// Removes what the device described under other MQTT prefixes, because it never withdraws those descriptions
-    /// itself.
+    /// Installs a Shelly's outline under `current_topic`. Removes what the device described under other MQTT prefixes,
+    /// because it never withdraws those descriptions itself.
     fn install_shelly_outline(
         &mut self,
         current_topic: &str,

@@ -1,8 +1,8 @@
-//! Extracts from an MQTT payload the text that concerns one point (one value of a device), by a path into JSON or by a
-//! template. The module `decode` then turns that text, called the *part*, into a value.
+//! Extracts from an MQTT payload the text that concerns one point, by a path into JSON or by a template. The module
+//! `decode` then turns that text, called the *part*, into a value.
 //!
-//! Texts are spelt as Python prints them, as in Home Assistant's templates, so a JSON null is `None`. The `FuelMeter`
-//! limits the work that one message may cause, and each step spends roughly in proportion to the bytes that it handles.
+//! Texts are spelt as Python prints them, as in Home Assistant's templates, so a JSON null is `None`. Each step spends
+//! fuel roughly in proportion to the bytes that it handles.
 
 use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};

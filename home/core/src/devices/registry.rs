@@ -1,13 +1,7 @@
-//! Holds all described points (the individual values of devices), and routes MQTT messages to the points that listen to
-//! their topics. `DeviceTranslator` owns the registry.
+//! Holds all described points, and routes MQTT messages to the points that listen to their topics.
 //!
 //! Each description of a device *claims* points. If several claim the same point, the first claim is active and the
-//! others wait. The last message of each topic is remembered, and is *replayed* to a point that starts listening later.
-//! A message that is no replay is *fresh*.
-//!
-//! A point listens to *inputs*, which carry its values, and to *signals*, which say whether it is available. A *slot*
-//! is an index into its inputs followed by its signals. A `Listener` is a point's handle with a slot, and a claim's
-//! `source` is the topic of its description. The `FuelMeter` limits the work that one message may cause.
+//! others wait. The last message of each topic is remembered, and is replayed to a point that starts listening later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,8 +1,5 @@
 //! Keeps the list of skipped MQTT topics: the descriptions and reports of devices that the smart home does not use,
 //! each with the reason. The web UI and `GET /api/skipped` show this list.
-//!
-//! A *description* is the message in which a device announces its *points*, the values that are read or set. A *source*
-//! is a description in use, or its topic. Tasmota is a firmware, and Shelly is a family of devices.
 
 use std::collections::BTreeMap;
 

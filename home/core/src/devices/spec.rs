@@ -1,7 +1,4 @@
 //! Defines `PointSpec`, the common form into which all families of devices translate their descriptions.
-//!
-//! A *description* is the MQTT message in which a device announces its *points*, the values that it reports or that can
-//! be set. A spec has a point's inputs, its availability and its command.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,7 +1,5 @@
-//! Records which points listen to each MQTT topic, and remembers the last message of each topic.
-//!
-//! A point is one value of a device. The file also matches and validates topic filters. The `FuelMeter` counts
-//! exceeded limits, and bounds the work that one message may cause.
+//! Records which points listen to each MQTT topic, and remembers the last message of each topic. It also matches and
+//! validates topic filters.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,8 +1,7 @@
 //! Follows each alarm from its start to its end: reminds the notification channels of it until somebody acknowledges
 //! it, and sends the all-clear.
 //!
-//! `alerts` finds out when an alarm begins and ends, and sends its first notification. A point is one value of a
-//! device. All times here are Unix milliseconds, because they outlast a restart.
+//! All times here are Unix milliseconds, because they outlast a restart.
 
 use std::collections::BTreeMap;
 use std::mem;

@@ -1,7 +1,6 @@
 //! Sends notifications about the alarms, low batteries and dead devices of a home.
 //!
-//! Each notification channel gets an alert once, and not again until its cause has ended. A point is one value of a
-//! device, and its `series` has its last value and the time of its last report.
+//! Each notification channel gets an alert once, and not again until its cause has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,6 @@
-//! Distinguishes the changes of a point (one value of a device) that commands cause from those that happen at the
-//! device.
+//! Distinguishes the changes of a point that commands cause from those that happen at the device.
 //!
-//! Rules use this to leave manual changes alone, and to detect that they trigger each other in a loop. Times are ticks,
-//! which are milliseconds on the monotonic clock.
+//! Rules use this to leave manual changes alone, and to detect that they trigger each other in a loop.
 
 use super::House;
 use crate::devices::{EncodedCommand, PointHandle};

@@ -1,7 +1,6 @@
-//! Queues the notifications for each channel (a webhook or a topic of ntfy), and applies rate limits and retries.
+//! Queues the notifications for each channel, and applies rate limits and retries.
 //!
-//! This file does no IO. The driver thread of the module (the process in the household) polls for deliveries, sends
-//! them and reports their results.
+//! This file does no IO. The driver thread of the module polls for deliveries, sends them and reports their results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -91,7 +90,7 @@ struct StoredQueue {
     daily_count: DailyCount,
 }
 
-/// The queue of one channel. Its times outside `stored` are ticks, which are milliseconds on the monotonic clock.
+/// The queue of one channel. Its times outside `stored` are ticks.
 #[derive(Default)]
 struct ChannelQueue {
     channel: Channel,

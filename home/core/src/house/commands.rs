@@ -1,11 +1,6 @@
 //! Issues the commands of a home, and follows each one until its device confirms it or it fails.
 //!
-//! A command sets one point (one value of a device). It is first committed to the database, and then published at most
-//! once, before its deadline. It is requested either in the module (the process in the household) or through the
-//! provider, the service that gives access from outside.
-//!
-//! In a `Now`, `wall` is Unix time and `ticks` is monotonic time, both in milliseconds. A report is *fresh* unless it
-//! is a replay of an earlier message.
+//! A command is first committed to the database, and then published at most once, before its deadline.
 
 use std::mem;
 

@@ -1,4 +1,4 @@
-//! Decides when the module (the process in the household) calls the URL of its heartbeat.
+//! Decides when the module calls the URL of its heartbeat.
 //!
 //! This file does no IO. The module's driver thread polls for a call, makes it and reports its result. A module that
 //! cannot do its work makes no call, so that the monitoring service raises its alert.

@@ -1,5 +1,4 @@
-//! Finds the changes of a home's points (the values of its devices) that the module, the process in the household, has
-//! not yet sent to its provider, the service that gives access from outside.
+//! Finds the changes of a home's points that have not yet been sent to the provider.
 
 use std::collections::BTreeMap;
 

@@ -1,19 +1,9 @@
-//! The house is the state machine of one home: its points (the values of its devices), commands, rules and
-//! notifications. It does no IO and reads no clock. Callers pass the time as a `Now`, whose `ticks` are monotonic
-//! milliseconds.
+//! The house is the state machine of one home: its points, commands, rules and notifications. It does no IO and reads
+//! no clock.
 //!
-//! The house lives in the module, the process that runs one household. The module's driver thread feeds the house with
-//! MQTT messages and requests, commits what [`House::collect_unsaved`] returns, reports the result with
-//! [`House::on_saved`] or [`House::on_save_failed`], and publishes what [`House::take_outbox`] returns.
-//!
-//! A *description* is the message in which a device announces its points. A point's *series* is its saved state, and a
-//! *reading* is a value in its history.
-//!
-//! Among the modules, `causes` tells the changes that commands cause from those that happen at a device. `mirror` finds
-//! the changes that the provider (the service for access from outside) still lacks. `quota` reserves a part of a
-//! notification server's daily quota for alarms. `alerts` sends what needs attention once, and `alarms` repeats an
-//! alarm until it is acknowledged. `guards` keeps points at their safe values, and `cadence` notices that a sensor has
-//! stopped reporting.
+//! The module's driver thread feeds the house with MQTT messages and requests, commits what [`House::collect_unsaved`]
+//! returns, reports the result with [`House::on_saved`] or [`House::on_save_failed`], and publishes what
+//! [`House::take_outbox`] returns.
 
 mod alarms;
 mod alerts;
@@ -141,8 +131,6 @@ pub struct House {
 impl House {
     /// Restores a home from its saved state. The new house is not connected to a broker.
     pub fn new(saved: SavedHouse, boot: u64, now: Now) -> Self {
-        // `prefixes` are further MQTT prefixes under which devices describe themselves, and `states` holds the progress
-        // of rules and notification channels.
         let SavedHouse {
             settings,
             prefixes,

@@ -1,11 +1,4 @@
 //! Keeps the current value of each point of a home, and decides which values are stored as readings.
-//!
-//! A point is one value of a device, and its series is the state that is saved for it. A value comes either from a
-//! fresh report of the device or from a replay, such as a retained MQTT message that is delivered again. A
-//! *reading* is an entry in the point's history. In a series, `at` is the Unix time of the last fresh report, and
-//! `stored_value` and `stored_at` belong to the last reading. To *wake* rules is to have them evaluated again.
-//!
-//! A `PointHandle` wraps an index into `House::points`. A series is *dormant* while its point has no description.
 
 use super::cadence::Cadence;
 use super::causes::CauseTracker;

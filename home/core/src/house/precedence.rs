@@ -1,7 +1,4 @@
-//! Prevents a command that was delayed on its way from the provider (the service that gives access from outside) to the
-//! module (the process in the household) from undoing a later command.
-//!
-//! A command sets a point, which is one value of a device.
+//! Prevents a command that was delayed on its way from the provider to the module from undoing a later command.
 
 use std::collections::BTreeMap;
 

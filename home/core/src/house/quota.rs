@@ -1,7 +1,6 @@
 //! Reserves a part of the daily quota of an ntfy notification server for alarms.
 //!
-//! ntfy counts a sender's messages across all topics, and resets the count at midnight in UTC. A *channel* is a
-//! destination for notifications.
+//! ntfy counts a sender's messages across all topics, and resets the count at midnight in UTC.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! Lists the gaps in the protection of a home, for its page "Safety". A *point* is one value of a device.
+//! Lists the gaps in the protection of a home, for its page "Safety".
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Defines the data that the house, the state machine of a home, exchanges with its database: the state that it is
-//! restored from, and the changes that wait for a commit. A point is one value of a device.
+//! Defines the data that the house exchanges with its database: the state that it is restored from, and the changes
+//! that wait for a commit.
 
 use std::collections::BTreeMap;
 

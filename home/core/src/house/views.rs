@@ -1,8 +1,5 @@
 //! Builds the views of a home that the API returns, limited to the devices that the caller's key may see. It also names
-//! devices and their points (their individual values) in messages for people.
-//!
-//! The *module* is the home's process in the household, and `connected` is true while it is connected to the MQTT
-//! broker. A point's `group` is the physical device, if the points of that device have several device ids.
+//! devices and their points in messages for people.
 
 use std::collections::BTreeSet;
 

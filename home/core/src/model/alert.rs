@@ -1,6 +1,4 @@
-//! Recognises alarms, low batteries and dead devices from the descriptions and values of their points. A point is one
-//! value of a device, and its `class` is its function, such as `door` or `smoke`. Only secondary points, such as
-//! diagnostic ones, have a `category`.
+//! Recognises alarms, low batteries and dead devices from the descriptions and values of their points.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,4 @@
-//! Defines commands and their states. A command is a request to set one point (one value of a device) before a
-//! deadline.
-//!
-//! The module, which is the process in the household, carries commands out. A provider, the service that gives access
-//! from outside, forwards them to it.
+//! Defines commands and their states. A command is a request to set one point before a deadline.
 
 use serde::{Deserialize, Serialize};
 
@@ -177,7 +173,7 @@ pub struct RemoteCommand {
     pub value: Value,
     /// The name of the command's issuer.
     pub by: String,
-    /// The boot (one run of the process) of the module to which `deadline` and `issued` refer.
+    /// The boot of the module to which `deadline` and `issued` refer.
     pub boot: String,
     /// The deadline, in the ticks (milliseconds of the monotonic clock) of that boot. With 0, the message only asks for
     /// the command's state.

@@ -1,8 +1,4 @@
 //! The reasons for which a request to a home is refused.
-//!
-//! A *point* is one value of a device, the *module* is the process in a household, and a *provider* is the service that
-//! gives many homes access from outside. A *channel* is a destination for notifications, and a *stream* sends a home's
-//! changes to a client as they happen.
 
 use super::channel::CHANNELS_MAX;
 use super::command::OPEN_COMMANDS_MAX;

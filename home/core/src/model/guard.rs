@@ -1,7 +1,7 @@
 //! Defines guards, as the settings store them. `house::guards` enforces them.
 //!
-//! A guard gives a point (one value of a device) its *safe value* while a condition holds, or after a longest time with
-//! another value. The guard is then said to *hold*, and it ranks above rules, scenes, people and the device's button.
+//! A guard gives a point its *safe value* while a condition holds, or after a longest time with another value. The
+//! guard is then said to *hold*, and it ranks above rules, scenes, people and the device's button.
 
 use serde::{Deserialize, Serialize};
 

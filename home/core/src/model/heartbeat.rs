@@ -1,5 +1,5 @@
-//! Defines the heartbeat: a URL that a home's module (the process in the household) calls regularly. The monitoring
-//! service behind it tells the household when the calls stop, which a module without power cannot do itself.
+//! Defines the heartbeat: a URL that a home's module calls regularly. The monitoring service behind it tells the
+//! household when the calls stop, which a module without power cannot do itself.
 
 use http::Uri;
 use serde::{Deserialize, Serialize};

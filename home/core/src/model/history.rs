@@ -1,5 +1,4 @@
-//! Defines the API's queries for the history of a point (one value of a device), and their results. Times are Unix
-//! milliseconds.
+//! Defines the API's queries for the history of a point, and their results. Times are Unix milliseconds.
 
 use std::ops::Range;
 

@@ -1,11 +1,4 @@
-//! Defines the data model of the smart home: points (the values of devices), commands, rules, settings and the rights
-//! of keys. The module (the process in a household) and the provider (the service for many homes) share it.
-//!
-//! `alert` recognises alarms, low batteries and dead devices, and `channel` defines notifications and where they go.
-//! `place` has a home's time zone and coordinates, and `meaning` says which values are off or impossible.
-//! `summary` condenses readings by the hour. `heartbeat` is the address at which a module shows that it works, and
-//! `naming` tells the similar points of a device apart.
-//! `history`, `status` and `view` have the API's types for past readings, for rules and channels, and for devices.
+//! The data model that module and provider share: points, commands, rules, settings and the rights of keys.
 //!
 //! This file has the type for the current time, and the errors and checks that the submodules have in common.
 
@@ -47,7 +40,7 @@ pub const DAY: i64 = 86_400_000;
 pub struct Now {
     /// Unix time. It can step in both directions.
     pub wall: i64,
-    /// Time since boot, including suspension. It never steps.
+    /// Time since boot, including suspension. It never steps. Times on this clock are called *ticks*.
     pub ticks: i64,
 }
 

@@ -1,5 +1,4 @@
-//! Tells the similar points (the single values) of a device apart: sensors that would share a name, and two controls
-//! for one function.
+//! Tells the similar points of a device apart: sensors that would share a name, and two controls for one function.
 //!
 //! Each point is described by itself, so only the whole device shows such a likeness. The id of a point from Home
 //! Assistant's discovery is `KIND.OBJECT`, with `@NODE` added if another point has that id.

@@ -1,5 +1,5 @@
-//! Defines points and their values. A point is one thing that a device reports or that can be set, such as a
-//! temperature or a relay. A report is *fresh* if the device has just sent it, unlike a retained MQTT message.
+//! Defines points and their values. A *point* is one thing that a device reports or that can be set, such as a
+//! temperature or a relay.
 
 use anyhow::{Result, anyhow, bail};
 use serde::{Deserialize, Serialize, Serializer};

@@ -1,7 +1,6 @@
 //! The API's types for the run-time status of rules and notification channels.
 //!
-//! Only the module (the process in the household) has this status, so a provider forwards requests for it to the
-//! module.
+//! Only the module has this status, so a provider forwards requests for it to the module.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,6 @@
 //! Defines thermostats, as the settings store them among the virtual points. `house::guards::thermostat` runs them.
 //!
-//! A thermostat is the device `virtual:NAME`. Its points (values) are the dial, the mode, the temperature, and what it
-//! is doing.
+//! A thermostat is the device `virtual:NAME`. Its points are the dial, the mode, the temperature, and what it is doing.
 
 use std::collections::BTreeSet;
 use std::iter;

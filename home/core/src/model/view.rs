@@ -1,8 +1,4 @@
-//! The types in which the API of a module (the process in a household) or a provider (the service for many homes) shows
-//! devices, their points and the caller's session.
-//!
-//! A point is one value of a device, such as a lamp's brightness. Its view combines the device's description of it, its
-//! latest value and the owner's overrides.
+//! The types in which the API of a module or a provider shows devices, their points and the caller's session.
 
 use std::collections::BTreeMap;
 

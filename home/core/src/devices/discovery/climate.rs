@@ -1,9 +1,4 @@
-//! Builds the points of a thermostat from its `climate` entity in Home Assistant's MQTT discovery. A point is
-//! one value that is read or set, such as the mode or a target temperature.
-//!
-//! A point's *input* is a topic with a template, from which its value is read. `command_for(KEY, …)` builds the command
-//! that sets it, from the options `KEY_command_topic` and `KEY_command_template`. `secondary_point` takes the suffix of
-//! the point's id, its name and its kind.
+//! Builds the points of a thermostat from its `climate` entity in Home Assistant's MQTT discovery.
 
 use anyhow::Result;
 

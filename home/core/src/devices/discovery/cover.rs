@@ -1,5 +1,5 @@
 //! Builds the points of covers (such as blinds and garage doors) and valves from their entities in Home Assistant's
-//! MQTT discovery. A point is one value that is read or set, such as a position.
+//! MQTT discovery.
 
 use anyhow::{Result, anyhow};
 use serde_json::Value as Json;

@@ -1,10 +1,8 @@
 //! Reads the parts that all kinds of entities in Home Assistant's MQTT discovery share: ids, name, availability, and
 //! topics with their templates.
 //!
-//! An *entity*, or component, is one function of a device. The builder for its kind uses `Entity` to create
-//! its *points*, the values that are read or set: usually a main point, and secondary ones such as a lamp's brightness.
-//! An entity's *description* is the message on the topic `PREFIX/KIND/[NODE/]OBJECT/config`. The field `address` has
-//! the parts of that topic.
+//! An *entity*, or component, is one function of a device. It usually has a main point, and secondary ones such as a
+//! lamp's brightness. Its description is the message on the topic `PREFIX/KIND/[NODE/]OBJECT/config`.
 
 use std::sync::Arc;
 

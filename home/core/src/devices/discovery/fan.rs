@@ -1,7 +1,4 @@
-//! Builds the points of a fan from its entity in Home Assistant's MQTT discovery. A point is one value that is read or
-//! set: here on and off, and optionally the speed, preset, oscillation and direction.
-//!
-//! `input_for(KEY)` uses the entity's option `KEY_state_topic`, and `command_for(KEY, …)` its `KEY_command_topic`.
+//! Builds the points of a fan from its entity in Home Assistant's MQTT discovery.
 
 use anyhow::{Result, bail};
 

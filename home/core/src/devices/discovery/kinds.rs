@@ -1,9 +1,5 @@
 //! Builds the points of the simple kinds of entities in Home Assistant's MQTT discovery, such as sensors, switches and
 //! locks, and has helpers for the other kinds.
-//!
-//! An *entity* is one function of a device, and a *point* is one value of it that is read or set. An *input* is a
-//! topic from which a point reads. Its method `field` selects a field of a JSON payload, and `BareText` says what a
-//! payload means that is plain text instead.
 
 use anyhow::{Context as _, Result, bail};
 use serde_json::{Value as Json, json};

@@ -1,6 +1,5 @@
 //! Builds the points of a light from its entity in Home Assistant's MQTT discovery, in each of the three schemas:
-//! basic, JSON and template. A point is one value that is read or set: on and off, brightness, colour temperature,
-//! colour or effect.
+//! basic, JSON and template.
 
 use anyhow::{Result, anyhow, bail};
 use serde_json::json;

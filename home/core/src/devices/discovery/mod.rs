@@ -1,8 +1,6 @@
 //! Parses the descriptions of Home Assistant's MQTT discovery, which Zigbee2MQTT, ESPHome and many others publish.
 //!
-//! A description announces either one *entity* (also called a component), which is one function of a device, or a whole
-//! device with several entities. Each entity becomes one or more *points*, the values that the smart home reads and
-//! sets. The `FuelMeter` limits the work that one description may cause.
+//! A description announces either one entity or a whole device with several. Each entity becomes one or more points.
 
 mod climate;
 mod config;

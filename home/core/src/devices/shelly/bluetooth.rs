@@ -1,6 +1,5 @@
-//! Builds the points (the individual values) of Shelly BLU and other BTHome devices. A Shelly receives these devices by
-//! Bluetooth, and presents each of them, and each of their sensors, as one of its own components. Such components are
-//! called *dynamic*.
+//! Builds the points of Shelly BLU and other BTHome devices. A Shelly receives these devices by Bluetooth, and presents
+//! each of them, and each of their sensors, as one of its own components.
 
 use std::collections::{BTreeMap, BTreeSet};
 

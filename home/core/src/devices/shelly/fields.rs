@@ -1,5 +1,4 @@
-//! Lists the fields in the status of a Shelly's components that become points, the values that the smart home reads and
-//! sets. A *component* is Shelly's term for one function of a device, such as a switch or an input.
+//! Lists the fields in the status of a Shelly's components that become points.
 
 use serde_json::Value as Json;
 

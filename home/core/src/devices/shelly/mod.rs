@@ -1,8 +1,10 @@
 //! Supports Shelly devices of the second generation and later, which speak JSON-RPC over MQTT.
 //!
 //! A Shelly publishes no description, so it is asked for its status, components and configuration. The answers are
-//! reduced to an *outline*, from which `parse_outline` builds the device's *points*, the values that are read or set.
-//! A *prefix* is the start of a device's MQTT topics. *Dynamic* components are its Bluetooth and virtual ones.
+//! reduced to an outline, from which `parse_outline` builds the device's points.
+//!
+//! A *prefix* is the start of a device's MQTT topics. A *component* is one function of a device, with a key such as
+//! `switch:0`. *Dynamic* components are the Bluetooth and virtual ones.
 
 mod bluetooth;
 mod fields;

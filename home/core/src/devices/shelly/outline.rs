@@ -1,9 +1,8 @@
 //! Reduces a Shelly's RPC answers to an *outline*, which is saved as the device's description. It omits the measured
-//! values, so it changes only when the device's points (the things that it reports or that can be set) change.
+//! values, so it changes only when the device's points change.
 //!
 //! An outline has the form of an answer with the status, so that replaying it describes the device again. It has two
-//! more fields: `names`, by component, and `dynamic`, the list of Bluetooth and virtual components. A *component* is a
-//! part of a Shelly, with a key such as `switch:0`.
+//! more fields: `names`, by component, and `dynamic`, the list of Bluetooth and virtual components.
 
 use serde_json::{Value as Json, json};
 

@@ -1,5 +1,4 @@
-//! Builds the points (the values that are read or set) of one component of a Shelly, such as a relay or a lamp, and the
-//! RPC calls that set them.
+//! Builds the points of one component of a Shelly, such as a relay or a lamp, and the RPC calls that set them.
 
 use serde_json::Value as Json;
 

@@ -1,5 +1,5 @@
-//! Builds the points (the values that are read or set) of a Shelly's virtual components, which are values and buttons
-//! that scripts or the owner add to the device.
+//! Builds the points of a Shelly's virtual components, which are values and buttons that scripts or the owner add to
+//! the device.
 
 use serde_json::Value as Json;
 

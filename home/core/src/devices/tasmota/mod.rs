@@ -1,8 +1,7 @@
 //! Parses the two messages in which a device with the Tasmota firmware describes itself: `config`, with its topics and
 //! relays, and `sensors`, with a sample of all its sensor values.
 //!
-//! The result is the device's *points*, the values that the smart home reads and sets. The short JSON keys, and names
-//! such as `SetOption4`, are Tasmota's own. A point's *component* is its kind of entity in Home Assistant's terms.
+//! The short JSON keys, and names such as `SetOption4`, are Tasmota's own.
 
 mod units;
 

@@ -1,8 +1,7 @@
 //! Derives the units and classes of the sensors of a device that runs the Tasmota firmware.
 //!
 //! Tasmota reports sensor values as nested JSON, and only the keys say what a value measures. A `path` here leads to
-//! one value in that JSON, and the `sample` is the example report that the device includes in its description. A
-//! *point* is the smart home's representation of one such value.
+//! one value in that JSON, and the `sample` is the example report that the device includes in its description.
 
 use serde_json::Value as Json;
 

@@ -35,7 +35,7 @@ fn collect_map(pairs: impl Iterator<Item = Result<(Value, Value), Error>>) -> Fi
     pairs.collect::<Result<BTreeMap<_, _>, _>>().map(Value::from)
 }
 
-/// Makes a deep copy of a value whose size has already been charged as fuel, the budget of work for a template's run.
+/// Makes a deep copy of a value whose size has already been charged as fuel.
 ///
 /// Values are copied before they are stored in a namespace, because a namespace that held itself would never be freed.
 fn deep_copy(value: &Value) -> FilterResult {

@@ -1,8 +1,5 @@
 //! Provides device templates with Home Assistant's functions for dates, and with the parts of Python's `datetime` and
 //! `timedelta` that such templates use.
-//!
-//! The helper `argument` looks up an argument by its position or its name. `or_default` replaces a failed conversion
-//! with the default that the template has passed.
 
 use std::cmp::Ordering;
 use std::fmt;

@@ -1,6 +1,4 @@
 //! Provides device templates with the filters, functions and tests that Home Assistant adds to Jinja or changes.
-//!
-//! Operations that can be slow consume fuel, which is the budget of work for one run of a template.
 
 use minijinja::value::{Rest, Serde, ValueKind, ValueOrKwargs};
 use minijinja::{Environment, Error, ErrorKind, State, Value};

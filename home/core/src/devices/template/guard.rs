@@ -1,4 +1,4 @@
-//! Rewrites a device's Jinja template so that its fuel, the budget of work for one run, bounds everything that it does.
+//! Rewrites a device's Jinja template so that its fuel bounds everything that it does.
 //!
 //! The template engine charges fuel for instructions and for the data that they create. It does not charge for
 //! printing, comparing or indexing a value, and a list that holds another list many times costs little to create. So

@@ -2,10 +2,7 @@
 //! commands.
 //!
 //! Each template text is compiled once, and shared by all its uses. Because templates come from devices, every run has
-//! a budget of work, called fuel.
-//!
-//! `scan` splits a template into tags, and `guard` rewrites it so that the fuel bounds everything that it does.
-//! `patterns` has the filters and tests that use regular expressions.
+//! a budget of fuel.
 
 mod collections;
 mod dates;

@@ -1,7 +1,7 @@
 //! Provides device templates with Home Assistant's filters and tests that use regular expressions.
 //!
 //! Patterns match bytes, and their classes and case folding are limited to ASCII, because compiling Unicode classes can
-//! take seconds. Each search consumes fuel, which is the budget of work for one run of a template.
+//! take seconds. Each search consumes fuel.
 
 use minijinja::value::{Rest, ValueOrKwargs};
 use minijinja::{Environment, Error, State, Value};

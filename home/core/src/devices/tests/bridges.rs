@@ -1,8 +1,4 @@
-//! Tests Home Assistant discovery with descriptions in the forms that Zigbee2MQTT and ESPHome publish. Keys such as
-//! `stat_t` are Home Assistant's abbreviations, here of `state_topic`.
-//!
-//! An *entity* is one function of a device, and becomes *points*, the values that are read or set. `TestHome` describes
-//! the entity `x` of the device `d`, so its points have ids such as `switch.x`.
+//! Tests Home Assistant discovery with descriptions in the forms that Zigbee2MQTT and ESPHome publish.
 
 use serde_json::{Value as Json, json};
 

@@ -1,9 +1,4 @@
-//! Tests the colours of lamps. A colour point has a value such as `#ff8000`, which is converted to and from the colour
-//! space of each lamp. Keys such as `stat_t` are Home Assistant's abbreviations, here of `state_topic`.
-//!
-//! A *point* is one value of a device. `TestHome::with_entity` describes the entity `x` of the device `d`. The helpers
-//! for Tasmota and Shelly describe devices with the topics `strip` and `barn/door`. `confirms` tells whether a point's
-//! present value would confirm a command that sets it to the given value.
+//! Tests the conversion of colours to and from the colour space of each lamp.
 
 use serde_json::{Value as Json, json};
 

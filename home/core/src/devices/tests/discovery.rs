@@ -1,9 +1,4 @@
-//! Tests how descriptions in Home Assistant's discovery format are added, changed and removed. A description is the
-//! MQTT message in which a device announces its points, the values that it reports or accepts.
-//!
-//! Keys such as `stat_t`, `cmd_t` and `avty` are Home Assistant's abbreviations of `state_topic`, `command_topic` and
-//! `availability`. `TestHome::with_entity` and `add_entity` describe the entity `x` of the device `d`, whose main point
-//! is `KIND.x`. A message is *fresh* unless it is a replay of an earlier one.
+//! Tests how descriptions in Home Assistant's discovery format are added, changed and removed.
 
 use serde_json::json;
 

@@ -1,12 +1,4 @@
-//! Tests the limits on what devices may send, with input that is designed to make the home hang or use too much
-//! memory. *Fuel* is the budget of work that a template, or all templates for one message, may use.
-//!
-//! A *point* is one value of a device. Keys such as `stat_t` and `val_tpl` are Home Assistant's abbreviations, here of
-//! `state_topic` and `value_template`. `cmps` lists the components (entities) of a device, and `p` is a component's
-//! platform. A message is *fresh* unless it is a replay of an earlier one.
-//!
-//! The sensor that `with_entity` or `add_entity` describes has the point `sensor.x`. `send` returns the changes that a
-//! message causes, and `value_after(topic, payload, point)` returns the value that a point has after a message.
+//! Tests the limits on what devices may send, with input that is designed to make the home hang or use too much memory.
 
 use serde_json::{Map, Value as Json, json};
 

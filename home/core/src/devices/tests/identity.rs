@@ -1,12 +1,5 @@
 //! Tests the ids of points, the grouping of devices by MAC address, the traits that say what a point is for, and the
-//! types that the owner chooses. If two entities of a device want the same point id, one of them gets the id with
-//! `@NODE` appended.
-//!
-//! An *entity* is one function of a device in Home Assistant's discovery, and a *point* is one of its values. Keys such
-//! as `cmd_t` are Home Assistant's abbreviations, here of `command_topic`.
-//!
-//! `command_messages` returns the MQTT messages that would set a point, each as `TOPIC PAYLOAD`. A point's
-//! `fresh_values` are those of the reports that were not replays of earlier messages.
+//! types that the owner chooses.
 
 use serde_json::json;
 

@@ -1,13 +1,5 @@
 //! Tests how each kind of component in Home Assistant's MQTT discovery (sensor, light, cover and so on) reads values
 //! and encodes commands.
-//!
-//! `TestHome::with_entity(KIND, config)` describes the component `x` of the device `d`. Its main point (a value that
-//! can be read or set) is `KIND.x`. A message is *fresh* unless it is a replay of an earlier one.
-//!
-//! The keys of `config` are Home Assistant's abbreviations, such as `stat_t` for `state_topic` and `cmd_t` for
-//! `command_topic`. `value_after` publishes a message and returns a point's value. `command_messages` returns the
-//! messages of a command, each as `TOPIC PAYLOAD`. `devices.skipped()` lists the topics that are not used, wholly or in
-//! part, each with the reason.
 
 use serde_json::{Value as Json, json};
 

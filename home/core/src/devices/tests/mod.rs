@@ -1,9 +1,7 @@
-//! Tests the translation between MQTT messages and points, through the interface of [`DeviceTranslator`]. A *point* is
-//! one value of a device, and a *description* is the message in which a device announces its points.
+//! Tests the translation between MQTT messages and points, through the interface of [`DeviceTranslator`]. This file has
+//! the fixture that the submodules share.
 //!
-//! This file has the fixture `TestHome`, which the submodules share. Among them, `bridges` tests the descriptions of
-//! Zigbee2MQTT and ESPHome, `identity` the ids of points, `mutation` randomly altered messages, and `notices` the list
-//! of skipped topics.
+//! Keys such as `stat_t`, `cmd_t` and `val_tpl` are Home Assistant's abbreviations, which `discovery::config` resolves.
 
 mod bridges;
 mod colors;
@@ -29,7 +27,7 @@ struct ObservedPoint {
     description: Description,
     value: Option<Value>,
     available: bool,
-    /// The values of all fresh reports so far. A report is fresh if it is not a replay of an earlier message.
+    /// The values of all fresh reports so far.
     fresh_values: Vec<Option<Value>>,
 }
 

@@ -1,5 +1,4 @@
-//! Fuzzes the translation of MQTT messages with seeded mutations of device descriptions and state reports. The test
-//! harness `TestHome` asserts that every change which they cause is valid. A *point* is one value of a device.
+//! Fuzzes the translation of MQTT messages with seeded mutations of device descriptions and state reports.
 
 use rand::{RngExt, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus as Rng;

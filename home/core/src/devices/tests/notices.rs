@@ -1,8 +1,4 @@
 //! Tests that input which the smart home ignores appears in the list of skipped topics until the device corrects it.
-//!
-//! `TestHome::skip_reason` returns the explanation that the list gives for a topic. The keys in descriptions are Home
-//! Assistant's abbreviations, such as `stat_t` for `state_topic`. `tasmota::config` describes a device with the Tasmota
-//! firmware and the topic `strip`, in which `rl` lists the relays and `so` holds the options by number.
 
 use serde_json::json;
 

@@ -1,10 +1,4 @@
-//! Tests the support for Shelly devices, which speak JSON-RPC over MQTT.
-//!
-//! A Shelly publishes no description. The smart home asks for its status, and derives its points (the values that can
-//! be read or set) from the answer. Most tests use a device with the MQTT prefix `barn/door`.
-//!
-//! `home.state_requests` has the requests that messages have caused so far, and `home.devices.state_requests()` those
-//! that follow each connection to the broker. A point's `fresh_values` are those of the reports that were not replays.
+//! Tests the support for Shelly devices. Most tests use a device with the MQTT prefix `barn/door`.
 
 use serde_json::{Value as Json, json};
 

@@ -1,11 +1,9 @@
 //! Tests the discovery of devices with the Tasmota firmware, which describe themselves in a `config` and a `sensors`
-//! message. A *point* is one value of a device, such as the state of a relay. Its `fresh_values` are those of all its
-//! reports that were not replays of an earlier message.
+//! message.
 //!
 //! The short keys are Tasmota's own. `rl` lists the relays (1 is a switch, 2 a light, 3 half of a shutter), `lt_st` is
-//! the number of a light's channels, `so` holds the `SetOption` flags by number, `t` is the setting `Topic`, and
-//! `ft` is `FullTopic`, the pattern of all topics. `value_after` publishes a message and returns a point's value.
-//! `command_messages` returns the messages of a command, each as `TOPIC PAYLOAD`.
+//! the number of a light's channels, `so` holds the `SetOption` flags by number, `t` is the setting `Topic`, and `ft`
+//! is `FullTopic`, the pattern of all topics.
 
 use serde_json::{Value as Json, json};
 
@@ -202,7 +200,6 @@ fn sensors_follow_the_config_and_are_forgotten_with_it() {
         [CONFIG_TOPIC, SENSORS_TOPIC]
     );
     home.apply_changes(&changes);
-    // `saved` holds the messages that are kept for the next start.
     assert!(home.points.is_empty() && home.saved.is_empty() && home.devices.state_requests().is_empty());
 }
 

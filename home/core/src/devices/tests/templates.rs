@@ -1,5 +1,4 @@
-//! Tests that the Jinja templates in device descriptions give the same results as in Home Assistant. The keys
-//! `stat_t` and `val_tpl` are its abbreviations of `state_topic` and `value_template`.
+//! Tests that the Jinja templates in device descriptions give the same results as in Home Assistant.
 
 use serde_json::{Value as Json, json};
 
@@ -18,7 +17,6 @@ fn run_template(template: &str) -> Option<Json> {
     let state =
         json!({"f": 21.456, "i": 5, "n": null, "t": true, "s": "Ab,c", "d": "12", "l": [1, 2], "o": {"k": "v"}});
     home.send("s", state);
-    // `with_entity` names its entity `x`. `fresh_values` has the values that the point has reported so far.
     home.point("sensor.x").fresh_values.first().map(|value| json!(value))
 }
 

@@ -1,4 +1,4 @@
-//! Keeps points (the values of devices) at their safe values, whatever rules, people and devices do.
+//! Keeps points at their safe values, whatever rules, people and devices do.
 //!
 //! The owner's guards, the thermostats and the rules that protect something are all turned into *plans*, and a *watch*
 //! carries out each plan. While a watch *holds*, its *veto* refuses contrary commands, and a *pursuit* sends the safe

@@ -38,7 +38,7 @@ pub(in crate::house) struct Cause {
     pub(super) key: String,
 }
 
-/// What an automation owes to a point that it turns on.
+/// An automation's obligation towards a point that it turns on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(in crate::house) enum Duty {
@@ -50,7 +50,7 @@ pub(in crate::house) enum Duty {
     Vital,
 }
 
-/// Says against whom a watch holds. A firmer one comes later.
+/// The kinds of change that a watch overrides, in order of increasing firmness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::house) enum Firmness {
     /// A longest time has just been cut. Rules and thermostats must wait, but nothing is sent.

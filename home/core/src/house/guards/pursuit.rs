@@ -1,4 +1,4 @@
-//! Sends a value to a point (one value of a device) until the device confirms it.
+//! Sends a value to a point until the device confirms it.
 
 use std::mem;
 
@@ -66,7 +66,8 @@ impl Pursuit {
         let PointTarget { device, point, .. } = target;
         let has_value = house.has_value(target);
         if let Some(reason) = house.unreachable_reason(device, point, now) {
-            // What was off when it left is taken to be off. What must run may have lost its power.
+            // A device that was off when it became unreachable is taken to be off. One that must run may have lost its
+            // power.
             *self = Self {
                 problem: (!has_value || house.is_on_value(target)).then_some(reason),
                 ..Self::default()

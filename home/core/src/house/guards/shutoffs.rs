@@ -1,4 +1,4 @@
-//! Turns a point (one value of a device) off once, however long that takes. A later change by anybody ends the attempt.
+//! Turns a point off once, however long that takes. A later change by anybody ends the attempt.
 
 use std::mem;
 

@@ -1,4 +1,4 @@
-//! Tells people what the guards do: their status in the API, their notifications, and the owner's lifts.
+//! Reports what the guards do: their status in the API, their notifications, and the owner's lifts.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Runs the thermostats of a home.
 //!
 //! A thermostat itself only turns its heaters on. Each heater has a watch, which turns it off above the upper limit,
-//! with an open window, without the sensor and in the mode `off`, whoever has turned it on.
+//! with an open window, without the sensor and in the mode `off`, regardless of who turned it on.
 
 use std::iter;
 use std::mem;
@@ -408,7 +408,7 @@ impl House {
             let setting = Some((target, thermostat.mode(self).cloned()));
             if setting != thermostat.planned_for {
                 self.guards.is_stale = true;
-                // Whoever turns the dial expects an answer now, also within the hysteresis.
+                // A change of the dial takes effect at once, also within the hysteresis.
                 if mem::replace(&mut thermostat.planned_for, setting).is_some() {
                     thermostat.state.paused_since = None;
                     thermostat.state.wants_heat = thermostat.temperature(self, now).is_some_and(|it| it < target);

@@ -1,4 +1,4 @@
-//! Refuses the commands that contradict a watch that holds. A *watch* keeps one point (value of a device) safe.
+//! Refuses the commands that contradict a watch that holds.
 
 use super::plan::Firmness;
 use super::{House, IssuedCommand};

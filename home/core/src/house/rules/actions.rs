@@ -1,7 +1,4 @@
 //! Carries out the actions of an automation rule, and records their outcomes.
-//!
-//! Each run of a rule is identified by a `serial` number. A *point* is one value of a device, and a *chain* lists the
-//! rules that have led to a run. A *channel* is a destination for notifications.
 
 use anyhow::{Result, anyhow};
 

@@ -1,7 +1,4 @@
 //! Evaluates the conditions of rules, and finds the times at which they change without a report.
-//!
-//! A *point* is one value of a device. It is *lost* while it has no current value: it is unavailable, has been silent
-//! for too long, has never reported, or is gone.
 
 use crate::house::House;
 use crate::model::Now;

@@ -1,7 +1,7 @@
-//! Tells from its form what a rule is for, so that it fails safely. `guards` carries out the resulting plans.
+//! Derives a rule's purpose from its form, so that it fails safely. `guards` carries out the resulting plans.
 //!
-//! A rule that turns a point (one value of a device) off because of an alarm or a limit *protects* it. A rule that
-//! turns a point on may have a *duty* towards it.
+//! A rule that turns a point off because of an alarm or a limit *protects* it. A rule that turns a point on may have a
+//! *duty* towards it.
 
 use super::conditions::Truth;
 use super::entry::RuleEntry;

@@ -1,5 +1,5 @@
-//! Sees to it that the *endings* of a rule without `keep` take place: the actions that turn a point (one value of a
-//! device) off at a time of day, or after a duration. Such a rule has no second chance until its next time.
+//! Ensures that the *endings* of a rule without `keep` take place: the actions that turn a point off at a time of day,
+//! or after a duration. Such a rule has no second chance until its next time.
 
 use std::iter;
 

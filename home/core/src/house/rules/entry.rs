@@ -1,8 +1,7 @@
 //! Defines `RuleEntry`, an automation rule together with its runtime state.
 //!
-//! An ordinary rule runs when one of its triggers, listed in `when`, becomes true. A rule with `keep` instead keeps
-//! its *points* (values of devices) at their wanted values for as long as its conditions hold, which is an *episode*. A
-//! report is *fresh* unless it is a replay of an earlier message.
+//! An ordinary rule runs when one of its triggers, listed in `when`, becomes true. A rule with `keep` instead keeps its
+//! points at their wanted values for as long as its conditions hold.
 
 use sha2::{Digest as _, Sha256};
 
@@ -18,13 +17,13 @@ use crate::model::rule::{Action, Comparison, Condition, Rule};
 
 /// A rule with its runtime state.
 ///
-/// Its times are ticks, which are milliseconds on the monotonic clock. The times in `progress` are Unix time instead.
+/// Its times are ticks. The times in `progress` are Unix time instead.
 pub(super) struct RuleEntry {
     pub(super) name: String,
     pub(super) rule: Rule,
     /// The rule's actions, with each scene replaced by the values that it sets.
     pub(super) steps: Vec<Action>,
-    /// What the rule owes to the points that it turns on.
+    /// The rule's duties towards the points that it turns on.
     pub(super) duties: Vec<RuleDuty>,
     /// The part of the state that is saved in the database.
     pub(super) progress: RuleProgress,

@@ -1,8 +1,4 @@
 //! Decides when a rule with `keep` acts.
-//!
-//! A period throughout which the rule's conditions hold is an *episode*, and the values that the rule sets are its
-//! *goals*. A *point* is one value of a device, and a *chain* lists the rules that have led to a change. A point is
-//! *lost* while it has no current value. `is_dirty` means that `progress` must be saved.
 
 use std::mem;
 

@@ -1,11 +1,7 @@
 //! Pursues the goals of a rule with `keep`.
 //!
-//! A goal is a value that the rule sets on a point (one value of a device). It is tried until the device confirms it,
-//! or until a later change takes its place. Goals belong to an episode, a period throughout which the rule's conditions
-//! hold. Ticks are milliseconds on the monotonic clock. A *chain* lists the rules that have led to a change.
-//!
-//! A *run* is one execution of a rule's actions, and has a `serial` number. A rule `is_dirty` if its progress must be
-//! saved.
+//! A *goal* is a value that the rule sets on a point. It is tried until the device confirms it, or until a later change
+//! takes its place.
 
 use std::mem;
 

@@ -1,9 +1,9 @@
 //! Remembers the values that points had before rules with `restore` set them.
 //!
-//! While its conditions hold, such a rule has a *claim* on each point (one value of a device) that it sets. A point
-//! with claims has a *hold*, which keeps its earlier value. Holds belong to points and not to rules, for two reasons:
-//! when rules overlap, the last one to end must bring back the value from before the first, and a rule that is deleted
-//! must still give its points back.
+//! While its conditions hold, such a rule has a *claim* on each point that it sets. A point with claims has a *hold*,
+//! which keeps its earlier value. Holds belong to points and not to rules, for two reasons: when rules overlap, the
+//! last one to end must bring back the value from before the first, and a rule that is deleted must still give its
+//! points back.
 //!
 //! A change by anybody else ends the hold, so nothing is restored against it. `restoring` sends the values back.
 
@@ -361,7 +361,8 @@ impl House {
                 continue;
             };
 
-            // Whoever agrees that a point is on leaves its end in force. Only a rule may take a lamp over like that.
+            // A command that agrees that a point is on leaves the hold's end in force. The exception is a rule's
+            // command to a lamp, which takes the lamp over.
             let held = &self.holds.holds[index];
             let is_light = self
                 .description(&command.device, point)

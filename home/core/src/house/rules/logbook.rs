@@ -1,4 +1,4 @@
-//! What the logbook needs to know of the rules.
+//! Provides the logbook with its information about rules.
 
 use std::collections::BTreeSet;
 

@@ -1,15 +1,7 @@
 //! Runs the automation rules of a home.
 //!
-//! Reports from devices and timers only wake the rules that they concern. [`House::run_rules`] then evaluates those
+//! Reports from devices and timers only *wake* the rules that they concern. [`House::run_rules`] then evaluates those
 //! rules, once all values of a message are known.
-//!
-//! A point is one value of a device. A goal is a value that a rule with `keep` tries to set until the device confirms
-//! it, and ticks are milliseconds on the monotonic clock. A report is *fresh* if the device has just sent it, and
-//! *replayed* otherwise, like a retained MQTT message. A rule's `when` lists the conditions that trigger it.
-//!
-//! The module `reached` watches the goals that have been reached, and `units` stops a rule if a point that it uses
-//! changes its unit. `holds` and `restoring` undo what a rule with `restore` has done. `duties` and `endings` make
-//! rules fail safely.
 
 mod actions;
 mod conditions;

@@ -1,8 +1,6 @@
 //! Defines the progress of an automation rule: the part of its state that is saved, and so survives a restart.
 //!
 //! Progress is committed in the same transaction as the rule's commands. Its times are Unix milliseconds.
-//!
-//! `when` lists a rule's triggers. A rule with `keep` has *goals*: values that it sets until the devices confirm them.
 
 use std::collections::VecDeque;
 

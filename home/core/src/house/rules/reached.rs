@@ -1,7 +1,4 @@
 //! Watches the goals that a rule with `keep` has reached, to notice changes that no person has made.
-//!
-//! A goal is a value that the rule tries to set on a point (one value of a device) until the device confirms it. An
-//! *episode* is a period throughout which the rule's conditions hold.
 
 use serde::{Deserialize, Serialize};
 

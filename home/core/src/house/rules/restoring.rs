@@ -1,8 +1,6 @@
 //! Gives points their earlier values back when the conditions of rules with `restore` have ended.
 //!
-//! Such a rule has a *claim* on each point (one value of a device) that it sets, and the point's *hold* keeps the
-//! earlier value. When the last claim ends, a *restoration* sends that value until the device confirms it. An *episode*
-//! is a period throughout which a rule's conditions hold, and *ticks* are milliseconds on the monotonic clock.
+//! When the last claim on a point ends, a *restoration* sends the value from its hold until the device confirms it.
 
 use serde::{Deserialize, Serialize};
 

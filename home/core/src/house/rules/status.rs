@@ -1,11 +1,4 @@
 //! Builds the status of each automation rule for the API: what the rule is doing, or why it does not act.
-//!
-//! A *point* is one value of a device. A rule with `keep` has *goals*, values that it sets until the devices confirm
-//! them, during an *episode*, a period throughout which its conditions hold. A rule with `restore` has *claims*
-//! on its points until it gives them back. *Ticks* are milliseconds on the monotonic clock.
-//!
-//! The *module* is the process in a household. `progress.loop_of` names the rules of the loop in which a rule was
-//! stopped.
 
 use std::collections::BTreeMap;
 

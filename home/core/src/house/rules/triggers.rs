@@ -1,12 +1,9 @@
 //! Decides when an automation rule runs: on a report, on a change of state, after a duration, or at a time of day.
 //!
 //! Each trigger of a rule has its own state, and is addressed by its `position` in the rule's `when`. A rule with
-//! `keep` has one trigger, whose timer runs here, but `episodes` decides when it acts. Rules run in the module, the
-//! process in the household.
+//! `keep` has one trigger, whose timer runs here, but `episodes` decides when it acts.
 //!
-//! A *point* is one value of a device, and a *chain* lists the rules that have led to a change. A trigger is *derived*
-//! if it is "any of" or tests for the loss of a point. *Ticks* are milliseconds on the monotonic clock. `is_dirty`
-//! means that `progress` must be saved.
+//! A trigger is *derived* if it is "any of" or tests for the loss of a point.
 
 use std::mem;
 

@@ -1,8 +1,5 @@
-//! Stops an automation rule whose numbers have lost their meaning, because a device now describes a point (one of its
-//! values) in another unit.
-//!
-//! A rule's `progress` is the part of its state that is saved in the database. Its `is_failing` is true if a failure
-//! has been reported, and no run has succeeded since.
+//! Stops an automation rule whose numbers have lost their meaning, because a device now describes a point in another
+//! unit.
 
 use std::mem;
 
@@ -105,7 +102,6 @@ impl RuleEntry {
             return false;
         }
 
-        // An episode is a period throughout which the conditions of a rule with `keep` hold.
         self.end_episode(house, "a unit changed");
         self.conditions_hold = false;
         self.causing_point = None;

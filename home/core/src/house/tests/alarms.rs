@@ -1,7 +1,4 @@
 //! Tests the owner's choice of alarms, their reminders and all-clears, sensors that fall silent, and the heartbeat.
-//!
-//! The tests run in virtual time. `take_notifications` returns the delivered notifications as `SECOND TEXT`. Durations
-//! are in milliseconds, and the argument of `restart` is the downtime. A *point* is one value of a device.
 
 use serde_json::{Value as Json, json};
 

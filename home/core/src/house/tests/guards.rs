@@ -1,5 +1,4 @@
-//! Tests the owner's guards, which keep a point (one value of a device) at its safe value. The seconds in the expected
-//! commands and notifications count from the start of the test.
+//! Tests the owner's guards. The seconds in the expected commands and notifications count from the start of the test.
 
 use serde_json::{Value as Json, json};
 

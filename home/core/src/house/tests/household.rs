@@ -1,8 +1,5 @@
-//! A test harness that runs a `House`, the smart home's logic without IO, in virtual time. It simulates the database,
-//! plugs that respond to commands, and a receiver of notifications.
-//!
-//! Times are in milliseconds, and *ticks* are the monotonic clock, which starts at 0. A *point* is one value of a
-//! device, and an *order* is a request for a command.
+//! A test harness that runs a `House` in virtual time. It simulates the database, plugs that respond to commands, and a
+//! receiver of notifications.
 
 use std::collections::BTreeMap;
 

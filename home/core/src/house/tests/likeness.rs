@@ -1,6 +1,4 @@
 //! Tests devices as Zigbee2MQTT describes them: lamp effects, sensors without names, sirens and presets.
-//!
-//! `take_commands` returns the published commands as `SECOND DEVICE PAYLOAD`. A *point* is one value of a device.
 
 use serde_json::{Value as Json, json};
 

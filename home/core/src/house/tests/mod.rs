@@ -1,9 +1,5 @@
-//! Tests `House`, the part of the smart home that decides about readings, commands and rules without doing any IO.
-//!
-//! The tests run in virtual time, with a disk that fails, a process that crashes and a wall clock that steps. Times are
-//! in milliseconds, and *ticks* are the monotonic clock. A report is *fresh* if the device has just sent it, and
-//! a *replay* otherwise, like a retained MQTT message. A *point* is one value of a device, and an *order* is the
-//! request for a command.
+//! Tests `House` in virtual time, with a disk that fails, a process that crashes and a wall clock that steps. Times are
+//! in milliseconds.
 
 mod alarms;
 mod duties;

@@ -1,8 +1,4 @@
 //! Tests the alerts of the smart home, and the queues and rate limits of its notification channels.
-//!
-//! The tests run in virtual time, so their times are exact. `take_notifications` returns the delivered notifications as
-//! `SECOND TEXT`. Durations and ticks are in milliseconds, and the argument of `restart` is the downtime. A
-//! notification's `times` counts the notifications that were merged into it, including itself.
 
 use serde_json::json;
 

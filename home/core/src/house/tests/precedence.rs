@@ -1,8 +1,4 @@
-//! Tests that a command which is delayed on its way from the provider, the service that gives a home remote access,
-//! does not undo a later command.
-//!
-//! The tests run in virtual time, so their times are exact. `take_commands` returns the published commands as
-//! `SECOND DEVICE PAYLOAD`.
+//! Tests that a command which is delayed on its way from the provider does not undo a later command.
 
 use serde_json::{Value as Json, json};
 
@@ -11,7 +7,6 @@ use crate::model::command::RemoteCommand;
 
 /// Returns a command as the provider would accept it now. It reaches the house only when it is passed to `deliver`.
 fn accept_at_provider(home: &Household, id: &str, mut command: Json) -> RemoteCommand {
-    // `ticks` are milliseconds on the house's monotonic clock, and `wall` is Unix time in milliseconds.
     let fields = json!({
         "id": id,
         "by": "phone",

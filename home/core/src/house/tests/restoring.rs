@@ -1,6 +1,4 @@
 //! Tests rules with `restore`, which give points their earlier values back when their conditions end.
-//!
-//! Commands are listed as `SECOND DEVICE PAYLOAD`.
 
 use serde_json::{Value as Json, json};
 

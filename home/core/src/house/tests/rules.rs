@@ -1,10 +1,4 @@
-//! Tests the smart home's automation rules in scenarios with absent devices, restarts and clock steps. A rule with
-//! `keep` retries until the device confirms the wanted value, which is called its *goal*.
-//!
-//! The tests run in virtual time, so their times are exact. `take_commands` and `take_notifications` return what was
-//! sent since their last call, each item starting with its second. A plug that is *away* is offline.
-//! `run_results` returns a rule's state and the results of its runs, newest first, as `STATE: RESULT RESULT …`.
-//! Durations are in milliseconds, and the argument of `restart` is the downtime.
+//! Tests the automation rules in scenarios with absent devices, restarts and clock steps.
 
 use serde_json::json;
 

@@ -1,5 +1,4 @@
-//! Tests the thermostat, a virtual device that runs heaters. The seconds in the expected commands count from the start
-//! of the test, which is midnight.
+//! Tests the thermostat. The seconds in the expected commands count from the start of the test, which is midnight.
 
 use serde_json::{Value as Json, json};
 

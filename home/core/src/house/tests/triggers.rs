@@ -1,6 +1,4 @@
 //! Tests conditions on lost points, "any of", several triggers, steps, and the time between runs.
-//!
-//! Commands are listed as `SECOND DEVICE PAYLOAD`, and notifications as `SECOND TEXT`.
 
 use serde_json::{Value as Json, json};
 

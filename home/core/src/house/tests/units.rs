@@ -1,7 +1,4 @@
 //! Tests that a rule stops when its sensor is described again in another unit, and how it resumes.
-//!
-//! The tests run in virtual time, so their times are exact. `take_commands` and `take_notifications` return what was
-//! sent since their last call, each item starting with its second.
 
 use serde_json::json;
 

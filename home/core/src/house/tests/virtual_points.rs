@@ -1,6 +1,4 @@
 //! Tests virtual points: stored ones, which people and rules set, and those that are computed from other points.
-//!
-//! Commands are listed as `SECOND DEVICE PAYLOAD`, and notifications as `SECOND TEXT`.
 
 use serde_json::{Value as Json, json};
 

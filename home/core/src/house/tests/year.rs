@@ -1,9 +1,7 @@
-//! Runs the smart home's rules through a seeded, simulated year with daylight saving, crashes and absent devices.
+//! Runs the rules through a seeded, simulated year with daylight saving, crashes and absent devices.
 //!
 //! The `check_` functions judge the outcome. They compute local time on their own, and share no calendar code with the
-//! house under test. A *goal* is the value that a rule with `keep` tries to set until the device confirms it.
-//! `year_heating` adds the rules that undo what they did, and those that notice a silent sensor, and
-//! `year_guards` the guards and a thermostat.
+//! house under test.
 
 use std::ops::Range;
 

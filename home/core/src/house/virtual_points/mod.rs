@@ -1,10 +1,8 @@
 //! Runs the virtual points of a home: it applies commands to the stored ones, and keeps the computed ones current.
 //!
 //! A virtual point is a `LivePoint` like any other, so it has readings, triggers rules and reaches the provider. Only
-//! its reports come from here, and not from a device. A report is *fresh* unless it is a *replay* of something older,
-//! such as a retained MQTT message. A computed value is fresh if a fresh report of one of its inputs has led to it.
-//!
-//! The module `compute` has the arithmetic, and `meter_sum` carries a sum of meters over their resets.
+//! its reports come from here, and not from a device. A computed value is fresh if a fresh report of one of its inputs
+//! has led to it.
 
 mod compute;
 mod meter_sum;

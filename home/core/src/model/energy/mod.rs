@@ -1,12 +1,8 @@
-//! The energy of a home: the owner's settings for it, and what is computed from them.
+//! The energy of a home: the owner's settings for it, and what is computed from them. A *meter* is a point that counts
+//! up.
 //!
-//! A *meter* is a point (one value of a device) that counts up. `corrections` has the owner's corrections of meters,
-//! `plan` makes and undoes them, and `counting` applies them to a meter's hourly summaries. `roles` says what each
-//! meter measures, `guesses` reads its name, `two_way` takes returned energy out of its total, and `overview` adds the
-//! meters up to the whole house.
-//!
-//! Corrections are settings, and never change the stored history. The module (the process in the household) and its
-//! provider therefore agree on them as they do on all settings, and each can be undone.
+//! Corrections are settings, and never change the stored history. The module and its provider therefore agree on them
+//! as they do on all settings, and each can be undone.
 
 pub mod corrections;
 pub mod counting;

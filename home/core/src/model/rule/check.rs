@@ -1,7 +1,5 @@
 //! Validates rules and scenes before they are saved: their form, the other settings that they refer to, and their
-//! points (the values of devices that they test or set). A rule with `keep` repeats its commands until they are
-//! confirmed, for as long as its conditions hold. A device confirms a command by reporting the new value, which it does
-//! only for points whose description has `reports`.
+//! points.
 
 use super::{
     Action, AnyCondition, Comparison, Condition, PointDescriptions, PointIds, PointTarget, PointTest, Rule, Scene,
@@ -183,8 +181,7 @@ impl Rule {
         })
     }
 
-    /// Checks that the place (the home's time zone and coordinates), the scenes and the notification channels that the
-    /// rule needs exist.
+    /// Checks that the place, the scenes and the notification channels that the rule needs exist.
     pub(crate) fn check_references(&self, settings: &Settings) -> Result<(), Error> {
         let check_condition = |condition: &Condition, _| condition.check_place(&settings.place);
         self.check_parts(check_condition, |action| match action {

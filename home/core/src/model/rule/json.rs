@@ -1,5 +1,4 @@
-//! Converts the conditions and actions of a home's rules to and from JSON. A *point* is one value of a device, and a
-//! *channel* is a destination for notifications.
+//! Converts the conditions and actions of a home's rules to and from JSON.
 //!
 //! The JSON has no tag: the fields that are present determine the kind of a condition or action. Each is first read
 //! into a flat struct of optional fields, so that an error can name the field that is missing or misplaced.

@@ -1,5 +1,4 @@
-//! Defines the automation rules and the scenes of a home, as the settings store them. They test and set points, which
-//! are the values of devices. `house::rules` runs the rules.
+//! Defines the automation rules and the scenes of a home, as the settings store them. `house::rules` runs the rules.
 
 mod check;
 mod json;

@@ -1,4 +1,4 @@
-//! What the owner has set for devices and for their points.
+//! The owner's settings for devices and their points.
 
 use std::collections::BTreeMap;
 

@@ -14,7 +14,7 @@ use super::{SETTINGS_LEVEL, Settings, reconcile};
 use crate::model::Error;
 use crate::model::rule::Rule;
 
-/// What a module with a provider must remember about its own edits. It is stored as JSON.
+/// A module's record of the edits that it took although it has a provider. It is stored as JSON.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LocalEdits {

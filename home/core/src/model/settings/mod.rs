@@ -1,7 +1,4 @@
-//! The settings that the owner of a home edits. A *point* is one value of a device.
-//!
-//! The module (the process in the household) and its provider each have a copy. `codec` has the format in which they
-//! store and exchange it, and `reconcile` decides between the two.
+//! The settings that the owner of a home edits. The module and its provider each have a copy.
 
 mod codec;
 mod devices;

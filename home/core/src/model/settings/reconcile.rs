@@ -1,5 +1,5 @@
-//! Decides between the two copies of a home's settings, and recovers the entries that the losing copy had. One copy is
-//! in the module (the process in the household), and the other at its provider (the service for many homes).
+//! Decides between the module's and the provider's copy of a home's settings, and recovers the entries that the losing
+//! copy had.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};

@@ -1,5 +1,4 @@
-//! Tracks the age of history that is dated far in the future, so that a module (the process in a household) or a
-//! provider (the service for many homes) can expire it.
+//! Tracks the age of history that is dated far in the future, so that a module or a provider can expire it.
 //!
 //! Either the dates of such history are wrong, or the local clock is. It therefore expires once it has been observed
 //! for as long as history is kept, which is right in both cases.

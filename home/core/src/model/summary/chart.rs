@@ -67,7 +67,8 @@ impl Chart {
         parts
     }
 
-    /// Returns the times on which the chart depends. What precedes it gives its first number and the point's rhythm.
+    /// Returns the times on which the chart depends. The history before it gives its first number and the point's
+    /// rhythm.
     fn wanted_times(&self) -> Range<i64> {
         (self.range.start - RHYTHM_SPAN).max(0)..self.range.end
     }

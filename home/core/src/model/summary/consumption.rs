@@ -1,7 +1,4 @@
 //! Answers queries for the consumption of one counter, such as an energy meter, per local hour, day or month.
-//!
-//! `ConsumptionQuery::prepare` validates a query, and `PreparedConsumption::answer` takes the amounts from the hourly
-//! summaries of the counter's *point*, which is one value of a device.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! The summary of one hour of a point's readings, and the binary row in which a store keeps the hours of one day.
 //!
-//! A *point* is one value of a device. Its consumption is kept in two ways: as the *net* change of a counter that can
-//! count in both directions, and as the *increase* of a counter that only rises, except when it is reset.
+//! Consumption is kept in two ways: as the *net* change of a counter that can count in both directions, and as the
+//! *increase* of a counter that only rises, except when it is reset.
 //!
 //! In a row, each hour has these little-endian fields:
 //!

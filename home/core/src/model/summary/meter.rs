@@ -14,8 +14,7 @@ pub(super) const RESET_FRACTION: f64 = 0.9;
 /// A counter that returns from 0 to within this fraction of its former total has not been reset.
 const RETURN_TOLERANCE: f64 = 0.1;
 
-/// An amount of consumption. It is computed for both kinds of counter, because a point (one value of a device) can
-/// change its kind.
+/// An amount of consumption. It is computed for both kinds of counter, because a point can change its kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(super) struct MeterChange {
     pub(super) net: f64,

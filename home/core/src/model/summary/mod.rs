@@ -1,13 +1,7 @@
-//! Hourly summaries of the numeric readings of a point (one value of a device, such as a temperature).
+//! Hourly summaries of the numeric readings of a point.
 //!
-//! Summaries are kept longer than readings, and supply long charts and consumption. The module (the process in a
-//! household) and the provider (the service for many homes) both use this code, and their stores keep one row for each
-//! point and UTC day. All times are Unix milliseconds.
-//!
-//! `meter` turns the readings of a counter into consumption, `checked` recognises false readings among them, and
-//! `units` follows changes of their unit. `replay` updates the summaries while a module sends all its readings again,
-//! and `ahead` tracks the age of history that is dated far in the future. `chart` computes the buckets of a chart, for
-//! which `outage` tells an outage from a value that has merely not changed.
+//! Summaries are kept longer than readings, and supply long charts and consumption. The module and the provider both
+//! use this code, and their stores keep one row for each point and UTC day. All times are Unix milliseconds.
 
 pub mod ahead;
 mod chart;

@@ -1,9 +1,7 @@
-//! Updates the hourly summaries of a point (one value of a device) at a provider (the service for many homes) during a
-//! resynchronisation, in which a module (the process in a household) sends all its readings again from the start.
+//! Updates the hourly summaries of a point at a provider during a resynchronisation, in which a module sends all its
+//! readings again from the start.
 //!
-//! Readings that the provider lacked are added, but consumption that has been counted must not be counted twice. A
-//! `Meter` computes the consumption from one reading to the next. `progress.until` is the exclusive end of the
-//! summarised time.
+//! Readings that the provider lacked are added, but consumption that has been counted must not be counted twice.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,8 @@
 //! Follows a counter through changes of its unit, such as from kWh to Wh.
 //!
-//! Readings have no unit of their own. When a device describes a point (one of its values) in another unit, the module
-//! (the process in the household) therefore stores a *mark* among the point's readings. A mark is a text, so every
-//! release of a provider stores it in the right order, and those that do not know marks leave it out of the summaries.
+//! Readings have no unit of their own. When a device describes a point in another unit, the module therefore stores a
+//! *mark* among the point's readings. A mark is a text, so every release of a provider stores it in the right order,
+//! and those that do not know marks leave it out of the summaries.
 //!
 //! The consumption of a quarter hour stays in the unit of its time, and is converted when it is queried.
 

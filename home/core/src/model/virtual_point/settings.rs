@@ -1,6 +1,4 @@
 //! Adds and removes the virtual points of a home's settings, and checks them against their inputs and their users.
-//!
-//! A *point* is one value of a device. A virtual point is either set by people and rules, or computed from *inputs*.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +18,8 @@ const VIRTUAL_POINTS_MAX: usize = 200;
 
 /// The points of a home, with the virtual points as its settings define them.
 ///
-/// A provider (the service for access from outside) learns a description only when the home has reported it. With this
-/// view, a rule can use a virtual point as soon as that is saved.
+/// A provider learns a description only when the home has reported it. With this view, a rule can use a virtual point
+/// as soon as that is saved.
 pub(crate) struct WithVirtualPoints<'a> {
     /// The descriptions of the virtual points, by name.
     virtual_points: BTreeMap<String, Vec<Description>>,

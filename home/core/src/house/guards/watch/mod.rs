@@ -1,4 +1,4 @@
-//! Carries out one plan: decides whether it holds, and then keeps its point (one value of a device) at the safe value.
+//! Carries out one plan: decides whether it holds, and then keeps its point at the safe value.
 
 mod times;
 mod trouble;
