@@ -9,9 +9,8 @@ use clap::error::ErrorKind;
 
 pub(crate) const DEFAULT_DATA_DIR: &str = "./hearsay-home";
 
-/// The environment variable with the database URL of a provider, the service for many households. The subcommand
-/// `restore` reads it only if `--database` is given without a URL, because the variable is also set in a provider's
-/// ordinary environment.
+/// The environment variable with the database URL of a provider. The subcommand `restore` reads it only if `--database`
+/// is given without a URL, because the variable is also set in a provider's ordinary environment.
 pub(crate) const DATABASE_VARIABLE: &str = "HEARSAY_HOME_DATABASE";
 
 /// Reads a period, such as `90d`, as milliseconds.

@@ -1,5 +1,5 @@
-//! Reads and creates the secrets in the data folder of a module, the process that runs one home. A provider uses some
-//! of these file names and helpers for its own folder.
+//! Reads and creates the secrets in the data folder of a module. A provider uses some of these file names and helpers
+//! for its own folder.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};

@@ -1,5 +1,4 @@
-//! Defines the flags that set how long the history of a home is kept, both by a module (the process in the household)
-//! and by a provider (the service for many homes).
+//! The flags that set how long a module or a provider keeps the history of a home.
 
 use anyhow::{Result, bail};
 use hearsay_home_core::model::DAY;
@@ -39,7 +38,7 @@ impl RetentionOptions {
     }
 }
 
-/// Reads an age as milliseconds. The unit `m` is refused: whoever means months by it would lose all history.
+/// Reads an age as milliseconds. The unit `m` is refused: a user who means months by it would lose all history.
 fn parse_age(text: &str) -> Result<i64> {
     let mut units = text.split(|character: char| !character.is_alphabetic());
     if units.any(|unit| unit == "m") {

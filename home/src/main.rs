@@ -1,13 +1,6 @@
 //! The entry point of `hearsay-home`, a smart home for a household or a provider.
 //!
-//! This file parses the command line and runs a subcommand. A module is the process that runs one household, and a
-//! provider serves many modules. The guides are in `docs/home/`.
-//!
-//! - `module`, `provider`, `homes`, `load` and `client` implement the subcommands, and `store` is a module's database.
-//! - `api` and `server` have the server code that module and provider share, and `uplink` the messages between them.
-//! - `page` is the web UI, `problem` has the APIs' error responses, and `limits` counts exceeded limits.
-//! - `keep` has the flags for how long history is kept, and `folder` the secrets in the data folder.
-//! - `http` is an HTTP client, and `trust` decides which certificates TLS clients accept.
+//! This file parses the command line and runs a subcommand. The guides are in `docs/home/`.
 
 mod api;
 mod client;

@@ -84,7 +84,6 @@ fn status_and_title(error: &Error) -> (u16, &'static str) {
         Error::NoGuard => (404, "no such guard"),
         Error::NoVirtualPoint => (404, "no such virtual point"),
         Error::NoScene => (404, "no such scene"),
-        // A channel is a destination for notifications.
         Error::NoChannel => (404, "no such channel"),
         Error::NoKey => (404, "no such key"),
         Error::NoAlarm => (409, "no alarm"),

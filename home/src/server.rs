@@ -1,6 +1,5 @@
-//! The server code that the smart home's two programs share: the module, which runs one household, and the provider,
-//! which serves many. It opens the listeners of the REST and gRPC APIs, handles signals, and prints the line that says
-//! that the server is ready.
+//! The server code that module and provider share. It opens the listeners of the REST and gRPC APIs, handles signals,
+//! and prints the line that says that the server is ready.
 
 use std::io::{self, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

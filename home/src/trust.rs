@@ -1,4 +1,4 @@
-//! Decides which server certificates the smart home's TLS clients trust, and starts TLS on their connections.
+//! Decides which server certificates the TLS clients trust, and starts TLS on their connections.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,9 +19,8 @@ use tokio_rustls::rustls::{self, ClientConfig, DigitallySignedStruct, RootCertSt
 
 /// A certificate verifier that trusts pinned certificates and certificate authorities.
 ///
-/// The self-signed certificate of a module (the process that runs one household) or a provider (which serves many
-/// modules) has the fixed name `SERVER_NAME`, because their addresses change. Such a certificate is pinned: it is
-/// accepted at any address, but is not an authority for other certificates.
+/// The self-signed certificate of a module or a provider has the fixed name `SERVER_NAME`, because their addresses
+/// change. Such a certificate is pinned: it is accepted at any address, but is not an authority for other certificates.
 #[derive(Debug)]
 pub(crate) struct TrustStore {
     pinned: Vec<CertificateDer<'static>>,

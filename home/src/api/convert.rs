@@ -1,5 +1,4 @@
-//! Converts the types of the smart home's model, such as devices, commands and history, to gRPC messages. A
-//! *point* is one value of a device.
+//! Converts the types of the model, such as devices, commands and history, to gRPC messages.
 
 use hearsay_home_core::model::command::Command;
 use hearsay_home_core::model::history::History;
@@ -54,7 +53,6 @@ impl From<PointView> for proto::Point {
             category: serialized_name(point.traits.category),
             counter: serialized_name(point.traits.counter),
             alert: serialized_name(point.alert),
-            // This is `Some(false)` if the point does not report its value, and so cannot confirm a command.
             reports: point.reports,
         }
     }
@@ -82,7 +80,6 @@ impl From<DeviceView> for proto::Device {
             room,
             group,
             dead,
-            // This is the time that the owner allows the device to confirm a command, in milliseconds.
             confirm_within,
             points,
         }

@@ -1,7 +1,4 @@
-//! The REST routes for a home's guards, which keep points (values of devices) at their safe values.
-//!
-//! The routes are the same at a module, which runs one household, and at a provider, which gives many homes access from
-//! outside.
+//! The REST routes for a home's guards.
 
 use axum::Router;
 use axum::extract::FromRequestParts;

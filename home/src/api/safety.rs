@@ -1,7 +1,4 @@
 //! The REST routes with which a household acknowledges alarms, and learns that its module has stopped.
-//!
-//! They are the same at a module, which runs one household, and at a provider, which gives many homes access from
-//! outside. The *heartbeat* is a URL that the module calls regularly.
 
 use axum::Router;
 use axum::extract::FromRequestParts;

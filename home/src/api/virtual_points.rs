@@ -1,7 +1,4 @@
-//! The REST routes for a home's virtual points: values that people and rules set, or that are computed from others.
-//!
-//! The routes are the same at a module, which runs one household, and at a provider, which gives many homes access from
-//! outside.
+//! The REST routes for a home's virtual points.
 
 use axum::Router;
 use axum::extract::FromRequestParts;

@@ -1,5 +1,5 @@
-//! The parts of the REST API that a household's module and a provider of many homes share: common headers, errors and
-//! responses, and the routes of the web UI.
+//! The parts of the REST API that module and provider share: common headers, errors and responses, and the routes of
+//! the web UI.
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;

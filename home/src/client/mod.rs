@@ -1,8 +1,7 @@
-//! The smart home's command-line client, with the commands `devices`, `set` and `history`. It calls the *module*, the
-//! process that runs one household, either directly or through a provider of outside access.
+//! The command-line client, with the commands `devices`, `set` and `history`.
 //!
-//! It uses gRPC, over up to two *paths* to the same home: a direct address, and a reserve address that is tried when
-//! the direct one is slow or unreachable. A *point* is one value of a device, such as a temperature or a relay.
+//! It uses gRPC, over up to two paths to the same home: a direct address, and a reserve address that is tried when the
+//! direct one is slow or unreachable.
 
 pub(crate) mod output;
 mod path;

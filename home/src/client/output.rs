@@ -1,7 +1,5 @@
-//! Prints the results of the smart home's command-line client, as tables for people or as JSON. Control characters are
-//! escaped, because devices can send any text.
-//!
-//! A point is one value of a device. The module is the home's process in the household.
+//! Prints the results of the command-line client, as tables for people or as JSON. Control characters are escaped,
+//! because devices can send any text.
 
 use std::fmt::Write as _;
 use std::io::{self, ErrorKind, Write as _};

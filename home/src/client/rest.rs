@@ -1,5 +1,4 @@
-//! A client of the REST API of a provider, the service that gives many homes access from outside. The operator's
-//! commands for managing homes and the load test use it.
+//! A client of the REST API of a provider. The operator's commands for managing homes and the load test use it.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -550,7 +550,7 @@ mod tests {
                 .all(|(handle, point)| reported.contains(handle) || point.kind == PointKind::Action)
         );
 
-        // A point is one value of a device. A command for it can be confirmed only if the device `reports` that value.
+        // A command can be confirmed only if the device `reports` the point's value.
         for (&handle, point) in points.iter().filter(|(_, point)| point.writable && point.reports) {
             let color = (point.kind == PointKind::Text).then(|| "#ff0000".to_owned());
             let option = point.options.first().cloned().or(color).map(Value::Text);

@@ -1,9 +1,5 @@
 //! Runs the simulated devices of `hearsay-home module --demo`. They share one connection to the broker, as an ordinary
 //! MQTT client.
-//!
-//! `house` simulates the devices, and `descriptions` builds their discovery messages. `fields` defines the settings,
-//! diagnostics and simple sensors of the Zigbee devices, and `meters` the house's electricity. `past` makes a month of
-//! history.
 
 mod descriptions;
 mod fields;

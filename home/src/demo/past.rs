@@ -1,7 +1,7 @@
 //! Gives a new demo a month of history and a few settings, so that its pages have something to show at once.
 //!
-//! The simulated devices report to a `House`, the logic of a home, whose clock is set back. The history thus takes the
-//! same way as real readings.
+//! The simulated devices report to a `House` whose clock is set back. The history thus takes the same way as real
+//! readings.
 
 use hearsay_home_core::house::{House, SavedHouse, UnsavedChanges};
 use hearsay_home_core::model::rule::PointDescriptions;

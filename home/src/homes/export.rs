@@ -38,8 +38,8 @@ pub(super) async fn export_home(
         return Err(write_error(&"the file exists. Name another, or delete it"));
     }
 
-    // This call makes new files private, and catches SIGINT and SIGTERM. At either signal, the draft (a temporary file)
-    // is dropped and so deleted.
+    // This call makes new files private, and catches SIGINT and SIGTERM. At either signal, the draft is dropped and so
+    // deleted.
     let stop_signal = server::prepare_process()?;
     let (draft, output) = DraftFile::create(file).map_err(|error| write_error(&error))?;
     let closing_line = tokio::select! {

@@ -1,6 +1,4 @@
 //! Prints the list of a provider's homes for `hearsay-home homes`.
-//!
-//! A home's *rate* is its readings stored per second, and its *backlog* the readings that still wait in the household.
 
 use anyhow::Result;
 use serde_json::Value;
@@ -67,7 +65,6 @@ fn home_row(home: &Value, now: i64) -> [String; 10] {
         Some(false) => "offline",
         None => "unknown",
     };
-    // `held` is the reason why the provider slows or refuses the home's readings.
     let note = text("moving_to")
         .map(|region| format!("moving to {region}"))
         .or_else(|| text("held"));

@@ -1,5 +1,4 @@
-//! Implements `hearsay-home homes`, the commands with which the operator of a provider (the service that gives many
-//! homes access from outside) manages its homes.
+//! Implements `hearsay-home homes`, the commands with which the operator of a provider manages its homes.
 //!
 //! The commands call the provider's REST API. `docs/home/homes.md` is their guide.
 

@@ -1,5 +1,4 @@
-//! Defines the command line of `hearsay-home homes`, and finds the provider's address and the operator's key. A
-//! *provider* is the service that gives many homes access from outside, and its *operator* is the person who runs it.
+//! Defines the command line of `hearsay-home homes`, and finds the provider's address and the operator's key.
 
 use std::path::PathBuf;
 

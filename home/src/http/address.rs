@@ -1,4 +1,4 @@
-//! Decides to which addresses a provider (the service for many homes) may send a request whose URL a household chose.
+//! Decides to which addresses a provider may send a request whose URL a household chose.
 //!
 //! The provider runs next to its databases, so such a request must not reach its own machine or network. The decision
 //! is made for the addresses to which a name resolves, and the request then goes to exactly those. A second lookup

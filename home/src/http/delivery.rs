@@ -1,7 +1,6 @@
 //! Makes the HTTP requests of a home's notifications, to webhooks and to the push service ntfy, and of its heartbeat.
 //!
-//! A *channel* is a configured destination of notifications. Error messages never include an address, because it is a
-//! secret. Redirects are never followed.
+//! Error messages never include an address, because it is a secret. Redirects are never followed.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,7 +1,5 @@
-//! Simulates one home for the load test, with one switch and with sensors that report in turn.
-//!
-//! The home connects to the provider over a real uplink, the MQTT connection that a module (the process in a household)
-//! uses.
+//! Simulates one home for the load test, with one switch and with sensors that report in turn. It connects to the
+//! provider over a real uplink.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -107,7 +105,6 @@ impl SimulatedHome {
             return;
         };
         let now = clock::now();
-        // The deadline and `ticks` are milliseconds on the monotonic clock.
         if deadline > now.ticks {
             self.arrivals.entry(id.clone()).or_insert_with(Instant::now);
         }

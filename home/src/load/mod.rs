@@ -1,5 +1,4 @@
-//! Implements `hearsay-home load`, a load test that measures a provider (the service for many homes) with simulated
-//! homes.
+//! Implements `hearsay-home load`, a load test that measures a provider with simulated homes.
 //!
 //! The test creates the homes, lets them send readings and receive commands, checks the stored history, and deletes
 //! them.
@@ -150,7 +149,7 @@ impl LoadTest {
 
         let mut homes = Vec::new();
         let mut home_tasks = JoinSet::new();
-        // One point (value of a device) of each home is its switch, and the others are sensors.
+        // One point of each home is its switch, and the others are sensors.
         let sensors = points - 1;
         for token in tokens {
             let home = Arc::new(Mutex::new(SimulatedHome::new(random_hex()?, sensors)));

@@ -1,5 +1,4 @@
-//! Holds the result of `hearsay-home load`, and prints it as a table or as JSON. That command is a load test of a
-//! provider, the service for many homes.
+//! Holds the result of `hearsay-home load`, and prints it as a table or as JSON.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
@@ -12,7 +11,7 @@ use crate::client::printable;
 #[derive(Default, Serialize)]
 pub(super) struct LoadReport {
     pub(super) homes: usize,
-    /// The number of points (values of devices) in each home.
+    /// The number of points in each home.
     pub(super) points: i64,
     pub(super) seconds: f64,
     /// Readings that the homes produced.

@@ -1,12 +1,7 @@
-//! The driver: the module's thread that owns the `House` (the state of devices, commands and rules) and the database.
+//! The driver: the module's thread that owns the `House` and the database.
 //!
 //! It takes device messages, events of the provider's uplink and API requests from one queue. It commits their effects
-//! first, and only then acknowledges messages and publishes commands. Its timers use *ticks*, which are milliseconds on
-//! a clock that never steps.
-//!
-//! The *module* is the process in a household, and the *uplink* is its connection to a *provider*, the service that
-//! gives access from outside. A *point* is one value of a device. `house.channels` queues the notifications for each
-//! notification channel, such as a webhook.
+//! first, and only then acknowledges messages and publishes commands.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -243,8 +238,6 @@ impl Driver {
             commit_signal,
         }: IncomingMessage,
     ) {
-        // A message has a `commit_signal` if the link waits for its commit. `is_fresh` is false for a replay, and
-        // `retained` is the topic's new retained message, if there is one to save.
         self.messages_received += 1;
         if commit_signal.is_none()
             && self.write_error.is_some()
@@ -449,7 +442,7 @@ impl Driver {
         Ok(stored.map(|command| self.house.settings().complete_command(command)))
     }
 
-    /// Handles a request for a command (an *order*). Returns the command, and whether this request created it.
+    /// Handles an order. Returns the command, and whether this request created it.
     pub(crate) fn submit_order(&mut self, id: &str, order: Order, key: &Key) -> Result<(Command, bool), Problem> {
         self.require_writable()?;
 

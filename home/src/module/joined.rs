@@ -1,9 +1,7 @@
-//! The part of the driver thread that exchanges messages with a provider (the service that gives access from outside),
-//! over the connection called the *uplink*. The driver owns the state of the module, the process in the household.
+//! The part of the driver that exchanges messages with the provider.
 //!
 //! It reports the home's state and readings, carries out the provider's commands, answers its questions and reconciles
-//! the two copies of the settings. The field `seen` of a provider's message is its response to the module's status,
-//! with the provider's time, and the level (the format) and version of its settings.
+//! the two copies of the settings.
 
 use std::collections::VecDeque;
 
@@ -58,7 +56,7 @@ pub(super) struct ProviderSession {
     is_suspended: bool,
     agreement: SettingsAgreement,
     pub(super) local_edits: LocalEdits,
-    /// The state of the points (the values of the devices) as it was last reported to the provider.
+    /// The state of the points as it was last reported to the provider.
     mirror: ProviderMirror,
     /// The latest state of each command that has not been reported to the provider yet.
     reports: VecDeque<Command>,
@@ -280,7 +278,6 @@ impl Driver {
                     }
                 }
 
-                // `stored` is the provider's acknowledgement of a batch of readings.
                 if down.stored.is_some() {
                     self.store.set_position(session.position());
                 }

@@ -1,8 +1,7 @@
-//! Implements `hearsay-home module`, the process that runs one household.
+//! Implements `hearsay-home module`. A *module* is the process that runs one household.
 //!
-//! This file opens the data folder and starts the parts: the *driver* (the thread that owns the home's state and
-//! database), the REST and gRPC servers, the link to the devices' MQTT broker, and the optional uplink to a provider.
-//! `joined` is the part of the driver that exchanges messages with the provider.
+//! This file opens the data folder and starts the parts: the driver, the REST and gRPC servers, the link to the
+//! devices' MQTT broker, and the optional uplink to a provider.
 
 mod driver;
 mod joined;
@@ -225,7 +224,6 @@ fn open_data_folder(
 
     let boot_id = u128::from_le_bytes(secret::generate()?) as u64;
     let mut house = House::new(saved, boot_id, clock::now());
-    // The channels are the destinations of notifications, such as an ntfy server.
     house.channels.set_ntfy_daily_limit(options.ntfy_daily_limit);
     let mut driver = Driver::new(house, store, Retention::new(options.keep), limits.clone(), notifier);
     if options.provider.is_some() {

@@ -1,6 +1,4 @@
-//! Sends the notifications of a module (the process in a household), and calls the URL of its heartbeat.
-//!
-//! A *channel* is a configured destination of notifications. The *driver* is the thread that owns the home's state.
+//! Sends the notifications of a module, and calls the URL of its heartbeat.
 
 use hearsay_home_core::model::Now;
 use tokio::runtime::Handle;

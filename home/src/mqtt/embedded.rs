@@ -1,7 +1,6 @@
-//! The MQTT broker that a module (the process in a household) runs for its devices, unless it uses an existing one.
+//! The MQTT broker that a module runs for its devices, unless it uses an existing one.
 //!
-//! It is built on rmqtt. Hooks authenticate clients, and hand every message to the *driver*, the thread that owns the
-//! home's state and database.
+//! It is built on rmqtt. Hooks authenticate clients, and hand every message to the driver.
 
 use std::collections::HashMap;
 use std::future::pending;

@@ -1,7 +1,6 @@
-//! Links a module (the process in a household) to its devices through an existing MQTT broker (`--broker`).
+//! Links a module to its devices through an existing MQTT broker (`--broker`).
 //!
-//! It subscribes to all topics, passes their messages to the *driver* (the thread that owns the home's state), and
-//! publishes the driver's messages.
+//! It subscribes to all topics, passes their messages to the driver, and publishes the driver's messages.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,10 +1,6 @@
-//! The MQTT link between a module (the process in a household) and its devices: either the embedded broker, or a
-//! connection to an existing broker.
+//! The MQTT link between a module and its devices: either the embedded broker, or a connection to an existing broker.
 //!
-//! Both kinds of link send the same `LinkEvent`s to the *driver*, the thread that owns the home's state and database.
-//!
-//! `connection` is the MQTT client. `retained` keeps the embedded broker's retained messages, and `properties` their
-//! MQTT 5 properties.
+//! Both kinds of link send the same `LinkEvent`s to the driver.
 
 pub(crate) mod connection;
 pub(crate) mod embedded;

@@ -1,4 +1,4 @@
-//! The MQTT 5 properties that the smart home's embedded broker for devices keeps with a retained message.
+//! The MQTT 5 properties that the embedded broker keeps with a retained message.
 //!
 //! All times are Unix times in milliseconds.
 

@@ -1,5 +1,5 @@
-//! Keeps the retained MQTT messages of the smart home's embedded broker for devices in memory, within limits on their
-//! number and size. Times are Unix time in milliseconds.
+//! Keeps the retained MQTT messages of the embedded broker in memory, within limits on their number and size. Times are
+//! Unix time in milliseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

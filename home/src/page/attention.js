@@ -1,4 +1,4 @@
-// What needs attention: alarms, then protection, rules and channels that fail, low batteries and dead devices.
+// Lists what needs attention: alarms, then protection, rules and channels that fail, low batteries and dead devices.
 import { computed, ref, watch } from './vendor/vue.js'
 import { ALARM_NAMES, Acknowledge, acknowledgementOf } from './alarms.js'
 import { sentence, session } from './api.js'
@@ -44,7 +44,7 @@ const failures = (status, fails, describe, title, href) => Object.keys(status.da
   .filter(name => fails(statusOf(status, name)))
   .map(name => ({ what: describe(status.data[name]), where: title(name), href }))
 
-/** Returns 0 for the most urgent notices. What nobody has acknowledged goes before all else. @param {Notice} notice */
+/** Returns 0 for the most urgent notices. Unacknowledged ones go before all else. @param {Notice} notice */
 function urgencyRank({ points }) {
   const rankOf = point => (acknowledgementOf(point) ? 2 : 0) + (THREATS_TO_LIFE.includes(meaningOf(point)) ? 0 : 1)
   return Math.min(...points.map(rankOf))

@@ -139,7 +139,7 @@ export const ConditionFields = {
     function addMember() {
       clause.members.push(conditionDraft({ prefers: clause.prefers }))
     }
-    // What has been chosen so far becomes the first alternative.
+    // The choice so far becomes the first alternative.
     function setKind(kind) {
       if (kind === 'any' && !clause.members.length) {
         const first = { ...clause, duration: 0, members: [] }

@@ -1,4 +1,4 @@
-// What the page of energy must ask or say before its figures can be trusted.
+// The questions and warnings that the page of energy shows until its figures can be trusted.
 import { computed } from './vendor/vue.js'
 import { useTask } from './api.js'
 import { canCorrect } from './corrections.js'

@@ -1,4 +1,4 @@
-// The form of a guard, which gives a point its safe value while a condition holds, or after a longest time.
+// The form of a guard.
 import { computed, reactive, ref } from './vendor/vue.js'
 import { APPLIANCES, applianceQuestion, appliancesFor } from './appliances.js'
 import { ConditionFields, DURATION_MAX } from './clauses.js'

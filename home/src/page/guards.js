@@ -1,5 +1,4 @@
-// Shows what guards are doing, and lets the owner lift one. A guard keeps a point at its safe value, whatever rules,
-// people and the device's own button ask for.
+// Shows what guards are doing, and lets the owner lift one.
 import { computed, ref, watch } from './vendor/vue.js'
 import { canChangeGuards, request, sentence, session, useTask } from './api.js'
 import { applianceQuestion, appliancesFor } from './appliances.js'

@@ -1,5 +1,5 @@
-//! The files of the smart home's web UI, and of the page for a provider's operator. They are embedded in the program,
-//! and need no build step.
+//! The files of the web UI, and of the page for a provider's operator. They are embedded in the program, and need no
+//! build step.
 
 use axum::Router;
 use hearsay_web::{PageFile, page_routes};

@@ -50,7 +50,7 @@ function useOptions(draft, isNew) {
 
   // A rule that could not be kept so far gets the default once it can.
   if (!keep.value.isAllowed) draft.keep = null
-  // What was chosen for a lamp does not carry over to a lock.
+  // A choice for a lamp does not carry over to a lock.
   watch(() => keep.value.isHarmless, isHarmless => { if (!isHarmless) draft.keep = null })
 
   // A rule that runs at one time of day has no quick repeats.

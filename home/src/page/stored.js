@@ -1,4 +1,4 @@
-// What the event stream does not carry: settings, and the status of rules and channels.
+// Holds the data that the event stream does not carry: settings, and the status of rules and channels.
 import { onUnmounted, shallowReactive, watch } from './vendor/vue.js'
 import { request, session } from './api.js'
 import { link } from './house.js'

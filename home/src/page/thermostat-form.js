@@ -1,4 +1,4 @@
-// The form of a thermostat, which is a virtual device with a sensor, heaters, windows and a plan for the week.
+// The form of a thermostat, with its sensor, heaters, windows and plan for the week.
 import { computed, reactive } from './vendor/vue.js'
 import { DayBoxes, TimeField } from './clauses.js'
 import { conditionDraft, conditionJson, timesOf } from './drafts.js'

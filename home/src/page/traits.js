@@ -1,4 +1,5 @@
-// What a point is for, and which points stand for their device. Many settings have no category, so names count too.
+// Determines the purpose of a point, and the points that stand for their device. Many settings have no category, so
+// names count too.
 
 /**
  * A point of the API, with its ids.

@@ -1,4 +1,4 @@
-// The form of a virtual point: a value that people and rules set, or one that is computed from other points.
+// The form of a virtual point.
 import { computed, reactive, watch } from './vendor/vue.js'
 import { Field, FieldsetList, SaveForm, TitleField } from './forms.js'
 import { useNaming } from './naming.js'

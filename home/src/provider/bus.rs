@@ -1,13 +1,8 @@
-//! The message bus between the roles of a provider, the service for many households. It consists of channels within one
-//! process, or of NATS between several.
+//! The message bus between the roles of a provider. It consists of channels within one process, or of NATS between
+//! several.
 //!
-//! Neither kind stores messages, because modules (the processes in households) repeat any message that gets no
-//! response. Messages on NATS carry a *mark*, a header with the provider's id, so that several providers can share one
-//! NATS.
-//!
-//! The roles named here are the *collector*, which talks to modules, the *registry*, which keeps descriptions and
-//! settings, the *commander*, which keeps values and sends commands, and *telemetry*, which serves history. A *site* is
-//! a group of processes that share a cache.
+//! Neither kind stores messages, because modules repeat any message that gets no response. Messages on NATS carry a
+//! *mark*, a header with the provider's id, so that several providers can share one NATS.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

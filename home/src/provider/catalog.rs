@@ -1,8 +1,7 @@
-//! The provider's catalogue of a home: the descriptions of its points (the values of its devices), as its module has
-//! reported them.
+//! The provider's catalogue of a home: the descriptions of its points, as its module has reported them.
 //!
-//! A module sends changes in numbered *live messages*, and a `LiveMarker` detects repeats and gaps among them. This
-//! file does no IO.
+//! A module sends changes in numbered live messages, and a `LiveMarker` detects repeats and gaps among them. This file
+//! does no IO.
 
 use std::collections::{BTreeMap, HashMap};
 

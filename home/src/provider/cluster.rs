@@ -1,8 +1,7 @@
 //! Lets the processes of a provider find each other by gossip, so that gateways know where to send requests.
 //!
 //! Each process announces its roles and its site in tags. It serves its internal REST routes on the same port number as
-//! its gossip. A *gateway* is the role that takes API requests, and a *site* is a group of processes that share a
-//! cache.
+//! its gossip.
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -1,13 +1,10 @@
 //! Deletes a home from everything at a provider that has its data. Each step can safely be repeated.
 //!
-//! The database records each *place* that has had data of homes: a site, a cache or the history store of a region. A
-//! deletion fails until it has reached them all, or the operator has *retired* those that are gone. A *shard* is a
-//! history store that this process is configured with, and a *keeper* is a store with its locks. The *displaced* store
-//! is the history that remains in the database when `--series` names another store for the default region.
+//! The database records each place that has had data of homes. A deletion fails until it has reached them all, or the
+//! operator has *retired* those that are gone.
 //!
-//! A *site* is a group of the provider's processes that share a cache. The *commander* role keeps values and sends
-//! commands, and the *telemetry* role serves history. A *move* takes a home to another region. Two addresses are
-//! *linked* if they lead to the same database. `database.0` is the SQL handle of the provider's own database.
+//! The *displaced* store is the history that remains in the database when `--series` names another store for the
+//! default region. Two addresses are *linked* if they lead to the same database.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,6 +1,4 @@
 //! Drains a provider process: stops it in phases, so that a rolling restart fails no request.
-//!
-//! A provider serves many *modules*, each of which is the process that runs one household.
 
 use std::time::Duration;
 

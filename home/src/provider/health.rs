@@ -1,9 +1,7 @@
-//! The health routes of a process of the smart home's provider.
+//! The health routes of a process of the provider.
 //!
 //! `/health` says whether commands to homes would work. `/ready` says whether a load balancer should send requests to
-//! this process. A process has some of the provider's roles, such as gateway or commander, and depends on *engines*:
-//! the database, the message bus and the cache. The gateway receives API requests, the commander handles commands, and
-//! the collector exchanges MQTT messages with homes. A *site* is one location at which the provider runs.
+//! this process. A process depends on *engines*: the database, the message bus and the cache.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -78,7 +76,7 @@ fn unavailable(detail: impl std::fmt::Display) -> Problem {
 }
 
 /// Fails while the collector of this process has no connection to the external MQTT broker, and so cannot reach the
-/// modules (the processes in households).
+/// modules.
 pub(super) fn check_broker(context: &ProviderContext) -> Result<(), Problem> {
     if context.totals.lacks_broker.load(Ordering::Relaxed) {
         return Err(unavailable(

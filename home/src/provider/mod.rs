@@ -1,19 +1,11 @@
-//! Implements `hearsay-home provider`, the service that gives many homes access from outside and keeps a second copy of
-//! their history. Each home's *module* (the process in the household) connects to it.
+//! Implements `hearsay-home provider`. A *provider* is the service that gives many homes access from outside and keeps
+//! a second copy of their history.
 //!
 //! The work is divided into five roles, which run in one process or in many. This file starts the roles of a process,
 //! and stops them in order. `docs/home/provider.md` is the guide.
 //!
-//! A *site* is one location at which the provider runs, and a *region* is a named store of history, or *shard*.
-//!
-//! The roles exchange messages over the *bus*. Its subject `Down` carries messages to modules, `Live` their values and
-//! states of commands, and `Devices` their descriptions and settings. `Changed` notifies the event streams, and `Probe`
-//! asks whether a collector works. `Erase` asks to delete a home's history, and `Forget` its cached values.
-//!
-//! Among the submodules, `activity` records what collectors hear from each module, and `catalog` has the descriptions
-//! of a home's devices. `series` stores history, `sizes` counts it, and `moving` moves it to another region. `place`
-//! identifies the stores, caches and sites that have held data of homes. `shares` keeps one busy home from using up
-//! what the others need. `notices` tells a household when its module goes offline.
+//! A *site* is one location at which the provider runs: a group of processes that share a cache. A *region* is a named
+//! store of history.
 
 mod activity;
 mod bus;

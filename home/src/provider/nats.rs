@@ -1,6 +1,5 @@
-//! Connects the smart home's provider (the service for many households) to NATS, the message bus between its processes.
-//! It turns the URL of `--nats` into a client that survives the loss of a server, and repeats requests that such a loss
-//! leaves unanswered.
+//! Connects the provider to NATS. It turns the URL of `--nats` into a client that survives the loss of a server, and
+//! repeats requests that such a loss leaves unanswered.
 
 use std::sync::Arc;
 use std::time::Duration;

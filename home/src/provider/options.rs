@@ -1,8 +1,5 @@
-//! The command line of the smart home's provider. This file also builds the clients for the *engines* that the flags
-//! name: the database, the history stores, the cache and the message bus.
-//!
-//! A *module* is the process that runs one home. A `Shard` is the history store of one region, and a `DataPlace` names
-//! a store or cache that may hold data of homes.
+//! The command line of the provider. This file also builds the clients for the engines that the flags name: the
+//! database, the history stores, the cache and the message bus.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

@@ -1,6 +1,6 @@
-//! Identifies the *places* of the smart home's provider: the history stores, caches and sites outside its database that
-//! have held data of homes. Places are recorded in the database, because the deletion of a home is unfinished until it
-//! has reached all of them.
+//! Identifies the *places* of the provider: the history stores, caches and sites outside its database that have held
+//! data of homes. Places are recorded in the database, because the deletion of a home is unfinished until it has
+//! reached all of them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

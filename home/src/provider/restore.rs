@@ -1,6 +1,5 @@
 //! Implements `hearsay-home restore --database`, which copies the backup of a provider's SQLite database into an empty
-//! PostgreSQL database, in one transaction. A *provider* serves many homes, and a *module* is the process that runs one
-//! household.
+//! PostgreSQL database, in one transaction.
 
 use std::fmt::Display;
 use std::path::Path;

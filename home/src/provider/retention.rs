@@ -1,9 +1,5 @@
 //! The background task of the provider's telemetry role. It keeps the hourly summaries of the homes' readings up to
 //! date, deletes history and commands by age, and cleans up after deleted homes.
-//!
-//! Each region has a history store. Its *keeper* runs the passes over it, and its *place* is its address as deletions
-//! record it. A *shard* holds the keeper and the place of one region. *Notes* are entries in the database with the
-//! state of work on a home's history, such as a move to another region.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Sets up the secrets of the smart home's provider at the start of a process: the operator's key, and the TLS identity
-//! whose certificate the modules (the processes in households) pin through their tokens.
+//! Sets up the secrets of the provider at the start of a process: the operator's key, and the TLS identity whose
+//! certificate the modules pin through their tokens.
 //!
 //! The processes share the secrets through the database. Each process keeps a copy of the operator's key and of the
 //! certificate in its data folder.

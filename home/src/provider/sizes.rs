@@ -1,8 +1,7 @@
 //! Counts the stored history of each home in the background, in the provider's telemetry role. The sizes are saved in
-//! the database as *notes* (records about a home), so that the operator's list of homes needs no query of a history
-//! store.
+//! the database as notes, so that the operator's list of homes needs no query of a history store.
 //!
-//! A home's *cursor* holds the number of its last stored reading, so it shows how much the history has grown.
+//! A home's cursor shows how much its history has grown.
 
 use std::sync::Arc;
 use std::time::Duration;

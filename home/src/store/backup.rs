@@ -1,5 +1,4 @@
-//! Implements `hearsay-home backup` and `restore` for the SQLite database of a module (the process that runs one
-//! household) or of a provider (the service for many homes).
+//! Implements `hearsay-home backup` and `restore` for the SQLite database of a module or of a provider.
 //!
 //! A backup is a copy of the database with one more table, `files`, which holds the secret files of a module's data
 //! folder. A provider's secrets are in its database already.

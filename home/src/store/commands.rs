@@ -1,5 +1,4 @@
-//! Saves and reads commands in the SQLite database of the smart home's module, the process in one household. A command
-//! is a request to set one point of a device, such as its brightness, to a value. Its row records the outcome.
+//! Saves and reads commands and their outcomes in the module's database.
 
 use hearsay_home_core::model::command::{Command, RECENT_COMMANDS_MAX};
 use hearsay_home_core::model::settings::FORMER_KEY_SUFFIX;

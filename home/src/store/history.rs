@@ -1,5 +1,5 @@
-//! Answers queries about the history of points (the values of devices) from the database of the module, the smart
-//! home's process for one household. Each query opens a connection of its own, so that a long query delays no command.
+//! Answers queries about the history of points from the database of the module. Each query opens a connection of its
+//! own, so that a long query delays no command.
 //!
 //! The column `n` numbers the readings in order of arrival, and the table `summarised` holds the last `n` that is in
 //! the hourly summaries.
@@ -49,8 +49,8 @@ impl HistoryReader {
             .map(|()| connection)
     }
 
-    /// Returns a page of raw readings or, if the period has a step (the length of a bucket of time), a chart. The chart
-    /// is built from the hourly summaries where possible, and from readings elsewhere.
+    /// Returns a page of raw readings or, if the period has a step, a chart. The chart is built from the hourly
+    /// summaries where possible, and from readings elsewhere.
     pub(crate) fn history(
         &self,
         point: Option<i64>,

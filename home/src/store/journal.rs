@@ -1,5 +1,4 @@
-//! Lets the table of readings serve as the queue of the *uplink*, the connection from the smart home's module (the
-//! process in the household) to its provider. A reading is a stored value of a *point*, one quantity of a device.
+//! Lets the table of readings serve as the queue of the uplink.
 //!
 //! Readings are numbered in the order of their arrival. The *journal* is a random id for that numbering, and
 //! the *position* is the number of the last reading that the provider has stored.

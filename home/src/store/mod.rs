@@ -1,13 +1,7 @@
-//! The SQLite database of the smart home's module, the process that runs one household.
+//! The SQLite database of the module.
 //!
-//! It holds the settings, readings, commands and MQTT messages that must survive a restart. The module's logic,
-//! the *house*, starts from a `SavedHouse` and hands its changes over as an `UnsavedChanges`. A change is durable once
-//! its transaction commits.
-//!
-//! A *point* is one value of a device, and a *provider* is the service for remote access to which readings are sent.
-//!
-//! Among the submodules, `column` converts values to and from SQLite's columns, `journal` lets the table of readings
-//! serve as the queue for the provider, and `replaced` keeps the settings that the provider's copy has replaced.
+//! It holds the settings, readings, commands and MQTT messages that must survive a restart. The house starts from a
+//! `SavedHouse` and hands its changes over as an `UnsavedChanges`. A change is durable once its transaction commits.
 
 pub(crate) mod backup;
 mod column;

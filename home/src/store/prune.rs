@@ -1,11 +1,7 @@
-//! Deletes old readings, hourly summaries and commands from the database of the smart home's module, by age or when the
-//! disk is almost full. A reading is deleted only once it is in the summaries.
+//! Deletes old readings, hourly summaries and commands from the module's database, by age or when the disk is almost
+//! full. A reading is deleted only once it is in the summaries.
 //!
-//! The *module* is the process in the household, and a *point* is one value of a device. The column `n` numbers the
-//! rows of a table. The table `summarised` has the number of the last reading that is in the summaries, and `progress`
-//! has the state of each point's summaries, as JSON. There, `oldest` is the time of the oldest summarised reading, and
-//! `until` is the end of the summarised time. The store's `backlog` stands for the readings that are not summarised
-//! yet.
+//! The tables `summarised` and `progress` are described in `summaries`.
 
 use std::path::Path;
 
@@ -144,9 +140,6 @@ impl Store {
 
 /// Deletes a batch of the history that a wrong clock has dated far ahead, once it has been seen for as long as history
 /// is kept. Returns whether more is due.
-///
-/// A *watch* has the range of such history and its `age` since it was first seen. Its `tally` is the number of the last
-/// summarised reading at that time.
 fn expire_ahead(connection: &Connection, keep: RetentionOptions, now: i64) -> Result<bool> {
     let query_int = |sql| {
         connection

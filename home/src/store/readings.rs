@@ -1,5 +1,4 @@
-//! Appends readings to the SQLite database of the smart home's module (the process in the household), in groups for
-//! speed. A reading is the value of a *point*, such as a sensor's temperature, at one time.
+//! Appends readings to the SQLite database of the module, in groups for speed.
 
 use hearsay_home_core::model::point::Value;
 use rusqlite::{Connection, ErrorCode, Result, ToSql, params_from_iter};

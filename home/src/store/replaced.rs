@@ -1,6 +1,5 @@
-//! Keeps the entries that the settings of a module (the process that runs one household) lose when the provider's copy
-//! of the settings replaces them. Each loss is a file `settings.replaced-N` in the module's data folder, and nothing
-//! deletes these files.
+//! Keeps the entries that the settings of a module lose when the provider's copy of the settings replaces them. Each
+//! loss is a file `settings.replaced-N` in the module's data folder, and nothing deletes these files.
 
 use std::cmp::Reverse;
 use std::path::PathBuf;

@@ -1,5 +1,5 @@
 //! Saves the retained messages of the embedded MQTT broker, together with their MQTT 5 properties, in the SQLite
-//! database of the module (the process that runs one household).
+//! database of the module.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,9 +1,7 @@
-//! Maintains the hourly summaries in the database of the smart home's module, adding readings in the order of their
-//! arrival.
+//! Maintains the hourly summaries in the database of the module, adding readings in the order of their arrival.
 //!
-//! Each point (one value of a device) has a row of summaries per day, and a *progress*: the JSON state from which its
-//! summaries continue. The column `n` numbers the readings in the order of their arrival, and the table `summarised`
-//! holds the number up to which they are in the summaries.
+//! Each point has a row of summaries per day, and a `SummaryProgress` as JSON. The column `n` numbers the readings in
+//! the order of their arrival, and the table `summarised` holds the number up to which they are in the summaries.
 //!
 //! The tables are `summaries (point, day, hours)` and `progress (point, json)`. In the JSON, `oldest` is the time of
 //! the oldest summarised reading, and `until` is the exclusive end of the summarised time.

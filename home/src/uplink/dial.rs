@@ -1,6 +1,5 @@
-//! Keeps a smart home's module (the process in the household) connected over MQTT to its provider (the service for many
-//! homes), and fails over between the provider's sites. The task here only carries messages: it reports to the module
-//! through `UplinkEvent`s, and publishes what the module queues.
+//! Keeps the MQTT connection to the provider, and fails over between the provider's sites. The task here only carries
+//! messages: it reports to the module through `UplinkEvent`s, and publishes what the module queues.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -18,8 +17,7 @@ use crate::mqtt::connection::{BrokerConnection, BrokerTarget, ConnectionEvent};
 use crate::mqtt::publish_packet;
 use crate::mqtt::url::BrokerUrl;
 
-/// How long the provider may go without acknowledging a live message (the module's report of its state) before the next
-/// site is tried.
+/// How long the provider may go without acknowledging a live message before the next site is tried.
 const ACK_TIMEOUT: Duration = Duration::from_millis(HEARTBEAT_INTERVAL as u64 + 12_000);
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -156,7 +154,6 @@ async fn run_connection<T: From<UplinkEvent>>(
                     let unreadable =
                         |error| DownMessage::error(format!("it sent a message that cannot be read: {error:#}"));
                     let down = decode(&publish.payload).unwrap_or_else(unreadable);
-                    // `seen` is the provider's acknowledgement of a live message.
                     if down.seen.is_some() {
                         last_ack = Instant::now();
                     }

@@ -1,12 +1,8 @@
-//! The messages of the *uplink*, the connection from a smart home's module (the process that runs one household) to its
-//! provider. They are MessagePack maps over MQTT, and `api/asyncapi.json` describes them.
+//! The messages of the *uplink*, the connection from a module to its provider. They are MessagePack maps over MQTT, and
+//! `api/asyncapi.json` describes them.
 //!
-//! A module publishes its history as `ReadingsBatch`es, and the current state of its points (the values of its devices)
-//! as `LiveMessage`s. The provider sends `DownMessage`s. *Ticks* are the milliseconds since the module's machine
-//! booted, and a *boot* is one run of the module's process.
-//!
-//! `dial` keeps the module connected, with the login from `token`, and `sender` decides what it sends. A `question` is
-//! an API request that the provider passes on because only the module can answer it.
+//! A module publishes its history as `ReadingsBatch`es, and the current state of its points as `LiveMessage`s. The
+//! provider sends `DownMessage`s.
 
 pub(crate) mod dial;
 pub(crate) mod question;

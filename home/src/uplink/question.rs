@@ -1,9 +1,5 @@
 //! Questions are API requests that only a home's module can answer, such as requests for the status of its rules. The
-//! provider passes them to the module over MQTT, and the module returns each answer in a live message, its regular
-//! report.
-//!
-//! A *module* is the process that runs one household. The *provider* is the service that gives many homes access from
-//! outside.
+//! provider passes them to the module over MQTT, and the module returns each answer in a live message.
 
 use hearsay_home_core::model::status::Inquiry;
 use serde::{Deserialize, Serialize};

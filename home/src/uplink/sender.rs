@@ -1,8 +1,5 @@
-//! Decides what a smart home's module sends to its provider, and when. It sends *live messages* with the changes of the
-//! home's state, and *batches* of stored readings, on one MQTT topic each.
-//!
-//! The *module* is the home's process in the household, and a *point* is one value of a device. An *answer* responds to
-//! an API request that the provider has passed on to the module.
+//! Decides what a module sends to its provider, and when. It sends live messages with the changes of the home's state,
+//! and batches of stored readings, on one MQTT topic each.
 //!
 //! This state machine does no IO and reads no clock. All times are milliseconds of a monotonic clock.
 //!

@@ -1,5 +1,5 @@
-//! Tests the protocol of the *uplink*, the connection from a household's module to its provider: the delivery of
-//! readings over a line that loses, repeats and reorders messages, the decoding of messages, and the format of tokens.
+//! Tests the protocol of the uplink: the delivery of readings over a line that loses, repeats and reorders messages,
+//! the decoding of messages, and the format of tokens.
 
 use std::collections::BTreeSet;
 
@@ -59,7 +59,7 @@ fn sender_at(position: i64) -> UplinkSender {
 #[derive(Clone, Default)]
 struct FakeProvider {
     times: BTreeSet<i64>,
-    /// The journal (the id of the module's numbering) and the number of the last stored reading.
+    /// The journal and the number of the last stored reading.
     cursor: Option<(String, i64)>,
 }
 

@@ -1,5 +1,5 @@
-//! The token with which a smart home's module (the process in the household) connects to its provider. The provider's
-//! operator issues it as one line of text, which holds the home's login, the provider's addresses and its certificate.
+//! The token with which a module connects to its provider. The provider's operator issues it as one line of text, which
+//! holds the home's login, the provider's addresses and its certificate.
 
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;

@@ -1,8 +1,5 @@
-//! Tests the REST API of a module, the smart home's process in one household: bad requests, limits, the routes that
-//! need no key, and the agreement between the routes and their OpenAPI description.
-//!
-//! `start_house` starts a module with the fake devices `lamp` and `meter`, and `devices.0` is their MQTT client. A
-//! *point* is one value of a device.
+//! Tests the REST API of a module: bad requests, limits, the routes that need no key, and the agreement between the
+//! routes and their OpenAPI description.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +22,6 @@ fn with_field(object: &Value, field: &str, value: Value) -> Value {
 fn bad_commands_name_their_field() {
     let (module, mut devices) = start_house();
     let api = &module.api;
-    // `describe` announces a point of a device. `cmd_t` is the MQTT topic for its commands.
     devices.describe(
         "oven",
         "number.heat",

@@ -1,11 +1,4 @@
-//! Tests rules with timers and further conditions, scenes and notifications. They run at a *module*, the smart home's
-//! process in one household, and through a *provider*, the service that gives many homes remote access.
-//!
-//! A *point* is one value of a device, a *channel* is a destination for notifications, and the *place* is the home's
-//! time zone and coordinates. `FakeDevices` wraps the MQTT client that plays the devices, which is `devices.0`.
-//!
-//! A rule with `keep` retries until the device confirms the wanted value, which is its *goal*. `start_house` starts a
-//! module with the devices `lamp` and `meter`.
+//! Tests rules with timers and further conditions, scenes and notifications, at a module and through a provider.
 
 use hearsay_testing::until_seen;
 use serde_json::{Value, json};

@@ -1,8 +1,4 @@
-//! Tests the commands `hearsay-home backup` and `restore` on the data folder of a module, the smart home's process in
-//! one household.
-//!
-//! A *point* is one value of a device, such as the meter's `LEVEL_POINT`. `FakeDevices` wraps an MQTT client that plays
-//! the devices. `await_more(n)` waits until `n` further levels are acknowledged, and returns the last of them.
+//! Tests the commands `hearsay-home backup` and `restore` on the data folder of a module.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,9 +1,5 @@
-//! Tests the MQTT broker that is embedded in a module (the smart home's process in one household), and the flag
-//! `--broker` for an existing broker. The embedded broker of a second module plays the existing one. A `Relay` is a
-//! TCP proxy with which a test breaks or redirects the connection to it.
-//!
-//! A *point* is one value of a device. `devices.0` is the MQTT client that plays the devices, and `module.ready_line`
-//! is the line of JSON that the module printed when it was ready.
+//! Tests the MQTT broker that is embedded in a module, and the flag `--broker` for an existing broker. The embedded
+//! broker of a second module plays the existing one.
 
 use std::net::SocketAddr;
 
@@ -123,7 +119,6 @@ fn a_device_that_vanishes_while_the_broker_restarts_becomes_unavailable() {
     let mut devices = FakeDevices::connect(&before);
     devices.add_meter("plain");
     for id in ["early", "late", "quiet"] {
-        // `avty_t` is Home Assistant's abbreviation of `availability_topic`.
         devices.describe(id, LEVEL_POINT, json!({ "avty_t": format!("{id}/status") }));
         devices.0.retain(&format!("{id}/status"), "online");
         await_meter(id, true);

@@ -1,7 +1,7 @@
-//! Runs the JSON files in `tests/cases`. Each file plays the MQTT messages of a device to a new module (the smart
-//! home's process in one household), and states the expected results. The README in that folder describes the steps.
+//! Runs the JSON files in `tests/cases`. Each file plays the MQTT messages of a device to a new module, and states the
+//! expected results. The README in that folder describes the steps.
 //!
-//! A *point* is one value of a device. A JSON value matches an expected one even if its objects have further fields.
+//! A JSON value matches an expected one even if its objects have further fields.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fs;

@@ -1,10 +1,4 @@
-//! Tests the smart home's command-line client, and the simulated devices of `--demo`.
-//!
-//! The client calls a *direct* address first, and a *reserve* address if that gives no result. A `Relay` is a TCP proxy
-//! with which a test breaks either path.
-//!
-//! The *module* is the home's process in the household, and a *point* is one value of a device. `devices.0` is the MQTT
-//! client through which the fake devices report.
+//! Tests the command-line client, and the simulated devices of `--demo`.
 
 use std::io::{Read as _, Write as _};
 use std::process::Command;
@@ -132,7 +126,6 @@ fn set_succeeds_only_if_the_device_confirms() {
 #[test]
 fn set_reads_a_value_by_the_type_of_its_point() {
     let (module, mut devices) = start_house();
-    // Descriptions use the abbreviations of Home Assistant's discovery: `cmd_t` is the topic for commands.
     devices.describe(
         "fridge",
         "number.cold",

@@ -1,8 +1,7 @@
 //! Tests that nothing of a home remains at the provider once its deletion has responded with 204, and that a deletion
 //! which cannot finish responds with 503.
 //!
-//! These tests use SQLite. `.ci/long provider/deletion` covers the external databases and caches. A `Relay` with
-//! `Route::Close` plays a server that is unreachable.
+//! These tests use SQLite. `.ci/long provider/deletion` covers the external databases and caches.
 
 use hearsay_testing::until_seen;
 use rusqlite::Connection;
@@ -15,8 +14,7 @@ use crate::support::relay::{Relay, Route};
 
 const HOME_PATH: &str = "/api/homes/smithers";
 
-/// Returns a provider with the home `smithers`, which has two readings and a command. The home's module (the
-/// process in the household) is stopped.
+/// Returns a provider with the home `smithers`, which has two readings and a command. The home's module is stopped.
 fn provider_with_home() -> Provider {
     let provider = Provider::start();
     let mut home = provider.add_household("smithers");
@@ -174,7 +172,7 @@ fn a_large_file_is_rewritten_on_request() {
 fn a_start_sweeps_what_earlier_deletions_left() {
     let mut provider = provider_with_home();
     // These rows belong to no existing home. A series has the columns id, home, device and point. A cursor has the
-    // home, its journal (one numbering of its readings), and the number of the last stored reading.
+    // home, its journal, and the number of the last stored reading.
     let orphans = "INSERT INTO home_series VALUES (70, 'gone.2', 'd', 'p');
         INSERT INTO home_cursors VALUES ('gone.1', '1', 2), ('gone.2', '1', 1);
         INSERT INTO home_readings (series, at, flag) VALUES (50, 1, 1), (60, 1, 1), (70, 1, 1)";

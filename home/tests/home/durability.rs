@@ -1,9 +1,4 @@
-//! Tests which data and states survive when a module (the smart home's process in one household) is killed or stopped,
-//! or when a device loses its connection.
-//!
-//! `start_house` starts a module with the fake devices `lamp` and `meter`, and `devices.0` is the MQTT client that
-//! plays them. `await_commands(N)` waits for at least N commands, and returns all that the devices have received.
-//! `switch_on(api, id, device)` sends a command with this id.
+//! Tests which data and states survive when a module is killed or stopped, or when a device loses its connection.
 
 use std::thread::sleep;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Tests the energy of a house at a *module* (one household's process) and at its *provider*: false readings, changed
-//! units, the overview, and the owner's corrections.
+//! Tests the energy of a house at a module and at its provider: false readings, changed units, the overview, and the
+//! owner's corrections.
 
 use serde_json::{Value, json};
 

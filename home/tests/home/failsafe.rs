@@ -1,4 +1,4 @@
-//! Tests that plain rules fail safely, with default settings. `Plant` is a module with one plug and one sensor.
+//! Tests that plain rules fail safely, with default settings.
 
 use std::thread::sleep;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tests guards and thermostats through the API. `Plant` is a module with one plug and one sensor.
+//! Tests guards and thermostats through the API.
 
 use hearsay_testing::until_seen;
 use rumqttc::QoS;

@@ -1,10 +1,6 @@
-//! Tests the health and readiness routes of a provider, and its *draining*, the orderly stop after SIGTERM.
-//!
-//! The provider is the service for many homes. `Provider::add_household` creates a home and starts its *module*, the
-//! process in the household.
+//! Tests the health and readiness routes of a provider, and its draining after SIGTERM.
 //!
 //! These tests use SQLite. `checks/provider/health.py` covers the external databases, cache and message bus.
-//! A `Relay` is a TCP proxy. With `Route::Close`, it plays an unreachable server or cuts a home off from the provider.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;

@@ -1,11 +1,5 @@
-//! Tests the history of a module, the smart home's process in one household: which readings it stores, how it returns
-//! them in pages and in *buckets* (`[start, minimum, mean, maximum]`), and when it deletes them.
-//!
-//! A *point* is one value of a device, and a reading is `[time, value]`. `devices.0` is the MQTT client of the fake
-//! devices. `assert_json_matches` compares numbers by value, so that 3 equals 3.0.
-//!
-//! `start_house` starts a module with the devices `lamp` and `meter`. `api.history` returns only the values of a
-//! point's readings, and `column(list, 1)` returns element 1 of each array in a list.
+//! Tests the history of a module: which readings it stores, how it returns them in pages and in buckets
+//! (`[start, minimum, mean, maximum]`), and when it deletes them.
 
 use rumqttc::QoS;
 use rusqlite::Connection;

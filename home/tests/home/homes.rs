@@ -1,8 +1,7 @@
 //! Tests `hearsay-home homes`, with which the operator of a provider manages its homes, and the routes that export,
 //! resend, move and delete a home's history.
 //!
-//! These tests use SQLite. `checks/provider/homes.py` covers the other databases. A `Relay` with `Route::Close` plays a
-//! server that is unreachable. A home's *module* is its process in the household.
+//! These tests use SQLite. `checks/provider/homes.py` covers the other databases.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};

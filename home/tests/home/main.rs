@@ -1,9 +1,5 @@
 //! Black-box tests of the smart home's program, `hearsay-home`. Each test runs the program on loopback, and plays its
 //! devices and users. The helpers are in `support`.
-//!
-//! `cases` runs the JSON files in `tests/cases`, and `samples` opens the stored data of earlier versions. `homes` tests
-//! how a provider's operator manages homes, and `shares` the limits that divide a provider's resources among them.
-//! `registry` tests the list of devices, and `windows` the reading of files that were saved on Windows.
 
 mod access;
 mod api;

@@ -1,9 +1,4 @@
-//! Tests that the smart home's embedded MQTT broker either honours a feature of MQTT 5 or tells the client that it is
-//! not supported.
-//!
-//! A `Module` is the smart home's process for one household, which contains the broker. `start_house` starts one with a
-//! lamp and a meter, and also returns these devices, whose field `.0` is the MQTT client that plays them. `LEVEL_POINT`
-//! names the value that the meter reports on `meter/level`.
+//! Tests that the embedded MQTT broker either honours a feature of MQTT 5 or tells the client that it is not supported.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};

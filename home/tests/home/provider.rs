@@ -1,12 +1,7 @@
-//! Tests a *provider*, the service that gives many homes remote access and keeps a copy of their history. Each home
-//! runs a real *module*, the server process in the household. Its connection to the provider (the uplink) passes
-//! through a relay that a test can cut or hold. The field `.0` of `FakeDevices` is their MQTT client.
+//! Tests a provider with real modules, whose uplinks pass through a relay that a test can cut or hold.
 //!
 //! The provider is a single process with SQLite. `.ci/long provider/roles` covers separate processes with external
 //! databases.
-//!
-//! `add_household("a")` starts a module with the devices `a-lamp` and `a-meter`. `provider.api(module)` is a client of
-//! the provider with the key of that module's owner. `switch_on` takes the id of the new command, and then the lamp.
 
 use std::time::{Duration, Instant};
 

@@ -1,8 +1,5 @@
-//! Tests the list of devices at a module, the smart home's process in one household: their names and rooms, their
-//! removal, and the event stream that reports their changes.
-//!
-//! `start_house` starts a module with the fake devices `lamp` and `meter`, and `devices.0` is their MQTT client. A
-//! *point* is one value of a device.
+//! Tests the list of devices at a module: their names and rooms, their removal, and the event stream that reports their
+//! changes.
 
 use serde_json::{Value, json};
 

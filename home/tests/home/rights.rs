@@ -1,8 +1,5 @@
-//! Tests access control at a module, the smart home's process in one household: API keys, their roles (owner, member
-//! and guest), and the password of the embedded MQTT broker.
-//!
-//! `start_house` returns a module with the devices `lamp` and `meter`, and a wrapper of the MQTT client that plays
-//! them. A *point* is one value of a device, such as `POWER_POINT` or `LEVEL_POINT`.
+//! Tests access control at a module: API keys, their roles (owner, member and guest), and the password of the embedded
+//! MQTT broker.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,10 +1,7 @@
-//! Tests simple automation rules at a running module, the smart home's process in one household.
+//! Tests simple automation rules at a running module.
 //!
 //! The embedded broker acknowledges a report only after the commands that it causes are saved. So when a test has
 //! published a report, no command can still be pending.
-//!
-//! A *point* is one value of a device. `start_house` starts a module with the simulated devices `lamp` and `meter`, and
-//! `devices.0` is their MQTT client.
 
 use std::thread::sleep;
 use std::time::Duration;

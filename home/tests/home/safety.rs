@@ -1,4 +1,4 @@
-//! Tests alarms, and what happens when a module (the process in a household) falls silent or its home is suspended.
+//! Tests alarms, and what happens when a module falls silent or its home is suspended.
 //!
 //! The timing of reminders and of a provider's notices is tested in virtual time, next to their code.
 

@@ -1,10 +1,8 @@
-//! Tests compatibility with earlier versions. A module (one household's process) and a provider (the service for many
-//! homes) must open a stored sample of each version of their databases, and the program must still offer the commands
-//! and flags of earlier releases.
+//! Tests compatibility with earlier versions. A module and a provider must open a stored sample of each version of
+//! their databases, and the program must still offer the commands and flags of earlier releases.
 //!
 //! The samples in `tests/samples/` describe the same home. `a4a1164` in the names of tests is the commit of release
-//! 0.1.2. A sample opens *whole* if none of its content is lost. A *point* is one value of a device, and `LEVEL_POINT`
-//! is the id of a meter's point.
+//! 0.1.2. A sample opens *whole* if none of its content is lost.
 
 #[path = "../../../checks/released/answers.rs"]
 mod answers;

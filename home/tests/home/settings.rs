@@ -1,5 +1,5 @@
-//! Tests which settings win when a *module* (one household's process) and its *provider* (the service for remote
-//! access) have different copies, and how the replaced settings are recovered. The copy that was edited last wins.
+//! Tests which settings win when a module and its provider have different copies, and how the replaced settings are
+//! recovered. The copy that was edited last wins.
 
 use std::{fs, mem};
 

@@ -1,7 +1,5 @@
 //! Tests the limits with which a provider shares its resources among homes. Quotas, the disk reserve and a suspension
 //! hold readings back at the home without losing any, and the operator's list of homes says why.
-//!
-//! A home's *module* is its process in the household, and a *point* is one value of a device.
 
 use hearsay_testing::until_seen;
 use serde_json::{Value, json};

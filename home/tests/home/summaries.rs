@@ -1,8 +1,7 @@
-//! Tests the hourly summaries of readings, and the charts and consumption that are computed from them, at a *module*
-//! (one household's process) and at its *provider*.
+//! Tests the hourly summaries of readings, and the charts and consumption that are computed from them, at a module and
+//! at its provider.
 //!
-//! The results are compared with what `assert_chart` and `plain_consumption` compute directly from the
-//! readings. A *bucket* is one step of a chart, as `[start, minimum, mean, maximum]`.
+//! The results are compared with what `assert_chart` and `plain_consumption` compute directly from the readings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

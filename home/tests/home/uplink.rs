@@ -1,5 +1,5 @@
-//! Tests that a provider does not trust its *modules*, the processes in the households. A fake module sends it outdated
-//! messages, and seeded mutations of valid ones. `HOME_TEST_SEEDS` sets the number of seeds.
+//! Tests that a provider does not trust its modules. A fake module sends it outdated messages, and seeded mutations of
+//! valid ones. `HOME_TEST_SEEDS` sets the number of seeds.
 
 use hearsay_testing::until_seen;
 use rand::{RngExt as _, SeedableRng as _};
@@ -17,8 +17,8 @@ use crate::support::provider::Provider;
 /// The number of mutated messages of each kind for one seed.
 const ROUNDS: i64 = 10;
 
-/// Returns a valid message for the topic `live`, with the sequence number `n`. It has the description of a point (one
-/// value of a device), its value, a command, and settings in which `key` is the owner's key.
+/// Returns a valid message for the topic `live`, with the sequence number `n`. It has the description of a point, its
+/// value, a command, and settings in which `key` is the owner's key.
 fn live_message(key: &str, n: i64) -> Value {
     let point = json!({ "device": "d", "point": "p", "name": "P", "type": "number", "writable": true, "reports": true,
         "min": 0, "max": 9, "step": 1, "unit": "W", "options": ["x"] });

@@ -1,8 +1,5 @@
 //! Tests virtual points, titles and rules that undo what they did, with real processes. `home/core` has the detailed
 //! tests in virtual time.
-//!
-//! A *module* is the smart home's process in one household, and a *provider* gives many homes access from outside.
-//! `devices.0` is the MQTT client that plays the devices.
 
 use serde_json::{Value, json};
 

@@ -1,7 +1,5 @@
 //! Tests that the smart home accepts certificates, keys and secrets that were saved on Windows, with a byte order mark
 //! and CRLF line ends, wherever it reads one. "Such" in the names of the tests refers to this format.
-//!
-//! A *module* is the process that runs one household, and a *provider* serves many modules.
 
 use std::fs;
 use std::io::{self, Read as _, Write as _};

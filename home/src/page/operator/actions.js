@@ -1,4 +1,4 @@
-// What the operator does to a home. Outcomes and tokens outlast the view in which an action began.
+// The operator's actions on a home. Outcomes and tokens outlast the view in which an action began.
 import { shallowReactive, watch } from '../vendor/vue.js'
 import { access } from '../parts.js'
 import { open, session } from '../api.js'

@@ -1,14 +1,11 @@
-//! Records what the provider's collectors hear from each module (the process in a household).
+//! Records what the provider's collectors hear from each module.
 //!
 //! Each collector keeps a tally for each home, and saves reports from it in the table `home_activity`. They supply the
 //! operator's list of homes, the log of lost modules, and an accurate reason when a command fails.
 //!
-//! A *collector* is the provider's role that receives the messages of modules, and a *commander* the role that sends
-//! them commands. In the table, `program` is the module's release, and `held` is why its readings are held back. `lost`
-//! is the time of the last contact of a module that is logged as lost, and otherwise 0. `at` is the time of the last
-//! contact, `backlog` the number of readings that wait at the module, and `rate` the readings stored per second.
-//!
-//! `Database` wraps the SQL connection, which is `database.0`.
+//! In the table, `program` is the module's release, and `held` is why its readings are held back. `lost` is the time of
+//! the last contact of a module that is logged as lost, and otherwise 0. `at` is the time of the last contact,
+//! `backlog` the number of readings that wait at the module, and `rate` the readings stored per second.
 
 mod tally;
 

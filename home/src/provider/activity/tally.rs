@@ -1,8 +1,6 @@
-//! Tallies the activity of one module (the process in a household) as one of the provider's collectors sees it, for the
-//! operator's list of homes. A *collector* is the role that receives the messages of modules.
+//! Tallies the activity of one module as one of the provider's collectors sees it, for the operator's list of homes.
 //!
-//! It does no IO and reads no clock. Unless stated otherwise, times are *ticks*: milliseconds on a clock that never
-//! steps.
+//! It does no IO and reads no clock. Unless stated otherwise, times are ticks.
 
 use hearsay_home_core::model::Now;
 

@@ -1,4 +1,4 @@
-//! Opens connections to Valkey, which holds the provider's cache, or to a Sentinel, which names Valkey's primary.
+//! Opens connections to Valkey or to a Sentinel.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,12 +1,7 @@
-//! The provider's cache of the latest values of each home, and of the last sign of life of its module (the process in
-//! the household).
+//! The provider's cache of the latest values of each home, and of the last sign of life of its module.
 //!
-//! It is in Valkey, or in the memory of a single process. The commander role fills it from *live messages*, in which a
-//! module reports its changes. These messages are numbered by `n`, and a `full` one replaces all values. A *marker*
-//! identifies the last message that was applied. If the cache is lost, the modules refill it.
-//!
-//! For Valkey, `route` finds the primary from the cache's URL, `sentinel` follows it through the Sentinels, and `link`
-//! opens the connections.
+//! It is in Valkey, or in the memory of a single process. The commander fills it from live messages. If the cache is
+//! lost, the modules refill it.
 
 mod link;
 mod route;

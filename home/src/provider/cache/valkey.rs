@@ -1,11 +1,10 @@
 //! Implements the provider's cache of the latest values of homes in Valkey.
 //!
 //! Each home has one hash, so that an eviction removes all of its values together. The time since the last message of a
-//! home's module (the process in the household) is measured by Valkey's clock, so the deadlines of commands do not
-//! depend on the clocks of the provider's processes.
+//! home's module is measured by Valkey's clock, so the deadlines of commands do not depend on the clocks of the
+//! provider's processes.
 //!
-//! A module reports its changes in *live messages*, which `n` numbers within each `boot` (one start of the module). An
-//! *epoch* is a number that grows with each failover of Valkey.
+//! An *epoch* is a number that grows with each failover of Valkey.
 
 use std::sync::OnceLock;
 

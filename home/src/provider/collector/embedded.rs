@@ -1,9 +1,8 @@
 //! The MQTT 3.1.1 server at which the modules of homes connect to the provider's collector, unless the provider uses an
 //! existing broker.
 //!
-//! It routes nothing between clients, so no home can reach another. A *module* is the process in a household, and the
-//! *collector* is the provider's role that receives its messages. Messages to a module go *down*. Those that come from
-//! the provider's other roles are *forwarded*, after a check that the module's login is still valid.
+//! It routes nothing between clients, so no home can reach another. Messages to a module go *down*. Those that come
+//! from the provider's other roles are *forwarded*, after a check that the module's login is still valid.
 
 use std::collections::HashMap;
 use std::io;

@@ -1,7 +1,5 @@
 //! Connects the provider's collector to the modules of homes through an existing MQTT broker (`--broker`). The broker
 //! is then responsible for checking the logins and rights of modules.
-//!
-//! A *module* is the process in a household, and the *collector* is the provider's role that receives its messages.
 
 use std::io;
 use std::sync::Arc;

@@ -1,12 +1,6 @@
-//! The collector, the provider's role that receives the MQTT messages of modules (the processes in households).
+//! The collector, the provider's role that receives the MQTT messages of modules.
 //!
-//! It saves batches of readings in the history store. It passes *live messages*, which carry changes of descriptions,
-//! settings, values and commands, to the other roles over the bus. `embedded` and `external` are its two MQTT
-//! transports, and `recent` remembers commands for modules that reconnect. `suspension` keeps the revocation of keys
-//! working while a home is suspended.
-//!
-//! The *registry* is the role that keeps descriptions and settings, and the *commander* keeps values and commands. A
-//! *shard* is the history store of one region.
+//! It saves batches of readings in the history store, and passes live messages to the other roles over the bus.
 
 pub(super) mod embedded;
 pub(super) mod external;
@@ -279,7 +273,6 @@ impl Collector {
             down.settings = database.settings(&home.name).await?;
         }
 
-        // `boot` identifies one run of the module, and `n` is the message's number within that run.
         let seen = LiveAck {
             boot: live.boot,
             n: live.n,

@@ -1,8 +1,6 @@
 //! Remembers the latest commands of all homes, to resend them when a home's module reconnects. Every collector sees all
 //! commands, so a module that moves to another collector misses none.
 //!
-//! A *module* is the process in a household, and a *collector* is the provider's role to which it connects.
-//!
 //! Resending is harmless: a command keeps its original deadline, and a module carries out each id only once.
 
 use std::collections::VecDeque;

@@ -1,7 +1,5 @@
-//! Exchanges revoked keys with the module (the process in the household) of a suspended home. The provider takes
-//! nothing else from such a module, but a key that one side has revoked must fail at both.
-//!
-//! A *live message* is the module's regular report, which it repeats until the provider responds with `seen`.
+//! Exchanges revoked keys with the module of a suspended home. The provider takes nothing else from such a module, but
+//! a key that one side has revoked must fail at both.
 
 use hearsay_home_core::model::settings::Settings;
 

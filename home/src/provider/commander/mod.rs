@@ -305,7 +305,6 @@ pub(super) async fn on_live(
 
     let commands = database.save_command_states(&home, &live.commands, now).await?;
     if !commands.is_empty() || !live.values.is_empty() || !live.answers.is_empty() || live.changes_points() {
-        // `answers` are the module's answers to questions of the provider.
         let notice = ChangeNotice { commands, deleted: false, answers: live.answers };
         bus.publish(Subject::Changed, &home, &notice).await;
     }

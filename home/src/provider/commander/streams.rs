@@ -238,7 +238,6 @@ impl UpdateStream {
         } else {
             self.open_commands.remove(&command.id);
         }
-        // `confirm_by` is the later deadline for the confirmation, if the owner has given the device extra time.
         self.queued_updates.push_back(StreamUpdate::Command(
             self.caller.settings.complete_command(command.clone()),
         ));

@@ -1,8 +1,8 @@
-//! The provider's queries of the table `home_commands`, which holds the commands of all homes. A home's *module*, the
-//! process in the household, carries them out and reports their states.
+//! The provider's queries of the table `home_commands`, which holds the commands of all homes. A home's module carries
+//! them out and reports their states.
 //!
 //! Each row has a time `due` on the provider's clock. From then on, a command that still has no result is shown in the
-//! state `Unknown`. `Database` wraps the SQL connection, which is `self.0`.
+//! state `Unknown`.
 
 use std::collections::BTreeMap;
 
@@ -102,7 +102,7 @@ impl Database {
         );
 
         // The map removes duplicates, because one statement cannot change a row twice. It also sorts, because the
-        // commanders (the provider's processes that send commands) of several sites must lock rows in the same order.
+        // commanders of several sites must lock rows in the same order.
         let latest: BTreeMap<_, _> = commands.iter().map(|command| (&command.id, command)).collect();
         let rows = latest
             .into_values()
@@ -186,7 +186,6 @@ fn command_cells(home: &str, command: &Command, now: i64) -> Vec<SqlCell> {
         by_title: _,
         reason,
     } = command;
-    // `confirm_by` is the time until which a slow device may confirm the command.
     let (end, lifetime_max) = confirm_by.map_or((*expires_at, LIFETIME_MAX), |end| (end, CONFIRM_WITHIN_MAX));
     let due = now + end.saturating_sub(*at).clamp(0, lifetime_max) + RESULT_GRACE_MS;
     let value = serde_json::json!(value).to_string();

@@ -1,8 +1,7 @@
-//! The queries with which a provider deletes a home from its database.
+//! The queries with which a provider deletes a home from its database, and keeps the list of places that a deletion
+//! must reach.
 //!
-//! They also keep the list of *places*: the sites, caches and history stores that have had data of homes, and that a
-//! deletion must therefore reach. A *note* is a small named record in the table `home_secrets`, and a home that is
-//! being deleted has an empty `password_hash`. `Database` wraps the SQL database, which is SQLite or PostgreSQL.
+//! A home that is being deleted has an empty `password_hash`.
 
 use std::collections::HashMap;
 

@@ -1,11 +1,6 @@
-//! Queries of the database that all processes of a provider share, which holds secrets, homes and commands. A
-//! home's *module* is the process that runs in the household.
+//! Queries of the database that all processes of a provider share, which holds secrets, homes and commands.
 //!
-//! Besides secrets, the table `home_secrets` holds *notes*: small records under names such as `replaced/ID`, where ID
-//! is a home's id.
-//!
-//! A *point* is one value of a device, and a *key* is an API key. A `Statement::Required` makes its transaction fail
-//! unless it returns a row, whereas a `Statement::One` need not return any.
+//! Besides secrets, the table `home_secrets` holds notes.
 
 mod commands;
 mod deletion;

@@ -1,8 +1,7 @@
-//! Typed notes in which a provider (the service for many homes) keeps the state of work on a home's history, such as a
-//! move to another region. A *region* is a named history store.
+//! Typed *notes*: small records in which a provider keeps the state of work on a home's history, such as a move to
+//! another region.
 //!
-//! Each note is JSON in the table `home_secrets`, under the name `KIND/ID`, where ID is the home's id. A *cursor*
-//! says up to which of a home's numbered readings a store has got.
+//! Each note is JSON in the table `home_secrets`, under the name `KIND/ID`, where ID is the home's id.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -79,8 +78,7 @@ pub(in crate::provider) struct HistorySize {
     pub(in crate::provider) cursor: Option<JournalCursor>,
 }
 
-/// A resynchronisation: the home's module (the process in the household) has been asked to send its readings up to this
-/// cursor again.
+/// A resynchronisation: the home's module has been asked to send its readings up to this cursor again.
 #[derive(Serialize, Deserialize)]
 pub(in crate::provider) struct Resync(pub(in crate::provider) JournalCursor);
 
@@ -88,8 +86,8 @@ pub(in crate::provider) struct Resync(pub(in crate::provider) JournalCursor);
 #[derive(Default, Serialize, Deserialize)]
 pub(in crate::provider) struct AheadWatches(pub(in crate::provider) BTreeMap<String, FutureHistory>);
 
-/// The damaged rows of summaries that have been replaced, newest first, each with its point (one value of a device),
-/// day and text. The day is `None` for the row that records the progress of summarising.
+/// The damaged rows of summaries that have been replaced, newest first, each with its point, day and text. The day is
+/// `None` for the row that records the progress of summarising.
 #[derive(Default, Serialize, Deserialize)]
 pub(in crate::provider) struct DamagedSummaries(pub(in crate::provider) Vec<(SeriesName, Option<i64>, String)>);
 

@@ -2,10 +2,7 @@
 //! it.
 //!
 //! It uses that role in this process if there is one. Otherwise it calls a live replica in another process, preferring
-//! its own site. A process *drains* when it finishes its open requests before it exits.
-//!
-//! The role *registry* manages homes and their settings, the *commander* serves live state and commands, and
-//! *telemetry* serves history.
+//! its own site.
 
 mod grpc;
 #[cfg(test)]

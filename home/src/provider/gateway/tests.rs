@@ -1,5 +1,4 @@
-//! Tests how the provider's gateway chooses among the *replicas*, the processes that serve a role such as registry or
-//! commander.
+//! Tests how the provider's gateway chooses among the replicas of a role.
 //!
 //! The gateway finds them by gossip and calls them over TLS. The replicas here are stubs that respond with a fixed
 //! status and the name of their site.

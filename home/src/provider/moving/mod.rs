@@ -1,13 +1,9 @@
-//! Moves the history of a home to another region, which is a named history store of the smart home's provider. The
-//! state of a move is a *note*, a JSON record in the shared database, so any process with the registry role can take
-//! the next step.
+//! Moves the history of a home to another region. The state of a move is a note in the shared database, so any process
+//! with the registry role can take the next step.
 //!
-//! A move first copies the history. The history cannot change meanwhile, and the home's module (its process in the
-//! household) keeps the new readings, which a *collector* of the provider would otherwise save. Then the home's region
-//! changes, and the history is deleted from the former store.
-//!
-//! A region's `shard` holds its `store`, the `keeper` that guards changes to the store with locks, and its `place`,
-//! which identifies a store outside the shared database.
+//! A move first copies the history. The history cannot change meanwhile, and the home's module keeps the new readings,
+//! which a collector would otherwise save. Then the home's region changes, and the history is deleted from the former
+//! store.
 
 #[cfg(test)]
 mod tests;
@@ -241,8 +237,8 @@ async fn take_step(context: &ProviderContext, home: &Home) -> Result<bool, Probl
 /// The result of a step: the statements that record the step in the database.
 type StepResult = Result<Vec<Statement>, Problem>;
 
-/// Takes the first step: waits for writes in progress, empties the target store, and gives it the home's cursor (the
-/// position of the last stored reading). If both regions name the same store, the move finishes at once.
+/// Takes the first step: waits for writes in progress, empties the target store, and gives it the home's cursor. If
+/// both regions name the same store, the move finishes at once.
 async fn prepare_target(context: &ProviderContext, home: &Home, state: Move, overwrite: bool) -> StepResult {
     let source = context.shard(&state.from)?;
     let target = context.shard(&state.to)?;

@@ -1,8 +1,7 @@
-//! Tests, step by step, how the provider moves a home's history to another *region*, which is a named history store.
+//! Tests, step by step, how the provider moves a home's history to another region.
 //!
 //! All stores are SQLite files. The region `default` is the provider's own database, and `eu` and `alias` share a
-//! second file. A `Shard` is the provider's access to one region. The home has the id `a.1`, and its readings, which
-//! come from its module (the process in the household), are those of the point `p` of the device `d`.
+//! second file. The home has the id `a.1`, and its readings are those of the point `p` of the device `d`.
 
 use std::sync::Arc;
 
@@ -86,7 +85,6 @@ impl MoveFixture {
     async fn save(&self, home: Home, after: i64, last: i64) -> Result<i64, Problem> {
         let readings = (after..last).map(|n| ("d".to_owned(), "p".to_owned(), n * DAY / 10, Value::Number(n as f64)));
         let batch = ReadingsBatch {
-            // This is the id of the module's numbering of its readings.
             journal: "1".to_owned(),
             after,
             last,

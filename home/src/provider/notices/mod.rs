@@ -1,11 +1,8 @@
-//! Tells a household when its module (the process in the household) goes offline and when it returns, if the provider's
-//! operator has enabled that. The notices go to those of the home's *channels*, its destinations for notifications,
-//! that have the option `offline`.
+//! Tells a household when its module goes offline and when it returns, if the provider's operator has enabled that. The
+//! notices go to those of the home's channels that have the option `offline`.
 //!
-//! Every *collector*, the role that receives the messages of modules, watches all homes. `record` decides what a home's
-//! channels are told, and is kept as a *note* in the database. A collector sends a notice only if it was the one that
-//! changed that note, so each notice is sent once. `trust` keeps a collector from blaming modules for an outage of the
-//! provider.
+//! Every collector watches all homes. `record` decides what a home's channels are told, and is kept as a note in the
+//! database. A collector sends a notice only if it was the one that changed that note, so each notice is sent once.
 
 mod pace;
 mod record;
@@ -196,7 +193,7 @@ impl OutageWatch {
             if parse_record(stored).has_work(contact, now.wall) && self.deliveries.len() < DELIVERIES_MAX {
                 self.advance_home(&row.text(0), stored, contact, now).await?;
             }
-            // A round is long when many modules go at once. What it has read is then out of date.
+            // A round is long when many modules go at once. The data that it has read is then out of date.
             if clock::now().ticks - now.ticks > ROUND_INTERVAL.as_millis() as i64 {
                 break;
             }

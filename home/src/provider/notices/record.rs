@@ -1,5 +1,5 @@
-//! Decides which notices the channels of one home get about the outages of its module (the process in the household),
-//! and when their delivery is tried. A *channel* is a destination for notifications.
+//! Decides which notices the channels of one home get about the outages of its module, and when their delivery is
+//! tried.
 //!
 //! It does no IO and reads no clock. Times are Unix milliseconds, because all processes of a provider share the record.
 

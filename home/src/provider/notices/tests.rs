@@ -1,5 +1,5 @@
-//! Tests the notices about a module (the process in a household) that has gone offline, with two *collectors*, the
-//! provider's processes that hear modules. They share an SQLite database, and send to a server on loopback.
+//! Tests the notices about a module that has gone offline, with two collectors. They share an SQLite database, and send
+//! to a server on loopback.
 //!
 //! The time is virtual: each round of the collectors takes five seconds.
 

@@ -1,5 +1,5 @@
-//! Decides whether a collector (the provider's role that receives the messages of modules) may blame a module for its
-//! silence. After an outage of the provider itself, every module seems silent until it has reconnected.
+//! Decides whether a collector may blame a module for its silence. After an outage of the provider itself, every module
+//! seems silent until it has reconnected.
 //!
 //! It does no IO and reads no clock. Times are in milliseconds.
 

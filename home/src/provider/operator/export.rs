@@ -1,8 +1,5 @@
-//! Streams all data of one home as JSON Lines, for the operator of the smart home's provider. `docs/home/homes.md`
-//! describes the format.
-//!
-//! A *point* is one value of a device. A *shard* holds the history of the homes of one region: its `store` gives the
-//! readings, and its `keeper` the hourly summaries.
+//! Streams all data of one home as JSON Lines, for the operator of the provider. `docs/home/homes.md` describes the
+//! format.
 
 use std::collections::BTreeSet;
 use std::io;

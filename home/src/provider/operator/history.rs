@@ -1,10 +1,5 @@
-//! The REST routes with which the operator of the smart home's provider manages the history of a home. They export it,
-//! request it again from the home's module, move it to another region (a named history store), and delete the history
-//! of one device.
-//!
-//! A home's *module* is its process in the household. A *note* is a JSON record about a home in the shared database. A
-//! store's *keeper* guards changes to it with locks. The note `HistorySize` holds the history's size when it was last
-//! counted, and `Subject::Down` carries messages to a module.
+//! The REST routes with which the operator of the provider manages the history of a home. They export it, request it
+//! again from the home's module, move it to another region, and delete the history of one device.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -94,8 +89,8 @@ impl Operator {
 async fn resync(operator: Operator, Segment(name): Segment) -> RestResult {
     let home = operator.idle_home(&name).await?;
     let context = &operator.context;
-    // The cursor is the number of the last stored reading, so rewinding it makes the module send all readings again.
-    // Resetting the catalogue's marker does the same for descriptions and values.
+    // Rewinding the cursor makes the module send all readings again. Resetting the catalogue's marker does the same for
+    // descriptions and values.
     context.shard(&home.region)?.keeper.rewind_cursor(&home).await?;
     context.database.commit(vec![clear_note::<HistorySize>(&home)]).await?;
     context.database.reset_catalog_marker(&home).await?;

@@ -1,4 +1,4 @@
-//! Serves `GET /api/homes`, where the operator of the smart home's provider sees each home with its state and activity.
+//! Serves `GET /api/homes`, where the operator of the provider sees each home with its state and activity.
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
@@ -22,8 +22,7 @@ pub(super) async fn list_homes(Operator { context, .. }: Operator) -> RestResult
     let sizes = context.database.notes::<HistorySize>().await?;
     let moves = context.database.notes::<Move>().await?;
 
-    // A presence is the cache's record of a home's module (its process in the household). The module counts as
-    // connected while that record is fresh.
+    // A module counts as connected while its presence in the cache is fresh.
     let lookups: Vec<_> = homes.iter().map(|home| context.cache.presence(&home.name)).collect();
     let presences: Vec<_> = stream::iter(lookups)
         .buffered(LOOKUPS_MAX)

@@ -1,9 +1,5 @@
-//! The REST routes with which the operator of the smart home's provider creates, suspends and deletes homes, and
-//! replaces their tokens. A token is the secret with which a home's module connects. Processes with the registry role
-//! serve these routes.
-//!
-//! The *module* is the process in a household. A message on the bus with `Subject::Down` is for a module, and a
-//! *collector*, the provider's role to which modules connect, delivers it.
+//! The REST routes with which the operator of the provider creates, suspends and deletes homes, and replaces their
+//! tokens. Processes with the registry role serve these routes.
 
 mod export;
 mod history;

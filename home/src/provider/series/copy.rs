@@ -1,8 +1,5 @@
 //! Copies the history of a home from one store to another, when the provider's operator moves the home to another
 //! region. The copy proceeds in steps, each of which can safely be repeated.
-//!
-//! A *point* is one value of a device. Its history consists of readings and of their summaries, and its *progress* says
-//! how far the summaries have got.
 
 use hearsay_home_core::model::summary::BATCH_DAYS_MAX;
 use serde::{Deserialize, Serialize};
@@ -101,8 +98,7 @@ impl CopyPosition {
 
 /// Returns whether two stores are the same database, which their addresses cannot show reliably.
 ///
-/// It writes a random cursor (the position of the home's last stored reading) into `one`, looks for that cursor in
-/// `other`, and restores the original.
+/// It writes a random cursor into `one`, looks for that cursor in `other`, and restores the original.
 pub(in crate::provider) async fn is_same_store(
     home: &str,
     one: &dyn HistoryStore,

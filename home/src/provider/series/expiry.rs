@@ -1,10 +1,8 @@
-//! The periodic pass over one history store of the smart home's provider. A pass updates the hourly summaries, and
-//! deletes readings and summaries by age. The *progress* of a point (one value of a device) says how far its readings
-//! are summarised. A home's *cursor* says up to which of its readings the store is complete.
+//! The periodic pass over one history store of the provider. A pass updates the hourly summaries, and deletes readings
+//! and summaries by age.
 //!
 //! History that a wrong clock has dated *far ahead* would not become old in time. It is therefore watched, and is
-//! deleted once it has been seen for as long as history is kept. A *watch* has the range of such history, its `age`
-//! since it was first seen, and the `tally` of its readings at that time.
+//! deleted once it has been seen for as long as history is kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -50,8 +48,8 @@ impl HistoryKeeper {
             // `ends` has for each point the time just after its newest reading.
             let ends = self.store.series_ends(&home.id).await?;
 
-            // The last hour is not summarised yet, so that a small backward step of the clock of a home's module (the
-            // process in the household) does no harm even if the collector, which receives its readings, misses it.
+            // The last hour is not summarised yet, so that a small backward step of the clock of a home's module does
+            // no harm even if the collector misses it.
             let summarised = self
                 .summarise(home, &ends, pass.readings_cutoff.max(pass.now - HOUR))
                 .await;

@@ -1,7 +1,5 @@
-//! The history store of the smart home's provider for InfluxDB 1. It holds the readings of homes, their hourly
-//! summaries, and each home's *cursor*, which says up to which reading the store is complete. A cursor has the id of a
-//! *journal*, which is one numbering of the home's readings, and the number of the last stored reading. A *point* is
-//! one value of a device, and its *progress* is the state from which its summaries continue.
+//! The history store of the provider for InfluxDB 1. It holds the readings of homes, their hourly summaries, and each
+//! home's cursor.
 //!
 //! A reading has either the field `text` or the field `number`, and a boolean also has `flag`. Tags and texts are
 //! percent-encoded, because the line protocol cannot carry every character. All cursors are written with the time 0, so

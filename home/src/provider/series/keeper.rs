@@ -1,10 +1,8 @@
-//! Maintains the hourly summaries in one history store of the smart home's provider, and holds the locks under which a
-//! home's history changes. Each point (one value of a device) has a row of summaries per day, and a *progress* that
-//! says how far its readings have been summarised.
+//! Maintains the hourly summaries in one history store of the provider, and holds the locks under which a home's
+//! history changes. Each point has a row of summaries per day, and a `SummaryProgress`.
 //!
-//! A home sends its readings in *batches*. A periodic pass adds each point's readings in order of time, whichever
-//! process saved them. Readings that arrive out of order are added by the process that receives them: see
-//! [`super::late`].
+//! A periodic pass adds each point's readings in order of time, whichever process saved them. Readings that arrive out
+//! of order are added by the process that receives them: see [`super::late`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -176,8 +174,7 @@ impl HistoryKeeper {
         self.change_history(home, commit).await
     }
 
-    /// Resets the home's cursor, so that its module (the process that runs the home) sends all readings again from the
-    /// first. A cursor is the id of a *journal*, which is one numbering of the readings, and the last stored number.
+    /// Resets the home's cursor, so that its module sends all readings again from the first.
     pub(in crate::provider) async fn rewind_cursor(&self, home: &Home) -> Result<(), Problem> {
         let Self { store, database, .. } = self;
         let rewind = async {

@@ -1,6 +1,5 @@
-//! Handles *late* readings at the smart home's provider: readings that are not the newest of their point (one value of
-//! a device). They occur when a home's module (the process in the household) repeats readings, or after its clock has
-//! stepped back. The module numbers its readings, and a batch covers the numbers `after + 1..=last`.
+//! Handles *late* readings at the provider: readings that are not the newest of their point. They occur when a home's
+//! module repeats readings, or after its clock has stepped back.
 //!
 //! The consumption of a meter depends on the order in which its readings arrived, and a store does not record that
 //! order. Late readings that are not repeats are therefore added to the hourly summaries as soon as they arrive.
@@ -22,17 +21,17 @@ use crate::provider::database::Home;
 use crate::provider::database::notes::Resync;
 use crate::uplink::ReadingsBatch;
 
-/// The time for which a home's `CachedEnds` stay in use, even if other collectors (the processes that receive readings)
-/// have saved some of that home's batches.
+/// The time for which a home's `CachedEnds` stay in use, even if other collectors have saved some of that home's
+/// batches.
 const SHARED_ENDS_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The cached time just after the newest reading of each point of a home.
 struct CachedEnds {
     /// The times, keyed by the hash of device and point.
     times: HashMap<u64, i64>,
-    /// When the times were read from the store.
+    /// The moment at which the times were read from the store.
     loaded_at: Instant,
-    /// The journal (the id of the module's numbering) and the number of the last reading that the times include.
+    /// The journal and the number of the last reading that the times include.
     cursor: JournalCursor,
 }
 
@@ -90,7 +89,7 @@ impl LateDetector {
 /// summaries.
 async fn ends_with_summaries(store: &dyn HistoryStore, home: &str) -> Result<BTreeMap<SeriesName, i64>, Problem> {
     let mut ends = store.series_ends(home).await?;
-    // `None` selects all points. `until` is the exclusive end of the time that a point's summaries cover.
+    // `None` selects all points.
     for (name, progress) in store.progress(home, None).await? {
         let end = ends.entry(name).or_default();
         *end = progress.until.max(*end);

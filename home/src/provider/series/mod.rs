@@ -1,15 +1,7 @@
-//! Stores the history of homes at the smart home's provider. Each *region* has one `HistoryStore`, and a `Shard` that
-//! saves the batches of readings which the homes' modules send.
+//! Stores the history of homes at the provider. Each region has one `HistoryStore`, and a `Shard` that saves the
+//! batches of readings which the homes' modules send.
 //!
-//! A *point* is one value of a device, and a *series* is the history of one point. A home's *cursor* says up to which
-//! of its module's readings the store is complete. A reading is always durable before the cursor that covers it.
-//!
-//! A *module* is the process in a household. It numbers its readings, and a batch holds those above the number `after`
-//! and up to `last`. The `last` of a response is the number up to which the provider has the readings.
-//!
-//! `sql` and `influx` are the stores, and `reader` answers queries. `keeper` maintains the hourly summaries, `late`
-//! handles readings that are not the newest of their point, and `expiry` is the periodic pass that summarises and
-//! deletes by age. `copy` copies a home's history to another store. `locks` lets one task at a time change a history.
+//! A *series* is the history of one point. A reading is always durable before the cursor that covers it.
 
 mod copy;
 mod expiry;
@@ -67,7 +59,7 @@ pub(super) type SeriesName = (String, String);
 /// The result of a query: rows with their times in Unix milliseconds, oldest first.
 type TimedRows<T> = Result<Vec<(i64, T)>, Problem>;
 
-/// The id of a module's journal (one numbering of its readings), and the number of the last reading that is stored.
+/// The id of a module's journal, and the number of the last reading that is stored.
 pub(super) type JournalCursor = (String, i64);
 
 /// Returns the cursor that makes any module start from its first reading.

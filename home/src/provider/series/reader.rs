@@ -1,8 +1,5 @@
-//! Reads the history of one point (one value of a device) from any of the provider's history stores. It answers users'
-//! queries for readings, charts and consumption, and loads hourly summaries for the code that maintains them.
-//!
-//! The summaries are stored by day. Their *progress* is the state from which they continue, and its `until` is the
-//! exclusive end of the time that they cover.
+//! Reads the history of one point from any of the provider's history stores. It answers users' queries for readings,
+//! charts and consumption, and loads hourly summaries for the code that maintains them.
 
 use std::ops::Range;
 
@@ -36,8 +33,8 @@ impl SeriesReader<'_> {
         Ok(self.progress().await?.is_some() || self.oldest_time().await?.is_some())
     }
 
-    /// Returns a page of raw readings or, if the period has a step (the width of a bucket), a chart. The chart is built
-    /// from the summaries where possible, and from readings elsewhere.
+    /// Returns a page of raw readings or, if the period has a step, a chart. The chart is built from the summaries
+    /// where possible, and from readings elsewhere.
     pub(in crate::provider) async fn history(
         self,
         HistoryPeriod { from, to, step }: HistoryPeriod,

@@ -1,10 +1,7 @@
-//! The history store of the smart home's provider for SQLite and PostgreSQL.
+//! The history store of the provider for SQLite and PostgreSQL.
 //!
-//! Each point (one value of a device) is a *series* with a numeric id, to which its readings and hourly summaries
-//! refer. Each home also has a *cursor*, which says up to which of its module's readings the store is complete.
-//!
-//! The *module* is the home's process in the household, and a *collector* is the provider's role that talks to modules.
-//! A cursor consists of the id of the module's *journal* (one numbering of its readings) and a reading's number.
+//! Each point is a series with a numeric id, to which its readings and hourly summaries refer. Each home also has a
+//! cursor.
 //!
 //! In an insert, `{rows}` stands for any number of rows. Where no columns are named, they are these:
 //!

@@ -1,9 +1,4 @@
-//! Tests a `Shard`, which saves, summarises and deletes the history of one region at the provider, on a real SQLite
-//! file.
-//!
-//! Modules (the processes in the households) send their readings in numbered batches. A *journal* is the id of that
-//! numbering, and a *pass* is the periodic job that updates the summaries and deletes old history. A shard's *keeper*
-//! is its store, with the locks that keep changes to a home's history apart.
+//! Tests a `Shard` on a real SQLite file.
 
 use std::sync::Arc;
 

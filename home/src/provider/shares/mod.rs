@@ -1,12 +1,7 @@
-//! Fair shares at the smart home's provider: the options and mechanisms that keep one busy home from using up the
-//! resources that the other homes need.
+//! Fair shares at the provider: the options and mechanisms that keep one busy home from using up the resources that the
+//! other homes need.
 //!
-//! Readings that the provider holds back are not lost, because the home's module (the process in the household) keeps
-//! them and sends them again.
-//!
-//! `quota` applies the quotas, with the rate limiter in `pace`, and `reserve` keeps readings from filling the disk.
-//! `slices` saves large batches in parts, and `turns` lets the history queries of homes take turns. `company` tracks
-//! which homes are active, because heavy work pauses only while another home is active.
+//! Readings that the provider holds back are not lost, because the home's module keeps them and sends them again.
 
 mod company;
 mod pace;

@@ -1,6 +1,5 @@
 //! The rate limiter behind the provider's `--quota-rate`. It shortens and delays the batches of readings that one
-//! home's module (the process in the household) sends. It does no IO and reads no clock, and all times are in
-//! microseconds. A batch has the reading numbers from `after + 1` to `last`.
+//! home's module sends. It does no IO and reads no clock, and all times are in microseconds.
 
 use crate::uplink::ReadingsBatch;
 

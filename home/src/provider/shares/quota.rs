@@ -1,6 +1,5 @@
 //! Applies the provider's optional quotas, `--quota-rate` and `--quota-points`, to the batches of readings that a
-//! collector (the part of the provider that saves readings) receives from each home's module (its process in the
-//! household).
+//! collector receives from each home's module.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -25,7 +24,7 @@ pub(in crate::provider) struct Quotas {
     limits: LimitCounters,
     /// The rate limiter of each home, by the home's id.
     limiters: Mutex<HashMap<String, RateLimiter>>,
-    /// The points (values of devices) that are known to be within each home's quota, as hashes, by the home's id.
+    /// The points that are known to be within each home's quota, as hashes, by the home's id.
     known_points: Mutex<HashMap<String, HashSet<u64>>>,
     hasher: RandomState,
 }
@@ -53,7 +52,6 @@ impl Quotas {
         };
 
         let mut limiters = self.limiters.lock();
-        // `ticks` is the monotonic clock, in milliseconds.
         let now_micros = clock::now().ticks * 1000;
         if limiters.len() > HOMES_MAX {
             limiters.retain(|_, limiter| !limiter.is_idle(now_micros));

@@ -1,5 +1,5 @@
-//! Makes the smart home's provider refuse readings before they fill the database's disk, so that commands and the
-//! revocation of keys keep working. This implements `--disk-reserve` and `--max-database-size`.
+//! Makes the provider refuse readings before they fill the database's disk, so that commands and the revocation of keys
+//! keep working. This implements `--disk-reserve` and `--max-database-size`.
 
 use std::path::PathBuf;
 use std::time::Duration;

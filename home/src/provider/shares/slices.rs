@@ -3,8 +3,6 @@
 //!
 //! Slicing applies only while another home is using the process. When several homes have a backlog of readings,
 //! throughput takes priority, and batches are saved whole.
-//!
-//! A batch has the reading numbers from `after + 1` to `last`. A `Shard` writes to the history store of one region.
 
 use std::time::Duration;
 
@@ -20,8 +18,8 @@ use crate::uplink::{BatchAck, ReadingsBatch};
 /// The number of readings in one slice.
 const SLICE_READINGS: usize = 250;
 
-/// The time after which the rest of a batch is saved in one piece, well before the home's module (the process in the
-/// household) would repeat the batch.
+/// The time after which the rest of a batch is saved in one piece, well before the home's module would repeat the
+/// batch.
 const SLICING_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Saves a batch like [`Shard::save`]. `size` is the number of bytes that the batch has reserved in the shard.

@@ -1,5 +1,5 @@
-//! Schedules the history queries on one store of the smart home's provider, so that homes take turns and a flood of
-//! queries from one home does not delay the others.
+//! Schedules the history queries on one store of the provider, so that homes take turns and a flood of queries from one
+//! home does not delay the others.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};

@@ -1,5 +1,5 @@
-//! One asynchronous interface to SQLite and PostgreSQL, which the smart home's provider uses for its database and its
-//! history stores. With both, statements write their parameters as `?1`, `?2` and so on.
+//! One asynchronous interface to SQLite and PostgreSQL, which the provider uses for its database and its history
+//! stores. With both, statements write their parameters as `?1`, `?2` and so on.
 
 mod checkpoint;
 mod pool;

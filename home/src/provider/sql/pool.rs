@@ -3,9 +3,6 @@
 //!
 //! A monitor task chooses a server and watches it. All connections belong to one [`ServerTerm`], the period in which
 //! that server is in use, and are closed together when the term ends.
-//!
-//! A `ServerFit` ranks a server by how well its role matches the URL: it is `Best`, or a `Fallback` that is used only
-//! while no better server is available.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -72,7 +69,7 @@ struct ServerTerm {
 struct SessionManager {
     target: Arc<PostgresTarget>,
     server: ServerAddress,
-    /// How well the server's role matched the URL when the term began.
+    /// The fit of the server's role to the URL when the term began.
     fit: ServerFit,
     term_ended: CancellationToken,
 }

@@ -1,5 +1,5 @@
-//! Runs the SQL statements of the smart home's provider on a PostgreSQL connection. It translates their placeholders,
-//! parameters, rows and errors between the form that is shared with SQLite and PostgreSQL's own.
+//! Runs the SQL statements of the provider on a PostgreSQL connection. It translates their placeholders, parameters,
+//! rows and errors between the form that is shared with SQLite and PostgreSQL's own.
 
 use std::pin::pin;
 

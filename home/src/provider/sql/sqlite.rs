@@ -1,6 +1,5 @@
 //! Runs the provider's SQL statements on SQLite, on blocking threads. There is one connection that writes, and a few
-//! connections that read for each *lane*, which is a kind of work. `Control` is for keys, homes and commands, `Ingest`
-//! for short statements about history, and `Bulk` for long ones.
+//! connections that read for each lane.
 //!
 //! This file also *scrubs* the database: it removes the remains of deleted rows from SQLite's files.
 

@@ -1,8 +1,6 @@
 //! Runs the provider's transactions in PostgreSQL, with timeouts and one retry after a lost connection.
 //!
 //! Every write sends its `COMMIT` separately, so a failure before that point is known to have changed nothing.
-//!
-//! A `Lane` is a kind of work that has its own pool of connections. `Lane::Bulk` is for long statements.
 
 use std::time::Duration;
 

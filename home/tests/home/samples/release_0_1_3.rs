@@ -1,9 +1,9 @@
-//! Tests that the stored databases of release 0.1.3 still open with all their content. They come from a module (one
-//! household's process) and from a provider (the service for many homes), and describe the same home.
+//! Tests that the stored databases of release 0.1.3 still open with all their content. They come from a module and from
+//! a provider, and describe the same home.
 //!
-//! A *point* is one value of a device, and *summaries* condense its readings by the hour. They are binary and belong to
-//! calendar days, so they cannot be shifted in time. The readings therefore keep their times, and [`KEEP_ALL`] keeps
-//! them from expiring. Only commands are shifted to the present, because no flag extends how long they are kept.
+//! Summaries are binary and belong to calendar days, so they cannot be shifted in time. The readings therefore keep
+//! their times, and [`KEEP_ALL`] keeps them from expiring. Only commands are shifted to the present, because no flag
+//! extends how long they are kept.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};

@@ -1,6 +1,5 @@
-//! Simulates lamps, meters and buttons for the smart home's tests. They announce their *points*, the values that can be
-//! read or set, by Home Assistant's MQTT discovery. Its keys `stat_t`, `cmd_t` and `dev` are short for `state_topic`,
-//! `command_topic` and `device`.
+//! Simulates lamps, meters and buttons for the tests. They announce their points by Home Assistant's MQTT discovery.
+//! Its keys `stat_t`, `cmd_t` and `dev` are short for `state_topic`, `command_topic` and `device`.
 
 use hearsay_testing::until_seen;
 use rumqttc::QoS;
@@ -107,7 +106,7 @@ impl FakeDevices {
     }
 }
 
-/// Starts a module, the smart home's process for one household, with the devices `lamp` and `meter`.
+/// Starts a module with the devices `lamp` and `meter`.
 pub(crate) fn start_house() -> (Module, FakeDevices) {
     let module = Module::start();
     let mut devices = FakeDevices::connect(&module);

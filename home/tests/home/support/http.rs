@@ -1,5 +1,4 @@
-//! A blocking client of the smart home's REST API for tests. It works with both a *module*, the process
-//! in one household, and a *provider*, the service for many households. A *point* is one value of a device.
+//! A blocking client of the REST API of a module or a provider.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpStream;

@@ -1,5 +1,5 @@
-//! Puts a module (the process in the household) under load in tests, with simulated meters that report as fast as its
-//! MQTT broker acknowledges. A meter's *level* is the number that it reports.
+//! Puts a module under load in tests, with simulated meters that report as fast as its MQTT broker acknowledges. A
+//! meter's *level* is the number that it reports.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};

@@ -1,8 +1,5 @@
-//! Helpers for the smart home's black-box tests: they run the program, provide the clients and servers around it, and
-//! compare JSON responses.
-//!
-//! `module` runs the process of one household, `house` simulates its devices, and `load` floods it with readings.
-//! `relay` is a TCP proxy that can cut or delay connections.
+//! Helpers for the black-box tests: they run the program, provide the clients and servers around it, and compare JSON
+//! responses.
 
 pub(crate) mod house;
 pub(crate) mod http;

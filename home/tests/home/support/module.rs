@@ -1,4 +1,4 @@
-//! Runs a *module*, the smart home's process for one household, on loopback for a test.
+//! Runs a module on loopback for a test.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -156,8 +156,8 @@ fn launch(data: &Path, flags: &[String]) -> (Process, Value, ApiClient) {
     start_server(&mut module_command(data, flags), &data.join("owner-key"))
 }
 
-/// Starts a module or a provider (which serves many modules), and waits until it is ready. Returns the process, the
-/// line of JSON that it printed, and a client with the key from the file `key`.
+/// Starts a module or a provider, and waits until it is ready. Returns the process, the line of JSON that it printed,
+/// and a client with the key from the file `key`.
 pub(crate) fn start_server(command: &mut Command, key: &Path) -> (Process, Value, ApiClient) {
     let mut process = Process::start(command);
     let (_, line) = until_seen(

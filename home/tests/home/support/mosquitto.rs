@@ -1,5 +1,4 @@
-//! Runs the MQTT broker Mosquitto on loopback, for tests in which a module (the smart home's process in the household)
-//! uses an existing broker.
+//! Runs the MQTT broker Mosquitto on loopback, for tests in which a module uses an existing broker.
 
 use std::ffi::OsStr;
 use std::fs;

@@ -1,6 +1,6 @@
-//! Runs a *provider*, the smart home's service for many households, as a single process for a test.
+//! Runs a provider as a single process for a test.
 //!
-//! The *module* of each household connects to it by TLS through a TCP relay, which keeps its port when the provider
+//! The module of each household connects to it by TLS through a TCP relay, which keeps its port when the provider
 //! restarts and lets a test cut the connections.
 
 use std::fs;
@@ -122,7 +122,6 @@ impl Provider {
             || api.status("GET", "/api/session"),
             |&status| status == 200,
         );
-        // `LEVEL_POINT` is the id of the meter's *point*, the value that it reports.
         api.await_point(&meter, LEVEL_POINT, &json!({ "available": true }));
         Household {
             module,
