@@ -20,7 +20,8 @@ use thiserror::Error;
 
 use self::metrics::{DETECTION_INDEX, METRICS, REQUIRED_METRICS, Sample};
 use self::records::RunFacts;
-pub use self::table::{Table, TableError, check_rows};
+pub(crate) use self::table::check_rows;
+pub use self::table::{Table, TableError};
 use crate::meter::ProgressMeter;
 use crate::run::{Show, SimError, Sweep};
 
