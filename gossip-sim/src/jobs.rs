@@ -8,7 +8,7 @@ use crate::run::Show;
 
 /// Options of a batch of jobs.
 #[derive(Debug, Clone, Copy)]
-pub struct Batch<'a> {
+pub(crate) struct Batch<'a> {
     /// The word for the jobs in the progress display, in the plural.
     pub noun: &'a str,
     /// Number of parallel jobs.
@@ -22,7 +22,7 @@ impl Batch<'_> {
     ///
     /// # Errors
     /// Returns the error of the earliest job that failed. No job begins after a failure.
-    pub fn map<J: Sync, R: Send, E: Send>(
+    pub(crate) fn map<J: Sync, R: Send, E: Send>(
         self,
         jobs: &[J],
         cost: impl Fn(&J) -> f64,

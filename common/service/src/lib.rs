@@ -23,9 +23,3 @@ impl From<anyhow::Error> for Error {
         Self(error)
     }
 }
-
-impl From<Error> for String {
-    fn from(error: Error) -> Self {
-        error.to_string()
-    }
-}

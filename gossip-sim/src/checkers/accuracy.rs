@@ -14,7 +14,7 @@ use crate::addresses::{Addresses, NodeId};
 
 /// Checks that healthy members consider each other live.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Accuracy;
+pub(crate) struct Accuracy;
 
 impl<A: Addresses> Checker<A> for Accuracy {
     fn name(&self) -> &'static str {

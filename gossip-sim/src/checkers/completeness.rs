@@ -14,7 +14,7 @@ use crate::addresses::{Addresses, NodeId};
 
 /// Checks that healthy members detect each crash and departure.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Completeness;
+pub(crate) struct Completeness;
 
 impl<A: Addresses> Checker<A> for Completeness {
     fn name(&self) -> &'static str {

@@ -17,7 +17,7 @@ use gossip_core::{MemberState, Node};
 
 /// Checks that the nodes reach agreement and keep it.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Convergence {
+pub(crate) struct Convergence {
     /// True if the network loses datagrams even without faults.
     pub lossy: bool,
 }
@@ -56,7 +56,7 @@ fn agreement_bound(world: &World) -> Duration {
 
 /// Describes the first difference between a node's view and the true state of the cluster, or returns `None` if all
 /// nodes agree.
-pub fn difference<A: Addresses>(world: &World, nodes: &Nodes<'_, A>) -> Option<String> {
+pub(crate) fn difference<A: Addresses>(world: &World, nodes: &Nodes<'_, A>) -> Option<String> {
     let members: Vec<(NodeId, &Node<A>)> = world.members().filter_map(|id| Some((id, nodes(id)?))).collect();
     let (first, reference) = *members.first()?;
 

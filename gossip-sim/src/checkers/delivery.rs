@@ -19,7 +19,7 @@ use crate::addresses::{Addresses, NodeId};
 
 /// Checks that events are delivered unchanged and at most once.
 #[derive(Debug)]
-pub struct Delivery<A> {
+pub(crate) struct Delivery<A> {
     /// The payload of each event and query that was started.
     started: BTreeMap<EventId<A>, Bytes>,
     /// The events that each node has started or received in its current life.

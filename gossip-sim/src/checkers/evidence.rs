@@ -12,7 +12,7 @@ use crate::addresses::{Addresses, NodeId};
 
 /// Checks that members which have long been healthy do not declare each other dead.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Evidence;
+pub(crate) struct Evidence;
 
 impl<A: Addresses> Checker<A> for Evidence {
     fn name(&self) -> &'static str {

@@ -18,7 +18,7 @@ use crate::observe::Handled;
 
 /// Checks that an indirect probe asks the helper that last reached its target.
 #[derive(Debug)]
-pub struct Helpers<A> {
+pub(crate) struct Helpers<A> {
     nodes: BTreeMap<NodeId, IndirectProbes<A>>,
 }
 

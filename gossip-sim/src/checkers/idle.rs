@@ -14,7 +14,7 @@ use crate::addresses::{Addresses, NodeId};
 
 /// Checks the traffic of a cluster without news.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Idle {
+pub(crate) struct Idle {
     /// Permanent probability of loss.
     pub loss: f64,
     /// Longest round trip.
@@ -28,7 +28,7 @@ pub struct Idle {
 impl Idle {
     /// Creates the checker for a network with the given permanent loss and longest round trip.
     #[must_use]
-    pub fn new(loss: f64, round_trip: Duration) -> Self {
+    pub(crate) fn new(loss: f64, round_trip: Duration) -> Self {
         Self { loss, round_trip, ..Self::default() }
     }
 }

@@ -20,7 +20,7 @@ use crate::addresses::{Addresses, NodeId};
 
 /// Checks incarnations and reports of restarts.
 #[derive(Debug, Default)]
-pub struct Incarnations {
+pub(crate) struct Incarnations {
     /// Last known incarnations, by observer and member.
     known: Vec<Vec<u32>>,
     /// For each node that has just been restored, the incarnation of its snapshot, which the node must exceed.

@@ -10,7 +10,7 @@ use crate::addresses::Addresses;
 
 /// Checks each node's internal invariants, and compares its member table with its events.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Invariants;
+pub(crate) struct Invariants;
 
 impl<A: Addresses> Checker<A> for Invariants {
     fn name(&self) -> &'static str {

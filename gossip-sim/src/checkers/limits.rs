@@ -26,7 +26,7 @@ use crate::observe::Handled;
 
 /// Checks the length and the number of the datagrams that each node sends.
 #[derive(Debug, Default)]
-pub struct Limits {
+pub(crate) struct Limits {
     accounts: BTreeMap<NodeId, TrafficAccount>,
 }
 

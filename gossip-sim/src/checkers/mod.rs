@@ -38,26 +38,26 @@ pub(crate) use self::convergence::{Convergence, difference};
 pub(crate) use self::delivery::Delivery;
 pub(crate) use self::evidence::Evidence;
 pub(crate) use self::helpers::Helpers;
-pub use self::idle::Idle;
-pub use self::incarnations::Incarnations;
-pub use self::invariants::Invariants;
-pub use self::limits::Limits;
-pub use self::queries::Queries;
-pub use self::refusals::Refusals;
-pub use self::spread::Spread;
-pub use self::world::World;
+pub(crate) use self::idle::Idle;
+pub(crate) use self::incarnations::Incarnations;
+pub(crate) use self::invariants::Invariants;
+pub(crate) use self::limits::Limits;
+pub(crate) use self::queries::Queries;
+pub(crate) use self::refusals::Refusals;
+pub(crate) use self::spread::Spread;
+pub(crate) use self::world::World;
 use crate::addresses::{Addresses, NodeId};
 use crate::network::Fate;
 use crate::observe::{Handled, Lifecycle, Observer};
 
 /// A function that looks up a node by its id. It returns `None` unless the node's host is up.
-pub type Nodes<'a, A> = dyn Fn(NodeId) -> Option<&'a Node<A>> + 'a;
+pub(crate) type Nodes<'a, A> = dyn Fn(NodeId) -> Option<&'a Node<A>> + 'a;
 
 /// Result of a check: an error describes the violation.
-pub type Verdict = Result<(), String>;
+pub(crate) type Verdict = Result<(), String>;
 
 /// Checks one property. Each method receives the `World` as it is after the occurrence that the method reports.
-pub trait Checker<A: Addresses> {
+pub(crate) trait Checker<A: Addresses> {
     /// Returns the name of the checker for reports.
     fn name(&self) -> &'static str;
 
@@ -105,7 +105,7 @@ pub trait Checker<A: Addresses> {
 
 /// The state with which a process starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Start {
+pub(crate) enum Start {
     /// The process remembers nothing.
     Fresh,
     /// The process is restored from a snapshot taken at the moment it stopped.
@@ -133,7 +133,7 @@ impl fmt::Display for Violation {
 }
 
 /// A set of checkers, with the history of the hosts that they share.
-pub struct Suite<A> {
+pub(crate) struct Suite<A> {
     world: World,
     checkers: Vec<Box<dyn Checker<A>>>,
     violation: Option<Violation>,
@@ -164,14 +164,14 @@ impl<A> fmt::Debug for Suite<A> {
 impl<A: Addresses + 'static> Suite<A> {
     /// Creates a suite of the given checkers.
     #[must_use]
-    pub fn of(checkers: Vec<Box<dyn Checker<A>>>) -> Self {
+    pub(crate) fn of(checkers: Vec<Box<dyn Checker<A>>>) -> Self {
         Self { checkers, ..Self::default() }
     }
 
     /// Creates a suite of all checkers. `round_trip` is the network's longest round trip, `loss` is its permanent
     /// probability of loss, and `damaged` is true if faults damage datagrams.
     #[must_use]
-    pub fn all(round_trip: Duration, loss: f64, damaged: bool) -> Self {
+    pub(crate) fn all(round_trip: Duration, loss: f64, damaged: bool) -> Self {
         Self::of(vec![
             Box::new(Accuracy),
             Box::new(Evidence),
@@ -194,7 +194,7 @@ impl<A: Addresses + 'static> Suite<A> {
 
     /// Returns the first violation.
     #[must_use]
-    pub fn violation(&self) -> Option<&Violation> {
+    pub(crate) fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
     }
 
@@ -205,7 +205,7 @@ impl<A: Addresses + 'static> Suite<A> {
 
     /// Returns the history of all hosts.
     #[must_use]
-    pub fn world(&self) -> &World {
+    pub(crate) fn world(&self) -> &World {
         &self.world
     }
 
@@ -234,7 +234,7 @@ impl<A: Addresses + 'static> Suite<A> {
     }
 
     /// Lets the checkers inspect the nodes.
-    pub fn tick(&mut self, now: Duration, nodes: &Nodes<'_, A>) {
+    pub(crate) fn tick(&mut self, now: Duration, nodes: &Nodes<'_, A>) {
         self.world.set_now(now);
         self.world.on_tick(nodes);
         self.run_checkers(|checker, world| checker.on_tick(world, nodes));

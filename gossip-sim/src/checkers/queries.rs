@@ -19,7 +19,7 @@ use crate::addresses::{Addresses, NodeId};
 
 /// Checks the answers and the final counts of queries.
 #[derive(Debug)]
-pub struct Queries<A> {
+pub(crate) struct Queries<A> {
     open: BTreeMap<EventId<A>, OpenQuery<A>>,
     /// The answers that were sent, by query and by the member's address.
     sent_answers: BTreeMap<(EventId<A>, A), Answers>,
@@ -48,7 +48,7 @@ struct OpenQuery<A> {
 impl<A> Queries<A> {
     /// Creates the checker. `lossy` is true if the network loses datagrams even without faults.
     #[must_use]
-    pub fn new(lossy: bool) -> Self {
+    pub(crate) fn new(lossy: bool) -> Self {
         Self {
             open: BTreeMap::new(),
             sent_answers: BTreeMap::new(),

@@ -21,7 +21,7 @@ use crate::observe::Handled;
 
 /// Checks that a node refuses a datagram only for a reason that the faults explain.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Refusals {
+pub(crate) struct Refusals {
     /// True if the network damages datagrams.
     pub damaged: bool,
 }

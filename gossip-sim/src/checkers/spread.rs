@@ -27,7 +27,7 @@ use crate::addresses::{Addresses, NodeId};
 
 /// Checks that events spread to all healthy members in time.
 #[derive(Debug)]
-pub struct Spread<A> {
+pub(crate) struct Spread<A> {
     events: BTreeMap<EventId<A>, TrackedEvent>,
     /// For each node, a time up to which it may have forgotten the events that were started.
     forgotten_until: BTreeMap<NodeId, Duration>,

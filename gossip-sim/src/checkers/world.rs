@@ -34,7 +34,7 @@ impl ObservedState {
 
 /// History of a host.
 #[derive(Debug, Clone)]
-pub struct HostHistory {
+pub(crate) struct HostHistory {
     /// True while its process runs.
     pub up: bool,
     /// True while the node is supposed to be a member: from the command to join until it leaves or crashes.
@@ -64,7 +64,7 @@ pub struct HostHistory {
 
 /// Histories of all hosts.
 #[derive(Debug, Clone, Default)]
-pub struct World {
+pub(crate) struct World {
     now: Duration,
     nodes: Vec<HostHistory>,
     /// The time since which there have been no faults, arrivals or departures.
@@ -85,18 +85,18 @@ pub struct World {
 impl World {
     /// Returns the time of the last event.
     #[must_use]
-    pub fn now(&self) -> Duration {
+    pub(crate) fn now(&self) -> Duration {
         self.now
     }
 
     /// Returns all hosts that ever existed.
-    pub fn ids(&self) -> impl Iterator<Item = NodeId> + use<> {
+    pub(crate) fn ids(&self) -> impl Iterator<Item = NodeId> + use<> {
         0..self.nodes.len() as NodeId
     }
 
     /// Returns the history of a host.
     #[must_use]
-    pub fn node(&self, id: NodeId) -> Option<&HostHistory> {
+    pub(crate) fn node(&self, id: NodeId) -> Option<&HostHistory> {
         self.nodes.get(id as usize)
     }
 
@@ -107,7 +107,7 @@ impl World {
     }
 
     /// Returns the members.
-    pub fn members(&self) -> impl Iterator<Item = NodeId> + '_ {
+    pub(crate) fn members(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.ids().filter(|&id| self.is_member(id))
     }
 

@@ -12,7 +12,7 @@
 //! same instant.
 
 mod blocks;
-pub mod latency;
+pub(crate) mod latency;
 
 use std::time::Duration;
 

@@ -138,7 +138,7 @@ impl Server {
             engine::EngineChange::Job(row) => drop(self.jobs.insert(row.id, row)),
             engine::EngineChange::Stage(row) => drop(self.stages.insert((row.job, row.number), *row)),
             engine::EngineChange::Task(task) => {
-                drop(self.tasks.insert((task.job, task.stage, task.host.clone()), task))
+                self.tasks.insert((task.job, task.stage, task.host.clone()), task);
             }
             engine::EngineChange::RemoveHost(_) | engine::EngineChange::Event(_) => {}
         }

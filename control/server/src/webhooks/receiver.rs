@@ -52,7 +52,7 @@ fn split_url(url: &str) -> Result<(ServiceAddress, &str)> {
     let default_ports = [80, 443];
     let allowed_options: &[&str] = &[];
     Ok((
-        ServiceAddress::parse(origin, "http", default_ports, allowed_options).map_err(|error| anyhow!(error))?,
+        ServiceAddress::parse(origin, "http", default_ports, allowed_options)?,
         path,
     ))
 }
@@ -115,7 +115,7 @@ impl WebhookReceiver {
                     .map_err(|error| anyhow!(error))
                     .context("`ca`")?,
             ),
-            (None, _) => tls::client_config_with_hint(&address, "--ca FILE").map_err(|error| anyhow!(error))?,
+            (None, _) => tls::client_config_with_hint(&address, "--ca FILE")?,
         };
 
         let old_signing_key = match &webhook.old_secret {

@@ -362,7 +362,7 @@ impl MaelstromAdapter {
         for output in outputs {
             match output {
                 SessionOutput::Send(to, datagram) => {
-                    self.apply_faults(DatagramDirection::Out, self.nodes[to as usize], &datagram)
+                    self.apply_faults(DatagramDirection::Out, self.nodes[to as usize], &datagram);
                 }
                 SessionOutput::SwitchToClocked => {
                     let setup = self.clocked_setup.take().expect("a program responds to init only once");

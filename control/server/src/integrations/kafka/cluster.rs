@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use hearsay_service::address::ServiceAddress;
 use hearsay_service::tls;
 use tokio_rustls::rustls::ClientConfig;
@@ -41,8 +41,7 @@ impl ClusterConfig {
         let plain_port = 9092;
         let tls_port = 9093;
         // The last argument lists the options that the URL may have.
-        let address = ServiceAddress::parse(url, "kafka", [plain_port, tls_port], &["prefix", "ca", "sasl"])
-            .map_err(|error| anyhow!(error))?;
+        let address = ServiceAddress::parse(url, "kafka", [plain_port, tls_port], &["prefix", "ca", "sasl"])?;
         ensure!(
             address.path.is_empty(),
             "the URL has a path: the topics have fixed names, which ?prefix= extends"
@@ -66,7 +65,7 @@ impl ClusterConfig {
         };
 
         Ok(Self {
-            tls: tls::client_config(&address).map_err(|error| anyhow!(error))?,
+            tls: tls::client_config(&address)?,
             brokers: address.servers,
             prefix,
             login,

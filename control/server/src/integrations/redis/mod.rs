@@ -47,8 +47,7 @@ impl From<RedisError> for TransientError {
 impl RedisConfig {
     pub(super) fn parse(url: &str) -> Result<Self> {
         // The default port is the same with and without TLS. The last argument lists the options that the URL may have.
-        let address =
-            ServiceAddress::parse(url, "redis", [6379; 2], &["prefix", "ca"]).map_err(|error| anyhow!(error))?;
+        let address = ServiceAddress::parse(url, "redis", [6379; 2], &["prefix", "ca"])?;
         let [server] = &address.servers[..] else {
             bail!("name one server, the primary");
         };
@@ -72,7 +71,7 @@ impl RedisConfig {
             .to_owned();
         Ok(Self {
             server: server.clone(),
-            tls: tls::client_config(&address).map_err(|error| anyhow!(error))?,
+            tls: tls::client_config(&address)?,
             login,
             prefix,
         })

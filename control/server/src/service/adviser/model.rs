@@ -47,8 +47,7 @@ impl ModelEndpoint {
             "http",
             [80, 443],
             &["ca", "format", "api-version", "key-header"],
-        )
-        .map_err(|error| anyhow!(error))?;
+        )?;
         let ([server], None) = (&address.servers[..], &address.login) else {
             bail!("name one server without a login, as in https://HOST/v1. HEARSAY_LLM_KEY has the key");
         };
@@ -100,7 +99,7 @@ impl ModelEndpoint {
 
         Ok(Self {
             server: server.clone(),
-            tls: tls::client_config(&address).map_err(|error| anyhow!(error))?,
+            tls: tls::client_config(&address)?,
             path,
             key: key.transpose()?,
             format,

@@ -109,8 +109,9 @@ fn mistakes_have_a_line_and_a_remedy_and_no_value() {
         (&format!("a:\n{}", "- ".repeat(5000)), "levels deep"),
     ] {
         let error = read(text).unwrap_err();
+        let error = format!("{error:#}");
         assert!(
-            format!("{:#}", format!("{error:#}")).contains(expected) && !error.contains("secret"),
+            error.contains(expected) && !error.contains("secret"),
             "{text:.100}: {error}"
         );
     }
