@@ -19,7 +19,9 @@ fail() {
 need() {
     local what=$1
     shift
-    [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null || fail "$what is missing. On Debian: apt-get install $*"
+    if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
+        fail "$what is missing. On Debian: apt-get install $*"
+    fi
 
     echo "$what is missing: apt-get install $*" >&2
     { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@"; } >&2 ||
@@ -30,7 +32,7 @@ build() {
     [ -n "${HOME:-}" ] && [ -d "$HOME/.cargo/bin" ] && PATH=$PATH:$HOME/.cargo/bin
     if ! command -v cargo >/dev/null; then
         # The cargo package of a distribution is often too old. rustup installs a current one.
-        apt-cache show rustup >/dev/null 2>&1 || fail 'Rust (cargo) is missing: install it with rustup, https://rustup.rs'
+        apt-cache show rustup >/dev/null 2>&1 || fail 'Rust (cargo) is missing: install rustup, https://rustup.rs'
         need 'Rust (cargo)' rustup
         rustup default stable >&2
     fi

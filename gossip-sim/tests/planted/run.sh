@@ -33,18 +33,18 @@ done < <(cat "${bugs[@]}")
 
 seeds=${1:-0..1000}
 wanted=" ${*:2} "
-cargo build --release --quiet --locked -p gossip-sim --features control --manifest-path "$scratch/Cargo.toml" \
+cargo build --release --quiet --locked -p gossip-sim -p hearsay-control-sim --manifest-path "$scratch/Cargo.toml" \
     --target-dir "$target"
 echo "| bug | found by | seed | seeds it took |"
 echo "|---|---|---|---|"
 missed=0
 while read -r number what; do
     [ "$wanted" = "  " ] || [[ $wanted == *" $number "* ]] || continue
-    command=(seeds)
-    [ "$number" -lt 100 ] || command=(control seeds)
-    [ "$number" -lt 200 ] || command=(updates seeds)
-    [ "$number" -lt 300 ] || command=(batches seeds)
-    out=$(PLANTED=$number timeout 600 "$target/release/gossip-sim" "${command[@]}" "$seeds" 2>/dev/null) || true
+    command=(gossip-sim seeds)
+    [ "$number" -lt 100 ] || command=(hearsay-control-sim control seeds)
+    [ "$number" -lt 200 ] || command=(hearsay-control-sim updates seeds)
+    [ "$number" -lt 300 ] || command=(hearsay-control-sim batches seeds)
+    out=$(PLANTED=$number timeout 600 "$target/release/${command[0]}" "${command[@]:1}" "$seeds" 2>/dev/null) || true
     line=$(grep -m1 FAILED <<<"$out" || true)
     if [ -z "$line" ]; then
         echo "| $what | **none** | | ${seeds} |"
