@@ -119,7 +119,7 @@ fn the_band_marks_what_is_outside_and_a_broken_file_is_named() {
     let (output, report) = simulate(80, "4,no faults,41,4,NaN\n");
     assert_contains(
         &output,
-        "simulated.csv:84: ms = \"NaN\" is not a number from 0 on. Write the file again with gossip-sim times.",
+        "simulated.csv:84: ms = \"NaN\" is not a finite number of 0 or more. Write the file again with gossip-sim times.",
     );
     assert_contains(
         &report,

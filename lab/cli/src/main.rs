@@ -45,7 +45,7 @@ enum LabCommand {
     Compare(CompareArguments),
     /// Lists the shipped plans, or prints one.
     Plans {
-        /// The plan to print.
+        /// The plan to print, or a program that a plan names, such as papers/plumtree.py.
         name: Option<String>,
     },
     /// Writes a plan and a Python program to start from.

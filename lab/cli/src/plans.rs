@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use gossip_plan::Plan;
+use gossip_records::folder::PLAN;
 use tempfile::TempDir;
 
 /// The files of `experiments/plans`, with their paths in that folder.
@@ -37,13 +38,15 @@ impl ShippedPlans {
         Ok(Self::Unpacked(folder))
     }
 
-    /// Returns `plan` if it is a file, and otherwise the shipped plan of that name.
+    /// Returns `plan` if it is a file, or else the shipped plan of that name, or the plan in that folder.
     pub(crate) fn find(&self, plan: &Path) -> anyhow::Result<PathBuf> {
         let shipped = self.path(plan);
         if plan.is_file() {
             Ok(plan.to_owned())
         } else if shipped.is_file() {
             Ok(shipped)
+        } else if plan.join(PLAN).is_file() {
+            Ok(plan.join(PLAN))
         } else {
             bail!(unknown_plan(plan))
         }
@@ -66,10 +69,11 @@ pub(crate) fn contents(file: &str) -> Option<&'static [u8]> {
         .map(|&(_, contents)| contents)
 }
 
-/// Prints the plan `name`, or else the name and the question of each plan.
+/// Prints the plan or program `name`, or else the name and the question of each plan.
 pub(crate) fn print(name: Option<&str>) -> anyhow::Result<()> {
     let output = match name {
         Some(name) => contents(&format!("{name}.toml"))
+            .or_else(|| contents(name))
             .with_context(|| unknown_plan(Path::new(name)))?
             .to_vec(),
         None => list()?.into_bytes(),

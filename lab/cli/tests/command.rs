@@ -103,6 +103,8 @@ fn an_ended_run_keeps_its_records_and_says_how_to_continue() {
 
     let said = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(130), "{said}");
+    assert_contains(&said, "the run was interrupted");
+    assert!(!said.contains("analysis failed"), "{said}");
     let (_, advice) = said
         .split_once("to continue with the same plan and program: ")
         .expect(&said);
@@ -155,6 +157,7 @@ fn each_listed_plan_passes_its_check_and_can_be_printed() {
     for name in list.lines().map(|line| line.split(' ').next().unwrap()) {
         assert_contains(&workdir.run(&format!("check {name}"), 0), "is a valid plan");
     }
+    assert_contains(&workdir.run("plans papers/plumtree.py", 0), "from hearsay_lab import");
     assert_contains(&workdir.run("plans quick", 0), "name = \"quick\"");
 }
 
@@ -166,7 +169,7 @@ fn a_new_folder_runs_as_it_is_and_is_never_overwritten() {
     let workdir = Workdir::new();
     assert_contains(&workdir.run("new mine", 0), "run mine/plan.toml --backend sim");
 
-    let output = workdir.run("run mine/plan.toml --backend sim", 0);
+    let output = workdir.run("run mine --backend sim", 0);
     assert!(!output.contains("arning"), "{output}");
     assert_eq!(workdir.manifest().plan.name, "mine");
 

@@ -161,9 +161,7 @@ impl<'a> Experiment<'a> {
 
     /// Writes the report of a run that has ended with `code`, and returns the exit code of the whole.
     async fn write_report(&mut self, result: &Path, manifest: &Manifest, code: u8) -> anyhow::Result<u8> {
-        if code != 0 {
-            self.explain_failure(result, code);
-        } else if !self.has_foreign_nodes() && manifest.plan.application.is_empty() {
+        if code == 0 && !self.has_foreign_nodes() && manifest.plan.application.is_empty() {
             self.add_simulations(result, manifest).await?;
         }
 
@@ -172,21 +170,28 @@ impl<'a> Experiment<'a> {
             .args(self.arguments.plain_names.then_some("--plain-names"))
             .arg("--")
             .arg(result);
-        if self.wait_for(analysis).await? != 0 {
-            print_error(&format!("the analysis failed; the records are in {}", result.display()));
-            return Ok(code.max(1));
+        let analysis_code = self.wait_for(analysis).await?;
+
+        // The analysis of an incomplete result fails although it writes a report, so the run's failure comes first.
+        if code != 0 {
+            self.explain_failure(result, code);
+            return Ok(code);
         }
-        Ok(if code == 0 && self.was_interrupted {
-            INTERRUPTED
-        } else {
-            code
-        })
+        if analysis_code != 0 {
+            print_error(&format!("the analysis failed; the records are in {}", result.display()));
+            return Ok(1);
+        }
+        Ok(if self.was_interrupted { INTERRUPTED } else { 0 })
     }
 
     fn explain_failure(&self, result: &Path, code: u8) {
-        let tool = self.tool().name();
+        let cause = if self.was_interrupted {
+            "was interrupted".to_owned()
+        } else {
+            format!("has failed with exit code {code}")
+        };
         print_error(&format!(
-            "{tool} ended with {code}; the report covers the records that were collected before"
+            "the run {cause}; the report covers the records that were collected before"
         ));
 
         let resume = self

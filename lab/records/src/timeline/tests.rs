@@ -207,7 +207,7 @@ fn an_event_that_its_origin_does_not_report_is_not_recorded_as_complete() {
 #[test]
 fn each_condition_of_the_recovery_has_its_limit_and_its_warning() {
     let slow = |departure| Script { slow_delay: NEVER, departure, ..Script::new() };
-    let sleep = "[[setting]]\nname = 's'\n[[setting.fault]]\nsleep = { duration = '1s' }\nnodes = ['n003']";
+    let sleep = "[[setting]]\nname = 's'\n[[setting.fault]]\nsleep = { duration = '1s' }\nnodes = { named = ['n003'] }";
 
     for (mut script, keys, seconds, warning) in [
         (slow(None), "", 0, None),
