@@ -1,8 +1,7 @@
 //! The messages between the control server and the agent on a host, as plain Rust types that mirror
 //! `proto/session.proto`.
 //!
-//! A *session* is the connection that an agent keeps to the server. An *order* is the numbered message in which the
-//! server tells the host to run a task, and an order's *log* is the output of that task.
+//! A *session* is the connection that an agent keeps to the server.
 //!
 //! `grpc` has the gRPC form of these messages, and `token` the join token with which a machine enrols as a host.
 

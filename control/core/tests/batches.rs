@@ -1,5 +1,5 @@
-//! Tests the rules of batches, with one case for each rule. A batch runs one command for each of many items, on
-//! whichever host has a free slot. Restarts of the server are tested among the faults of `faults.rs`.
+//! Tests the rules of batches, with one case for each rule. Restarts of the server are tested among the faults of
+//! `faults.rs`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use hearsay_control::model::time::{Now, Time};
 use hearsay_control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
 use serde_json::{Value, json};
 
-/// A fleet, which is the server's state machine, with stand-ins for its clock, its database and its hosts.
+/// A fleet with stand-ins for its clock, its database and its hosts.
 #[derive(Default)]
 struct Server {
     fleet: Fleet,
@@ -21,8 +21,7 @@ struct Server {
     now_seconds: u64,
     /// The batches as the database would store them.
     batches: BTreeMap<BatchId, SavedBatch>,
-    /// The open orders by host and order number, each as the last word of its command. An order tells a host to run one
-    /// item or task.
+    /// The open orders by host and order number, each as the last word of its command.
     open_orders: BTreeMap<(String, u64), String>,
     /// The number of the last order that was sent to each host.
     last_orders: BTreeMap<String, u64>,

@@ -1,7 +1,6 @@
 //! Decides whether the agents of some hosts can take a piece of work. Only this module compares their versions.
 //!
-//! It goes by each host's *facts*, the JSON in which its agent describes the host and itself. A host that has not sent
-//! any passes, and refuses the order itself if it must.
+//! A host that has not sent any facts passes, and refuses the order itself if it must.
 
 use serde::Deserialize;
 

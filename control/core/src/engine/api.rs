@@ -1,8 +1,6 @@
 //! The engine's interface: the inputs that its driver passes in, and the effects that the driver carries out.
 //!
-//! The driver is the code that does the engine's IO, such as the server. A job consists of *stages*, and a *task* is
-//! the action of one stage on one host. An *order* is the numbered message that tells a host to run a task, and a
-//! *session* is the connection of a host's agent to the server.
+//! The driver is the code that does the engine's IO, such as the server.
 
 use std::collections::BTreeMap;
 use std::fmt;

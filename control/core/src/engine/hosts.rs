@@ -1,8 +1,5 @@
 //! The engine's handling of hosts: enrolment, removal, labels and facts, and the reaction when gossip membership
 //! declares a host dead.
-//!
-//! An *order* is the numbered message that tells a host to run a task, and a *session* is the connection of a host's
-//! agent to the server. *Facts* are what the agent reports about its host, such as the operating system.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

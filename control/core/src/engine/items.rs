@@ -1,8 +1,7 @@
-//! The engine's support for batches, in which one command runs once for each of many items.
+//! The engine's support for batches.
 //!
 //! Each attempt of an item is a job with one task. Such jobs record no events, and their tasks end only when the server
-//! has all their output. An *order* is the numbered message that tells a host to run a task, and a *session* is the
-//! connection of a host's agent to the server.
+//! has all their output.
 
 use super::{Answer, Engine, Refusal, TaskPlace};
 use crate::model::job::{self, JobId, Task};

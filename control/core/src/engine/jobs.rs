@@ -1,10 +1,7 @@
 //! Moves a job through its stages: starts them in order, gives their tasks their turns, and ends or cancels the job.
 //!
-//! A task is one stage's action on one host. When its turn comes it becomes *due*, and gets the deadline `start_by`, so
-//! a task without that deadline has not had its turn. A stage's `tolerate` is the number of its tasks that may fail.
-//!
-//! A job, stage or task is *open* while it is pending or running. An *exclusive* job waits for earlier exclusive jobs
-//! with which it shares a host. A job is *halted* when the fleet, the layer above the engine, stops it.
+//! When a task's turn comes it becomes due, and gets the deadline `start_by`, so a task without that deadline has not
+//! had its turn.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! Rebuilds the engine from the rows in the database when the server starts, including the timers of open tasks.
 //!
-//! A task with an order number has been sent to its host, and is running. A task with only `start_by` is *due*: its
-//! turn has come, and it waits until that time for a session, the connection of its host's agent.
+//! A task with an order number has been sent to its host, and is running. A task with only `start_by` is due, and waits
+//! until that time for a session.
 
 use super::tasks::GRACE_PERIOD;
 use super::{Engine, HostEntry, JobEntry, Saved, SavedJob, StageEntry, TaskPlace, Timer};

@@ -1,9 +1,7 @@
-//! Handles sessions, the connections of agents to the server, and the logs and results that arrive over them.
+//! Handles the agents' sessions, and the logs and results that arrive over them.
 //!
-//! When a session opens, the engine reconciles its running tasks with the agent's orders. An order is the numbered
-//! message that tells a host to run a task. A `Former` is an order's task as the database has it, which is needed
-//! because the engine keeps only open jobs in memory. A *place* is the position of a task in memory: its job, its stage
-//! and its index in the stage.
+//! When a session opens, the engine reconciles its running tasks with the agent's orders. A `Former` is needed because
+//! the engine keeps only open jobs in memory.
 
 use std::collections::BTreeSet;
 

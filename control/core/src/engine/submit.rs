@@ -1,6 +1,4 @@
 //! Checks and creates new jobs: submissions, dry runs, and retries of ended jobs.
-//!
-//! A stage's `tolerate` is the number of its tasks that may fail without failing the stage.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
-//! Moves a task, one stage's action on one host, through its life cycle.
+//! Moves a task through its life cycle.
 //!
-//! A task becomes *due* when its turn comes. It starts when its host has a session, over which the engine sends it as a
-//! numbered *order*. It ends with a result, a cancellation or a missed deadline.
+//! A task becomes due when its turn comes. It starts when its host has a session, over which the engine sends it as an
+//! order. It ends with a result, a cancellation or a missed deadline.
 
 use std::time::Duration;
 

@@ -1,8 +1,5 @@
 //! The fleet's interface for updates: the requests that start, cancel and roll back an update, and the database changes
 //! that the fleet asks its driver to save.
-//!
-//! The *fleet* is the state machine that builds updates from the engine's jobs, and its *driver* is the server, which
-//! does its IO. An update installs a *component*, a named piece of software, on hosts.
 
 use serde::{Deserialize, Serialize};
 
@@ -50,8 +47,7 @@ pub struct Start {
     pub former: Option<(JobId, String)>,
     /// For `update sync`: the earlier update whose release this one brings to further hosts.
     pub sync_of: Option<JobId>,
-    /// The options that the update's release (the version to install, with its options)
-    /// [inherits](super::sync::inheritance) from an earlier update.
+    /// The options that the update's release [inherits](super::sync::inheritance) from an earlier update.
     pub inherited: Option<Inherited>,
 }
 

@@ -1,10 +1,7 @@
-//! Tracks the components of each host, that is, the software that updates have installed there.
+//! Tracks the components of each host.
 //!
 //! Their versions and health come from the facts that the host's agent reports. An update can override that by marking
 //! a component inconsistent. The mark is the field `HostComponent::update`, which names that update.
-//!
-//! A `Rollout` is an open update, and its *ticket* is the random name by which the hosts know it. A *restore* returns a
-//! host to the version that it had before the update.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,5 @@
-//! The types that the fleet exchanges with its driver, the caller that does its IO: the saved rows at a start, the
-//! inputs, and the resulting decisions. The *fleet* is the state machine that builds software updates, services and
-//! batches from the engine's jobs. A *batch* runs one command for each of many items, and a *component* is a named
-//! piece of software that updates install.
+//! The types that the fleet exchanges with its driver: the saved rows at a start, the inputs, and the resulting
+//! decisions.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Lets the action `reboot` of an ordinary job respect services. A *member* is one role of a service on one host.
+//! Lets the action `reboot` of an ordinary job respect services.
 //!
 //! The hosts of one service take turns, also with those of other jobs and of updates. Each host waits by itself until
 //! its services can spare it, and its task ends only when its members are healthy again. So a host has its turn for as

@@ -6,15 +6,6 @@
 //! *owes* a restore of its old version, and gets restore jobs until one succeeds or too many have failed.
 //! A task runs at most once, but an owed restore outlasts the task that attempted it.
 //!
-//! `api` and `driving` have the types that the fleet exchanges with its driver, the caller that does its IO. `rollout`
-//! follows an open update, and `patches` processes the hosts' reports about it. `restores` runs the restores, and
-//! `rollback` handles the request to undo an update that has ended. `sync` plans the installation of the latest release
-//! on hosts that lag, and `rolled_back` finds the releases that it must not spread again.
-//!
-//! `turns` lets the hosts of one service change one at a time, `reboots` reboots the hosts of a patch, and `tested`
-//! finds the package versions that earlier patches have installed. `rollback_check` keeps a rollback from removing a
-//! program that a service needs. `job_reboots` gives turns to the hosts that an ordinary job reboots.
-//!
 //! `tests/updates/` has a test case for each rule.
 
 mod api;

@@ -1,9 +1,7 @@
 //! Processes the reports that hosts send about open updates.
 //!
-//! For a patch (an upgrade of installed packages), a report includes the package versions that the host plans to
-//! install. Hosts with the same operating system must agree on them. A *rollout* is an open update, and a *restore*
-//! returns a host to its old version. The `row` of an update or of one of its hosts is the part of its state that is
-//! saved in the database.
+//! For a patch, a report includes the package versions that the host plans to install. Hosts with the same operating
+//! system must agree on them.
 
 use super::Fleet;
 use crate::model::job::JobId;

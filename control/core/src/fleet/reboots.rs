@@ -1,7 +1,7 @@
 //! Reboots the hosts of a patch after their installation, if the patch asks for that.
 //!
 //! Each reboot is a job of its own, with two steps: the host reboots once its services can spare it, and then waits for
-//! its units and members. The host keeps its *turn* until that job ends, so that no other host of its services changes.
+//! its units and members. The host keeps its turn until that job ends, so that no other host of its services changes.
 //! The job is not exclusive, because the patch's own job is still open and keeps other exclusive jobs away.
 //!
 //! A reboot that has begun is not interrupted when the patch fails elsewhere. A restore could otherwise reach the host

@@ -1,9 +1,4 @@
-//! Handles the requests that preview, start and cancel updates. An update installs one version of a component on many
-//! hosts, as one exclusive job.
-//!
-//! Its *release* describes what to install, and a *rollout* is an update that is open. A *step* is the work of one
-//! stage on a host, and a *restore* returns a host to its old version. A *ticket* is the random name by which the hosts
-//! know an update.
+//! Handles the requests that preview, start and cancel updates.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,10 +1,8 @@
-//! Runs the restores of an update that is rolling back. A *rollout* is the state in memory of an open update.
+//! Runs the restores of an update that is rolling back.
 //!
 //! Each host that was told to install *owes* a restore of its old version, and gets restore jobs until one succeeds or
 //! too many have failed. A restore ends *without a verdict* if it was cancelled, was not reported, or asked to be
 //! repeated later.
-//!
-//! The `row` of an update or of one of its hosts is the part of its state that is saved in the database.
 
 use std::time::Duration;
 

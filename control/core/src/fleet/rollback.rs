@@ -2,10 +2,6 @@
 //!
 //! A host can go back only one version, so a later update may block the rollback. This is checked for each host
 //! separately.
-//!
-//! An update's *release* describes what it installs, and a *patch* is an update that upgrades installed packages. A
-//! *rollout* is an open update. A host is `Owed` while it has yet to restore its old version, and `Inconsistent` if its
-//! version is uncertain. An update or a host is `unchanged` if the release was installed already.
 
 use super::Fleet;
 use crate::engine::{Problem, Refusal, list_hosts, refuse};

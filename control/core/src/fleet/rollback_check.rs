@@ -1,5 +1,4 @@
-//! Asks the hosts of services whether a requested rollback would remove a program that one of their members runs. A
-//! *member* is one role of a service on one host.
+//! Asks the hosts of services whether a requested rollback would remove a program that one of their members runs.
 //!
 //! A restore refuses that by itself. But other hosts might have their old version by then, and the refusing host would
 //! count as inconsistent although nothing is wrong with it. So the rollback of a successful update begins with a job

@@ -1,8 +1,5 @@
 //! Finds the releases that somebody has rolled back on purpose. `update sync`, which installs the latest release on new
 //! and lagging hosts, must not spread them again.
-//!
-//! A *release* is the version of a component that an update installs, and a *patch* is an update that upgrades the
-//! installed packages. An update has `sync_of` set if `update sync` made it as a copy of an earlier one.
 
 use crate::model::job::JobId;
 use crate::model::update::{HostState, SavedUpdate};

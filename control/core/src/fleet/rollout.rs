@@ -1,11 +1,9 @@
 //! Follows an open update to its end.
 //!
-//! The `Fleet` is the server's logic for updates, on top of the `engine` that runs jobs. An update has its job's id.
+//! An update has its job's id.
 //!
 //! The fleet watches the update's job, and tracks the state of each host. After the first failure it halts the job, and
 //! each host that was told to install *owes* a restore of its old version, unless the release has `no_rollback` set.
-//! The *release* describes what the update installs. A host is `Touched` from the order to install until it is
-//! `Updated`, and *deferred* if its restore cannot be expected soon.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,11 +1,7 @@
 //! Plans `hearsay update sync`, which installs the latest release of a component on the hosts that lag behind.
 //!
-//! A component is a named piece of software that updates install, and a release is one version of it. This module
-//! chooses the release and the hosts from the saved updates. It also works out which options an update inherits from
-//! earlier ones.
-//!
-//! A *patch* is an update that upgrades the installed packages. A `Ticket` is the random name by which the hosts know
-//! an update, and *canaries* are the hosts that install first.
+//! This module chooses the release and the hosts from the saved updates. It also works out which options an update
+//! inherits from earlier ones.
 
 use std::collections::BTreeMap;
 
@@ -220,8 +216,7 @@ fn source_of_version<'a>(updates: &'a [SavedUpdate], host: &str, version: &str) 
     exact.or_else(|| successful_updates_on(updates, host).find(|saved| is_patched(&saved.update.release)))
 }
 
-/// Returns the hosts among `hosts` whose component is unhealthy or inconsistent, each with the reason. A component is
-/// inconsistent if an installation or a restore did not finish, so that its version is uncertain.
+/// Returns the hosts among `hosts` whose component is unhealthy or inconsistent, each with the reason.
 fn failing_hosts(components: &[HostComponent], hosts: &[String]) -> BTreeMap<String, String> {
     let selected = components.iter().filter(|row| hosts.contains(&row.host));
     let failing = selected.filter(|row| matches!(row.component.state, Health::Unhealthy | Health::Inconsistent));

@@ -1,8 +1,7 @@
 //! Finds the package versions that earlier patches have installed on one group of hosts, so that another patch can
 //! install the same versions on the next group.
 //!
-//! A patch's `Choice` says which packages it upgrades. Each patch lists its package changes once, and each of its hosts
-//! has the positions of its own changes in that list.
+//! Each patch lists its package changes once, and each of its hosts has the positions of its own changes in that list.
 
 use std::collections::BTreeMap;
 

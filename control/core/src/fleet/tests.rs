@@ -1,6 +1,4 @@
 //! Tests what `Fleet::drain` hands to the server: the changes to save, in their order, and the effects to carry out.
-//!
-//! The *fleet* is the state machine that decides about all jobs, updates, services and batches.
 
 use serde_json::json;
 

@@ -1,12 +1,9 @@
-//! Decides when each host of an update may change, so that a service never lacks more than one member. A *member* is
-//! one role of a service on one host.
+//! Decides when each host of an update may change, so that a service never lacks more than one member.
 //!
 //! A host has its *turn* from the order to install until it is healthy again, including any reboot. A restore, which
 //! returns a host to its old version, is a turn too. Two hosts of one service never have their turn at once, even in
 //! different updates, and the host of a service's leader comes last. Whether the service can spare the member is for
 //! the host to find out, in `installer::members`.
-//!
-//! A *rollout* is an open update, and *canaries* are the hosts that must succeed before any other host changes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,12 +1,6 @@
 //! The host's side of the control plane: it accepts orders, starts their runners, detects how they end, and reports to
 //! the server.
 //!
-//! An *order* is the numbered message in which the server tells a host to run a task. A *runner* is the process that
-//! runs one order, and it outlives the agent. *Facts* are what the agent reports about its machine, including its
-//! *components*, the software that updates have installed.
-//!
-//! A *step* is an order that the agent's own program carries out, such as one part of a software update.
-//!
 //! An agent and the simulator drive the same [`Host`]. Its files and processes are behind [`System`].
 
 mod orders;

@@ -1,7 +1,6 @@
 //! Stores a host's orders on disk, one folder for each order.
 //!
-//! An *order* is the numbered message in which the server tells a host to run a task, and its *runner* is the process
-//! that runs it. The host *forgets* an order once the server has saved the result and the log.
+//! The host *forgets* an order once the server has saved the result and the log.
 //!
 //! ```text
 //! orders/57/

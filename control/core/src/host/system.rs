@@ -1,7 +1,4 @@
 //! The interface through which a host's logic reaches the operating system.
-//!
-//! An *order* is a task that the server has sent to the host. Each order has a folder, and a process that runs it,
-//! which is called its *runner*.
 
 use std::fmt::Debug;
 use std::io;

@@ -1,7 +1,4 @@
 //! Waits for a version of a component to be healthy, after an update has installed or restored it on a host.
-//!
-//! A *component* is a named piece of software. A `Record` is the host's saved state of the update, and its *release*
-//! describes the new version. `Surroundings` does the IO, and its method `say` writes a line to the log.
 
 use std::time::Duration;
 

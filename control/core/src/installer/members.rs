@@ -1,12 +1,8 @@
-//! Protects the members of services while an update changes their host. A *member* is one role of a service on one
-//! host, and its *stack* has the scripts that run it.
+//! Protects the members of services while an update changes their host.
 //!
 //! Two rules hold. Nothing that may stop a member begins before the stack's `safe.sh` has confirmed that the service
 //! can spare it. A member that was healthy before a change must be healthy after it. The server adds the third, that
 //! the hosts of one service take turns.
-//!
-//! A `Record` is the host's saved state of the update. Its `members` are those that must be healthy. `Surroundings`
-//! does the IO, and its method `say` writes a line to the log.
 
 use std::fmt;
 use std::time::Duration;

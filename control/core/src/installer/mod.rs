@@ -1,19 +1,10 @@
 //! The steps of an update on one host: prepare, install, verify and restore.
 //!
-//! An update installs a *release*, which is one version of a named piece of software, the *component*. A random
-//! `Ticket` identifies the update on its hosts.
-//!
 //! An agent and the simulator run the same steps. All IO is behind [`Surroundings`]. Its functions are `async` so that
 //! the simulator can interleave steps, and kill one by dropping it.
 //!
 //! A [`Record`] is written before anything changes, and again after the changes are durable. Installing happens at most
-//! once, and restoring may be repeated. A record *stands* if its version was installed and has not been undone. It is
-//! `Dropped` if its update changed nothing or was replaced by a forced one, and its findings say `is_identical` if
-//! exactly its release was installed already.
-//!
-//! `succession` compares a new release with the one that the host has, and `tracker` follows the health of components
-//! between updates. `members` protects the members of services on the host, and `reboot` has the steps around a
-//! reboot.
+//! once, and restoring may be repeated.
 
 mod health;
 mod members;

@@ -1,8 +1,4 @@
 //! The steps before and after a reboot, which a patch or an ordinary job asks for.
-//!
-//! A `Record` is the host's saved state of the patch, and a `Ticket` is the random name by which hosts know it. A
-//! *member* is one role of a service on this host. `Surroundings` does the IO, and its method `say` writes a line to
-//! the log.
 
 use std::time::Duration;
 

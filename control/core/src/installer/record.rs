@@ -1,4 +1,4 @@
-//! The record that a host saves for each update of a component, which is a named piece of software.
+//! The record that a host saves for each update of a component.
 //!
 //! The steps of the update write their progress into the record, so that the host can restore the old version even
 //! after a crash.

@@ -1,7 +1,4 @@
 //! Compares a new release of a component with the release that a host already has, while the host prepares an update.
-//!
-//! A *component* is a named piece of software, and a *release* is one version of it, with its options. The option
-//! `into` is the folder into which an archive is unpacked. Without it, the archive's own hook scripts install it.
 
 use std::path::Path;
 

@@ -1,9 +1,6 @@
 //! The interface through which the steps of an update reach the machine on which they run.
 //!
-//! The agent implements it with real files and processes, and the simulator with simulated ones. A *component* is the
-//! software that an update installs, and a `Record` is the saved state of one update on the host. A *step* is one
-//! task of an update on one host, such as installing or restoring. A `Ticket` is the random name that identifies an
-//! update on the hosts.
+//! The agent implements it with real files and processes, and the simulator with simulated ones.
 
 use std::time::Duration;
 

@@ -1,9 +1,6 @@
 //! Tracks the health of a host's components between updates, and schedules the agent's health checks and recoveries.
 //!
-//! A *component* is a piece of software that an update has installed, and each update leaves a `Record` on the host.
-//! A *recovery* is a restore of the old version that the agent begins by itself after an interrupted update. A record's
-//! *release* describes the new version, and its field `every` is the interval between two health checks.
-//! A *patch* is an update that upgrades the host's installed packages, and a *step* carries out a part of an update.
+//! A *recovery* is a restore of the old version that the agent begins by itself after an interrupted update.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,4 @@
-//! The actions that a stage of a job can perform on each host: run a command, write a file, reboot, or do a *step*,
-//! which is work of the agent's own program.
+//! The actions that a stage of a job can perform on each host: run a command, write a file, reboot, or do a step.
 
 use std::borrow::Cow;
 
@@ -180,8 +179,7 @@ impl Action {
         }
     }
 
-    /// Returns the file that the action writes, whether its content is in the action or in an artifact, which is a file
-    /// stored at the server.
+    /// Returns the file that the action writes, whether its content is in the action or in an artifact.
     #[must_use]
     pub fn file(&self) -> Option<&File> {
         match self {

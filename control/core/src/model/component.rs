@@ -1,7 +1,6 @@
 //! Components, the named pieces of software that updates install on hosts.
 //!
-//! An agent reports the version and the health of each component in its *facts*, the JSON that describes its host to
-//! the server. A *step* is one part of an update on a host, such as installing.
+//! An agent reports the version and the health of each component in its facts.
 
 use std::collections::{BTreeMap, BTreeSet};
 

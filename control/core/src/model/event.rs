@@ -58,7 +58,7 @@ pub const TASK_STARTED: &str = "task.started";
 pub const TASK_ENDED: &str = "task.ended";
 /// A host reported the end of a task on which the server had already given up.
 pub const TASK_LATE: &str = "task.late";
-/// A host has orders, which are numbered messages to run tasks, that the server's database does not know.
+/// A host has orders that the server's database does not know.
 pub const ORDER_UNKNOWN: &str = "order.unknown";
 /// A host was enrolled.
 pub const HOST_ENROLLED: &str = "host.enrolled";

@@ -2,9 +2,6 @@
 //!
 //! The table of events has no columns for the names in these texts, and has rows of earlier releases. So the texts are
 //! a stored format.
-//!
-//! A *component* is a piece of software that an update has installed. A *member* is one role of a service on one host.
-//! An event's `detail` is its free text.
 
 /// The component that an event `component.STATE` is about. The detail is `NAME VERSION` or `NAME VERSION: REASON`.
 #[derive(Debug)]

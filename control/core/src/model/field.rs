@@ -5,9 +5,6 @@
 //!
 //! - In an error of the check of a release or a batch, the first name in backticks is the field that is wrong.
 //! - A refusal of a service's draft blames a field only if it begins with it, because it may also quote commands.
-//!
-//! A *release* describes what an update installs, and a *batch* runs one command for many items. A *draft* describes a
-//! service as a request wants it to be.
 
 /// Returns the field that an error of the check of a release or a batch blames.
 #[must_use]

@@ -26,7 +26,7 @@ pub struct Host {
     /// The facts that the agent has reported about the machine, as JSON. Empty until the first report.
     #[serde(skip)]
     pub facts: String,
-    /// The number for the host's next order. An order is the message that tells a host to run a task.
+    /// The number for the host's next order.
     pub next_order: u64,
     /// The highest order number that is known to have reached the host.
     pub seen_order: u64,

@@ -268,8 +268,7 @@ pub struct Task {
     pub state: State,
     /// Cause of its failure.
     pub reason: Option<String>,
-    /// The number of the order, which is the message that tells the host to run the task. No two tasks of a host share
-    /// a number.
+    /// The number of the task's order. No two tasks of a host share a number.
     pub order_number: Option<u64>,
     /// Exit code of the command.
     pub exit_code: Option<i32>,

@@ -1,6 +1,4 @@
 //! The options with which a host performs an [`Action`], such as the user and the variables of a command.
-//!
-//! The options of an action reach the host in an *order*, the message in which the server tells a host to run a task.
 
 use std::collections::BTreeMap;
 

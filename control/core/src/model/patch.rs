@@ -1,7 +1,6 @@
 //! Patches, which upgrade the packages that each host already has installed.
 //!
-//! A patch is an [update](super::update) whose release has the kind [`Kind::Patch`] and the name [`NAME`]. A
-//! *release* describes what an update installs.
+//! A patch is an [update](super::update) whose release has the kind [`Kind::Patch`] and the name [`NAME`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,8 +1,5 @@
 //! Defines and validates a *release*: one version of a component, with everything that a host needs to install and
 //! check it.
-//!
-//! A component is a named piece of software that `hearsay update` installs. An *artifact* is a file that the server
-//! stores under its digest.
 
 use std::path::Path;
 use std::time::Duration;

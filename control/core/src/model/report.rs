@@ -1,7 +1,7 @@
 //! The report that a host sends to the server about an update, in addition to the results of the update's steps.
 //!
-//! It lists warnings, restarted systemd units and processes that still use replaced files. For a *patch*, which is an
-//! update that upgrades the installed packages, it also lists the packages that change.
+//! It lists warnings, restarted systemd units and processes that still use replaced files. For a patch, it also lists
+//! the packages that change.
 
 use serde::{Deserialize, Serialize};
 

@@ -244,8 +244,8 @@ impl ExecFields {
 }
 
 impl FileFields {
-    /// Checks the keys, and splits them into an action and its options. With an `artifact`, which is a file stored at
-    /// the server, the action is a `Put` step that holds the options itself.
+    /// Checks the keys, and splits them into an action and its options. With an `artifact`, the action is a `Put` step
+    /// that holds the options itself.
     fn into_action(self) -> Result<(Action, HostOptions)> {
         let Self {
             to,

@@ -2,9 +2,6 @@
 //! services, and of file transfers.
 //!
 //! In JSON, a step is the command that runs it. Only this module knows that command's words.
-//!
-//! A *release* describes the version of a component (a named piece of software) that an update installs. *Facts* are
-//! what an agent reports about its host. `patterns` has the patterns for the file names of transfers.
 
 pub mod patterns;
 pub mod service;
@@ -53,7 +50,7 @@ pub enum Step {
     Verify(Target),
     /// Undoes an installation. It is safe to repeat.
     Restore(Target),
-    /// Writes an artifact, which is a file stored at the server, to the host as a file or folder.
+    /// Writes an artifact to the host as a file or folder.
     Put(Box<Put>),
     /// Sends a file to the server.
     Get(Get),
@@ -105,8 +102,6 @@ pub struct Target {
 }
 
 /// The rules by which a step of an update treats the members of services on its host.
-///
-/// A *member* is one role of a service on one host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemberRules {

@@ -1,9 +1,5 @@
 //! Tests each rule about which due times of a schedule start a run and which are skipped. The server's own tests
 //! simulate whole years with its real calendar.
-//!
-//! A poll *claims* a run when it decides to start it, and `settle` ends the claim with the outcome of that attempt.
-//! `request` claims a run that somebody has asked for, or fails with the number of the job that is still open. `begin`
-//! passes over all due times up to the given one, without reporting them. A `Time` wraps Unix milliseconds.
 
 use super::*;
 

@@ -1,21 +1,9 @@
 //! Stacks and services, with which the control plane installs and operates clustered software such as ZooKeeper or
 //! Redis.
 //!
-//! A [`stack`] describes software: its settings, roles and scripts. A [`Service`] is an installation of a stack in one
-//! cluster. A *member* is one role of a service on one host.
-//!
-//! A request becomes a [`draft`] of the changed service, whose templates the server renders. The [fleet](crate::fleet),
-//! which is the server's state machine, runs the result as an [`Operation`]: one exclusive job of
-//! [steps](crate::model::step::service). On the host, [`member`] decides what each step does.
-//!
-//! A `Recipe` is all that users choose about a service's software, and a `Deployment` is a version of its settings,
-//! rendered for the members. `Wanted` is the state that users last requested for a service.
-//!
-//! [`Manner`] holds an operation's time limits and flags. A [`Debt`] is a member that must be restored if its operation
-//! fails, and a `Switch` is the point in an operation after which nothing is rolled back.
-//!
-//! The module `lineage` checks that a Redis primary has all the data of a replica, and `repair` decides how
-//! members start whose storage is empty.
+//! A request becomes a [`draft`] of the changed service, whose templates the server renders. The [fleet](crate::fleet)
+//! runs the result as an [`Operation`]: one exclusive job of [steps](crate::model::step::service). On the host,
+//! [`member`] decides what each step does.
 
 pub mod draft;
 pub mod lineage;

@@ -1,5 +1,5 @@
 //! The saved form of an operation, which is one command that acts on a service, such as `add`, `set` or `restart`. The
-//! fleet (the server's state machine) runs each operation as one exclusive job.
+//! fleet runs each operation as one exclusive job.
 
 use std::collections::BTreeMap;
 

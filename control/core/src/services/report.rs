@@ -1,7 +1,4 @@
-//! An agent's reports about the members of services on its host. They travel to the server as part of the
-//! host's *facts*, the JSON object in which an agent describes its host.
-//!
-//! A *member* is one role of a service on one host, and a *stack* is the folder that describes a service's software.
+//! An agent's reports about the members of services on its host. They travel to the server as part of the host's facts.
 
 use serde::{Deserialize, Serialize};
 

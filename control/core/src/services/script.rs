@@ -1,6 +1,5 @@
-//! The optional scripts that a role may have in a stack (a folder that describes how to run some software as a
-//! service). Each runs only from a certain `format` of the stack's `stack.toml`. A *member* is one role of a service
-//! on one host.
+//! The optional scripts that a role may have in a stack. Each runs only from a certain `format` of the stack's
+//! `stack.toml`.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,9 +1,5 @@
 //! The data that the server saves about a service: its members, the versions of its settings, and its rendered
 //! deployment.
-//!
-//! A service is an installation of a *stack* in one cluster. The stack describes the software's roles, settings,
-//! scripts and templates. An *operation* is one command that acts on a service, such as `grow`, which adds members. A
-//! *promotion* is an operation that exchanges the roles of a primary and its successor.
 
 use std::collections::BTreeMap;
 
@@ -162,7 +158,7 @@ pub struct Version {
 pub struct Deployment {
     /// The settings version.
     pub version: Version,
-    /// The artifact (a file stored at the server) with the rendered files of all members.
+    /// The artifact with the rendered files of all members.
     pub config: Digest,
     /// A hash of the files and software that each member should run, by [`member_key`].
     pub fingerprints: BTreeMap<String, String>,

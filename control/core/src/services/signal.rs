@@ -1,5 +1,4 @@
-//! The signals with which a stack (a folder that describes how to run some software as a service) may have its
-//! processes stopped.
+//! The signals with which a stack may have its processes stopped.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! Defines and validates the file `stack.toml`, and the settings that it declares.
 //!
 //! A *stack* is a folder that describes how to run some software as a service. `stack.toml` is its manifest, which
-//! lists its roles and the defaults of its settings. A *member* of a service is one role on one host.
+//! lists its roles and the defaults of its settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,10 +1,6 @@
 //! The gRPC form of the messages between the control server and its agents. This module has the generated client and
 //! server, and the conversions between the generated types and the plain types of `session`.
 //!
-//! An *order* is the numbered message that tells a host to run a task, and `Forget` lets the host delete an order whose
-//! result and log the server has saved. `Facts` describe the host's system and load. `log_window` is the number of
-//! bytes of logs that an agent may have sent without a confirmation.
-//!
 //! An agent that enrols or opens a session may get these statuses:
 //!
 //! | status | meaning | the agent |

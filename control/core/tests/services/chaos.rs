@@ -2,8 +2,6 @@
 //! is named as not restored, and that a member that is kept down stays down. [`machines`](crate::machines) checks the
 //! quorum whenever a member stops.
 //!
-//! `world.orders` are the steps of the change that have reached their hosts and have not run yet.
-//!
 //! `HEARSAY_SERVICE_SEEDS` sets the number of runs.
 
 use std::collections::BTreeMap;

@@ -1,7 +1,4 @@
-//! Tests that a member stays down from `stop --on` until `start --on`. A *member* is one role of a service on one host.
-//!
-//! Each test starts from `World::new`, in which the service `zk` runs on h1 to h3 and needs two of them.
-//! `World::versions` has one character per member: the settings version that it runs, or `-` if it is not running.
+//! Tests that a member stays down from `stop --on` until `start --on`.
 
 use hearsay_control::engine::Problem;
 use hearsay_control::model::step::service::Verb;

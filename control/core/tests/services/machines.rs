@@ -1,5 +1,5 @@
 //! Simulates the members of services in memory, so that the real code of service steps can run without processes or
-//! files. A member is one role of a service on one host.
+//! files.
 //!
 //! The service `zk` needs a quorum of two of its three members. When a change or a rollback stops one of them, the
 //! simulation asserts that the service can spare it.

@@ -1,15 +1,6 @@
 //! Tests the rules for operations on services, with one case for each rule. `chaos` adds random faults.
 //!
-//! Each test starts from `World::new`: the hosts h1 to h4, and the service `zk`, which job 1 has started on h1 to h3.
-//! `World::versions` returns one character per member, so `"21-"` means that the first member runs version 2 of the
-//! settings, the second runs version 1, and the third is not running. The setting `mood` injects faults.
-//!
-//! A request's `manner` holds its flags, such as `force`. An operation's `debts` are the members that it has yet to
-//! restore. `World::run_order` takes the index of a waiting step, and the number of accesses to its member after which
-//! the step is killed. `World::orders` lists the steps that wait to run on their hosts.
-//!
-//! The step `Change` restarts a member with its new files, and `Undo` reverts that. The second argument of `test_stack`
-//! lists the stacks that the new one depends on.
+//! The setting `mood` injects faults.
 
 mod chaos;
 mod keep_down;

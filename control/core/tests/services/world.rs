@@ -1,8 +1,5 @@
-//! The harness of the service tests. It drives the fleet, which is the server's state machine, with tables in memory in
-//! place of a database. Simulated hosts carry out its orders by running the real service steps on the members of
-//! `machines`. Time is virtual.
-//!
-//! An *order* is a task as a host gets it, and a *member* is a service's part on one host.
+//! The harness of the service tests. It drives the fleet with tables in memory in place of a database. Simulated hosts
+//! carry out its orders by running the real service steps on the members of `machines`. Time is virtual.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};

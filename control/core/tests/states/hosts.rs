@@ -1,8 +1,4 @@
 //! Tests the rules for an agent that opens a session although the server knows other orders, or has a session already.
-//!
-//! An *order* is the numbered message that tells a host to run a task. In `open_session`, the agent states the highest
-//! order that it has ever accepted, and then the orders that it still has. The last argument of `submit_exec` holds
-//! further keys of the job's only stage. `World::connected(N)` is a server with the connected hosts h1 to hN.
 
 use hearsay_control::engine::{Input, Problem};
 use hearsay_control::model::job::State::{Failed, Running};

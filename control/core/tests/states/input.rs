@@ -1,7 +1,4 @@
 //! Tests how the jobs that users write are read, and that wrong ones are refused with a remedy.
-//!
-//! `World::new(2)` is a server with the hosts h1 and h2. `submit_exec(on, extra_keys)` submits a job whose only stage
-//! runs `true` on the hosts `on`.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,4 @@
 //! Tests the rules for whole jobs: idempotency keys, exclusive jobs, their end, retries, plans and the bound on tasks.
-//!
-//! An *order* is the message that tells a host to run a task, and each host's orders count from 1. `report_result`
-//! takes such a number. `open_session` takes the highest order that the agent has accepted, and those that it still
-//! has. The last argument of `submit_exec` holds further keys of the job's only stage.
-//!
-//! `World::new(n)` has n enrolled hosts, none of them connected. `TWO_STAGE_JOB` runs its first stage on h1 and then on
-//! h2, and its second stage on all hosts.
 
 use hearsay_control::engine::{Answer, OPEN_TASKS_MAX, Plan, Problem, Request};
 use hearsay_control::model::event;

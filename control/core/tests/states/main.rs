@@ -1,8 +1,6 @@
 //! Tests the engine's rules for hosts, jobs, stages and tasks, with one case for each rule and in virtual time.
 //!
-//! A task is one stage of a job on one host, and an order is the numbered message that tells the host to run it. Each
-//! host's orders count from 1. "Membership" is the gossip network's opinion on whether a host is alive, which is
-//! independent of the host's session with the server. The clock starts at 10:42:07 UTC.
+//! Each host's orders count from 1. The clock starts at 10:42:07 UTC.
 
 mod hosts;
 mod input;
@@ -186,8 +184,8 @@ impl World {
         self.submit_with_key(job, None)
     }
 
-    /// Submits a job with an optional idempotency key. Like the server's driver (the thread that runs the engine), it
-    /// first looks for an earlier job with that key.
+    /// Submits a job with an optional idempotency key. Like the server's driver, it first looks for an earlier job with
+    /// that key.
     fn submit_with_key(&mut self, job: &str, key: Option<&str>) -> Result<JobId, Refusal> {
         let key = key.map(|key| (key.to_owned(), format!("hash of {job}")));
         let mut rows = self.server.store.jobs.values();

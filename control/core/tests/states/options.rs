@@ -1,9 +1,5 @@
 //! Tests the rules for jobs with options, such as `keep_going` or `cwd`, and for hosts whose agents cannot do
 //! a job.
-//!
-//! An *order* is the message that tells a host to run a task, and each host's orders count from 1. `report_result`
-//! takes such a number. `open_session` takes the highest order that the agent has accepted, and those that it still
-//! has. A host's *facts* are the JSON in which its agent says, among other things, its version.
 
 use hearsay_control::engine::{Answer, Effect, Input, Problem, Refusal, Request, Submission};
 use hearsay_control::model::job::JobId;

@@ -1,10 +1,4 @@
 //! Tests the rules for stages: when they run, and how failures and cancellations end them.
-//!
-//! A *task* is one stage of a job on one host, and an *order* is the message that tells the host to run it. Each host's
-//! orders count from 1, and `report_result` takes such a number. The last argument of `submit_exec` holds further keys
-//! of the job's only stage: `parallel` is how many hosts run at once, and `tolerate` is how many may fail.
-//!
-//! The first stage of `TWO_STAGE_JOB` runs on h1 and then on h2, and its second stage on all hosts.
 
 use hearsay_control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
 use hearsay_control::session::Outcome;

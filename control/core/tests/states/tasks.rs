@@ -1,13 +1,5 @@
 //! Tests the rules for tasks: when they start and end, what their orders say, and what becomes of them when a session
 //! ends or the server restarts.
-//!
-//! A *task* is one stage of a job on one host, and an *order* is the message that tells the host to run it. Each host's
-//! orders count from 1, and `report_result` takes such a number. `open_session` takes the highest order that the agent
-//! has accepted, and those that it still has. `set_alive` gives the gossip network's opinion of a host. The last
-//! argument of `submit_exec` holds further keys of the job's only stage, and `sleep` takes seconds.
-//!
-//! `World::new(3)` has the hosts h1 to h3, and `World::connected(3)` also opens their sessions. `task(job, 1, host)` is
-//! the host's task in stage 1. `former` in a request lists the database's tasks for the agent's open orders.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! A minimal server for the tests of the engine, the state machine that decides about hosts and jobs. It feeds inputs
-//! to the engine and saves the engine's changes in tables in memory, as the real server's driver does with a database.
+//! A minimal server for the tests of the engine. It feeds inputs to the engine and saves the engine's changes in tables
+//! in memory, as the real server's driver does with a database.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub(crate) struct MemoryStore {
     pub(crate) events: Vec<Event>,
     /// The jobs that have `keep_going`.
     keep_going: BTreeSet<JobId>,
-    /// The key in `tasks` for each host and order number. An order is the message that tells a host to run one task.
+    /// The key in `tasks` for each host and order number.
     task_by_order: BTreeMap<(String, u64), (JobId, u32, String)>,
 }
 

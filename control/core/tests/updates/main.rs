@@ -1,15 +1,5 @@
-//! Tests the fleet's rules for updates, with one case for each rule. The fleet is the server's state machine, and each
-//! test plays the hosts by reporting the results of their orders.
-//!
-//! An update first prepares on all hosts, then installs, by default on one host at a time, and finally verifies. After
-//! a failure, each host that was told to install *owes* a restore of its old version. The restore is *deferred* while
-//! it cannot be expected soon, and a host asks for it to be repeated later with the exit code `LATER`. A *component* is
-//! the software that an update has installed on a host, and a *patch* is an update of system packages. A host is
-//! *touched* once it was told to install, and *inconsistent* if its version is uncertain.
-//!
-//! An *order* is the numbered message that tells a host to run a task. An update is *settled* once it has ended, or
-//! only waits for deferred restores. In a host's facts, `steps` and `updates` are the versions of these features that
-//! its agent implements.
+//! Tests the fleet's rules for updates, with one case for each rule. Each test plays the hosts by reporting the results
+//! of their orders.
 
 mod maintenance;
 

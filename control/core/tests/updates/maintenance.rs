@@ -1,7 +1,6 @@
 //! Tests how the fleet orders the hosts of an update that have members of services, and how it reboots them.
 //!
-//! A host has its *turn* from the order to install until it is healthy again. In `running_steps`, `wait` is the step
-//! that follows a patch's reboot, or a job's reboot, and `roll` is a restore.
+//! In `running_steps`, `wait` is the step that follows a patch's reboot, or a job's reboot, and `roll` is a restore.
 
 use hearsay_control::fleet::tested::tested_versions;
 use hearsay_control::model::patch::Choice;

@@ -1,8 +1,4 @@
-//! The fleet's interface for batches, in which one command runs once for each of many items: the requests, and the
-//! database changes that the fleet asks its driver to save.
-//!
-//! The *fleet* is the state machine that builds batches from the engine's jobs, and its *driver* is the server, which
-//! does its IO.
+//! The fleet's interface for batches: the requests, and the database changes that the fleet asks its driver to save.
 
 use crate::model::batch::{Batch, BatchId, Item, NewBatch, Progress};
 

@@ -1,5 +1,5 @@
-//! Decides which item of a batch starts on which host. A host has a number of slots, each of which runs one item at a
-//! time. A batch runs one command once for each of many items, and a host's *facts* are what its agent reports on it.
+//! Decides which item of a batch starts on which host. A host has a number of *slots*, each of which runs one item at a
+//! time.
 
 use std::collections::BTreeSet;
 

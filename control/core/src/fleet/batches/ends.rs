@@ -1,10 +1,5 @@
-//! Handles the end of an item's attempt and the end of a whole batch. A batch runs one command once for each of many
-//! items, on whichever host is free. This module decides whether an item is tried again, pauses hosts that keep
-//! failing, and gives up on absent hosts.
-//!
-//! A `BatchRun` is an open batch. Its `row` has the batch's settings, and `prefetched` has the next items that have not
-//! had their turn. `modify` returns an open batch and marks its progress as unsaved. An *alarm* is a time at which a
-//! host is checked again, on the monotonic clock `now.steady`.
+//! Handles the end of an item's attempt and the end of a whole batch. This module decides whether an item is tried
+//! again, pauses hosts that keep failing, and gives up on absent hosts.
 
 use std::time::Duration;
 

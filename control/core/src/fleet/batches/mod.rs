@@ -1,10 +1,8 @@
-//! Runs batches, in which one command runs once for each of many items. Each attempt of an item is a job with one task,
-//! which starts when a host has a free slot (room for one running item).
+//! Runs batches. Each attempt of an item is a job with one task, which starts when a host has a free slot.
 //!
-//! Waiting items stay in the database. The *fleet*, the state machine that builds batches from the engine's jobs, holds
-//! only the next few items of each batch, the running items, and the items that wait for another attempt. Its *driver*,
-//! the server, fetches further items when the fleet asks for them. The jobs of items record no events, so a batch of
-//! any size adds only a few events to the history.
+//! Waiting items stay in the database. The fleet holds only the next few items of each batch, the running items, and
+//! the items that wait for another attempt. The server fetches further items when the fleet asks for them. The jobs of
+//! items record no events, so a batch of any size adds only a few events to the history.
 //!
 //! Items from the number `progress.fresh` on have never started. A retried batch first repeats the unsuccessful items
 //! below that number. `progress.next` is the first item that has not had its turn since the batch was started or

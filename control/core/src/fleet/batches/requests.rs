@@ -1,5 +1,4 @@
-//! Handles the requests that start, cancel, retry and remove batches. A batch runs one command once for each of many
-//! items.
+//! Handles the requests that start, cancel, retry and remove batches.
 
 use anyhow::anyhow;
 

@@ -1,13 +1,8 @@
 //! Lets the members of a service catch up on a promotion, or on their own removal, that happened while their host was
 //! absent.
 //!
-//! A member is one role of a service on one host. It is *behind* until it has learnt of a promotion, and *departed* if
-//! it has left the service but may still run. When its host connects again, the server starts a job that redirects or
-//! removes the member. A member that is *kept down* for repairs is not touched before its own `start --on`.
-//!
-//! A `Verb` says what a step does on a host: `Follow` redirects a member to the promoted one, and `Dismiss` removes it.
-//! A `Draft` is the service as it should be after an operation, and its `based_on` is the service before.
-//! A `ServiceKey` is the cluster and the name of a service.
+//! When a member's host connects again, the server starts a job that redirects or removes the member. A member that is
+//! kept down for repairs is not touched before its own `start --on`.
 
 use super::secrets::add_secrets;
 use super::stages::{Participants, verb_stage};

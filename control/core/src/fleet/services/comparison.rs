@@ -3,9 +3,6 @@
 //! A Redis replica drops its own data when it copies its primary, so an empty or outdated primary would erase it. To
 //! prevent that, the primary reports how far its data goes (the *survey*), and each replica checks that it has nothing
 //! more.
-//!
-//! A `Draft` is the service as it should be after the operation, and its *stack* is the template that it was made from.
-//! An operation's `manner` holds the options of its command, such as `accept_loss`.
 
 use super::Fleet;
 use super::plan::is_full_member;

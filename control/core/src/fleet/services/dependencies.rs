@@ -1,7 +1,4 @@
 //! Checks an operation on a service against the services that it uses, and against those that use it.
-//!
-//! A `Draft` describes the service as it should be after the operation. A *member* is one role of a service on one
-//! host, and is *kept down* from `stop --on` until `start --on`.
 
 use super::Fleet;
 use super::requests::conflict;

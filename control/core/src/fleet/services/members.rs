@@ -1,9 +1,4 @@
 //! Updates a service's list of members on the server, as the steps of an operation succeed and as hosts report.
-//!
-//! A member is one role of a service on one host. An operation is a command, such as `grow` or `promote`, that runs as
-//! one job. Its *switch* is the point between two stages at which the new members and roles take effect, and its
-//! *debts* list the members that must be restored if it fails. A *deployment* is a version of the settings with the
-//! files rendered from it, and has a fingerprint of each member's files.
 
 use super::{Services, service_key};
 use crate::model::job::{self, JobId, Task};

@@ -1,17 +1,9 @@
-//! Runs the operations of services, such as adding a service or changing its settings. A service is software such as
-//! ZooKeeper or Redis, and a *member* is one of its roles on one host.
+//! Runs the operations of services, such as adding a service or changing its settings.
 //!
 //! An operation is one exclusive job, whose `stages` depend on its kind. If it fails, each member that was told to
 //! change owes a restore (a *debt*), and takes part in rollback jobs until one succeeds on that member. A change of
 //! membership is not rolled back: it takes effect at one stage (its *switch*), and can be repeated until then. The test
 //! cases are in `tests/services/`.
-//!
-//! `requests` begins an operation, `plan` and `stages` build its job, `members` updates the list of members, and
-//! `rollback` undoes a failure. `comparison` lets Redis members compare their data, and `repair` protects it from empty
-//! members. `catch_up` applies what a host has missed while it was absent, and `dependencies` checks the services that
-//! use each other. `placement` tells updates where the members are.
-//!
-//! An exclusive job waits for earlier exclusive jobs on its hosts. A host's *facts* are what its agent reports.
 
 mod catch_up;
 mod comparison;

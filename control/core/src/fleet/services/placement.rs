@@ -1,8 +1,4 @@
-//! Tells updates where the members of services are, so that an update can respect them. A *member* is one role of a
-//! service on one host.
-//!
-//! A member's `folder` is the role in which it joined, and names it on its host. An *operation* is one command that
-//! acts on a service. A host's *facts* are what its agent reports, including the state of each member.
+//! Tells updates where the members of services are, so that an update can respect them.
 
 use std::collections::BTreeMap;
 

@@ -1,13 +1,4 @@
 //! Plans the job of an operation on a service: which members take part, and which stages run in which order.
-//!
-//! A member is one role of a service on one host, and a `Draft` describes the service as it should be after the
-//! operation. The operations `grow`, `shrink`, `replace` and `promote` have a *switch*, the point between two
-//! stages at which the new members and roles take effect.
-//!
-//! A draft's `based_on` is the service before the operation, and `named_ids` are the members that the command names. A
-//! `Verb` says what a step does on a host. A role *has an admission* if the existing members must take in each new one.
-//! To *rotate* is to make running members accept the secrets that their hosts have now, and to *reload* is to make them
-//! load the new list of members. `row` is the saved operation, which has *skipped* the absent or removed hosts.
 
 use anyhow::{Context, Result};
 

@@ -1,14 +1,7 @@
 //! Checks a request for an operation on a service, such as `add`, `set` or `stop`, and begins the operation's job.
 //!
-//! The request carries a `Draft`, which describes the service as it should be afterwards. It is refused if the service
-//! is busy or has changed meanwhile, if a dependency forbids it, or if the hosts of its members cannot take part.
-//!
-//! A *member* is one role of the service on one host. A draft's `based_on` is the service before the operation, and its
-//! `manner` holds the operation's time limits and flags. A *deployment* is a version of the settings with the files
-//! rendered from it.
-//!
-//! An operation's `Ticket` is the random name by which the hosts know it. It starts, changes or stops its *chosen*
-//! members, and only runs a script of the *informed* ones.
+//! The request is refused if the service is busy or has changed meanwhile, if a dependency forbids it, or if the hosts
+//! of its members cannot take part.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! Gives the job of a service the references to its named secrets, which are values stored at the server.
+//! Gives the job of a service the references to its named secrets.
 //!
-//! Only the step that *prepares* a host gets the values. The host keeps a copy, with which the later steps and a
-//! rollback work even if a secret changes meanwhile. A *deployment* is a version of the settings with its files.
+//! Only the step that prepares a host gets the values. The host keeps a copy, with which the later steps and a rollback
+//! work even if a secret changes meanwhile.
 
 use crate::engine::StageHosts;
 use crate::model::step::Step;

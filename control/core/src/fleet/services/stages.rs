@@ -1,12 +1,6 @@
 //! Builds the stages of the jobs that carry out an operation on a service, or roll it back.
 //!
-//! Each stage runs one step on the hosts of some members, where a member is one role of the service on one host. This
-//! module also sets each stage's time limit, and how many hosts run it at once.
-//!
-//! A `Verb` says what a step does. `Rotate` makes a member accept new secrets, and `Settle` makes it drop the others.
-//! `Change` restarts it with the new files, and `Repair` does so only if it is unhealthy. An operation's `Manner` holds
-//! its time limits and flags: a member must be healthy within `ready`, and stay so for `soak`. A `Debt` names a member
-//! that must be restored. The *stack* describes the service's software, with its roles and scripts.
+//! This module also sets each stage's time limit, and how many hosts run it at once.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Puts an item into the command of a batch, which runs one command for each of many items.
+//! Puts an item into the command of a batch.
 //!
 //! The item replaces a placeholder, by default `{}`. On request, GNU parallel's other replacement strings, such as
 //! `{.}`, are replaced too.

@@ -1,8 +1,6 @@
 //! The steps that the server sends to hosts during an operation on a service, such as `add`, `set` or `promote`.
 //!
-//! Most steps act on a *member*, which is one role of the service on one host, and whose *storage* is the folder with
-//! its data. The scripts named here, such as `install.sh`, come from the service's *stack*, which describes its
-//! software. A *stage* is the part of a job that runs one step on a set of hosts, so they all get the same step.
+//! All hosts of a stage get the same step.
 
 use std::collections::BTreeMap;
 use std::fmt;

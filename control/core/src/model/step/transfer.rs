@@ -1,7 +1,4 @@
 //! The steps, performed by the agent's own program, that move files between the server and a host.
-//!
-//! `Put` writes an *artifact*, which is a file stored at the server, to a host. `Get` sends a host's files to the
-//! server.
 
 use std::fmt;
 

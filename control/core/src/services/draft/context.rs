@@ -1,9 +1,7 @@
 //! Builds the variables with which the server renders a stack's templates into the configuration files of a service's
 //! members.
 //!
-//! A *stack* describes the software that a service runs, and a *member* is one role on one host. A [`Recipe`] holds the
-//! stack with the user's settings. Settings whose names begin with the prefix [`CONF`] go into the variable `conf`.
-//! A `Draft` is the service as an operation is going to leave it.
+//! Settings whose names begin with the prefix [`CONF`] go into the variable `conf`.
 
 use std::collections::BTreeMap;
 

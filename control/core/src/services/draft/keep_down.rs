@@ -1,8 +1,8 @@
 //! Validates the requests `stop --on` and `start --on`, and keeps other requests from starting a member that is down
 //! for repairs.
 //!
-//! A *member* is one role of a service on one host. It is *kept down* from `stop --on` until `start --on`, and all other
-//! operations leave it out. An error is a message for the user, and begins with the request's field that is wrong.
+//! A member is *kept down* from `stop --on` until `start --on`, and all other operations leave it out. An error is a
+//! message for the user, and begins with the request's field that is wrong.
 
 use anyhow::{Result, bail};
 

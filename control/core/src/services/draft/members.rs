@@ -1,8 +1,4 @@
 //! Assigns hosts to the roles of a service, when the server drafts an operation from a user's request.
-//!
-//! Each role on a host is a *member*. A member gets a permanent id, an address, and an *offset*: a number that
-//! templates add to its ports, so that members with the same address do not collide. A *stack* describes the
-//! service's software, and its `Manifest` lists the roles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

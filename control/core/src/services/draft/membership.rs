@@ -1,7 +1,5 @@
 //! Validates the requests that name members of an existing service, and applies them to its list of members. These
-//! requests are `grow`, `shrink`, `replace`, `promote` and `restart`. A *member* is one role on one host, and the
-//! service's *stack* describes its software and its roles. A member is `joining` until the service has accepted it,
-//! `replacing` until the member that it replaces has left, and `behind` until it has learnt of a promotion.
+//! requests are `grow`, `shrink`, `replace`, `promote` and `restart`.
 //!
 //! The result is only a draft of the operation: nothing here contacts a host. An error is a message for the user, and
 //! usually begins with the request's field that is wrong, in the format that [`crate::model::field`] reads.

@@ -1,7 +1,7 @@
 //! Turns a user's request into a draft, which describes a service as it should be after the requested operation.
 //!
-//! A [`Draft`] depends only on saved rows, so the server can build and render it outside the thread of the fleet, its
-//! state machine. The fleet refuses the draft if the service has changed since.
+//! A [`Draft`] depends only on saved rows, so the server can build and render it outside the fleet's thread. The fleet
+//! refuses the draft if the service has changed since.
 
 mod context;
 mod keep_down;
@@ -78,7 +78,7 @@ pub struct Draft {
     pub name: String,
     /// The service as it was, if it existed.
     pub based_on: Option<Service>,
-    /// All members that the service has after the operation. A member is one role on one host.
+    /// All members that the service has after the operation.
     pub members: Vec<Member>,
     /// The ids of the members that the request names in order to add, promote, start, stop or restart them.
     pub(crate) named_ids: Vec<u32>,
@@ -90,8 +90,7 @@ pub struct Draft {
     pub uses: BTreeMap<String, Service>,
     /// The settings version, which may be the current one.
     pub version: Version,
-    /// The service's deployment (a settings version with its rendered files), if the operation keeps it. Otherwise the
-    /// stack's templates have to be rendered.
+    /// The service's deployment, if the operation keeps it. Otherwise the stack's templates have to be rendered.
     pub kept: Option<Deployment>,
 }
 

@@ -2,9 +2,9 @@
 //! primary lacks. The agent on each member's host reads the files and queries Redis, and this module only judges the
 //! results. In this file, "the server" is the member's Redis process.
 //!
-//! Redis names each replication stream by an id, and a place in a stream by an offset. Its append-only file, called
-//! the *log* here, records neither. So the agent keeps both in a [`Note`] inside the member's *storage* (its data
-//! folder), where they follow each copy and restore of the files.
+//! Redis names each replication stream by an id, and a place in a stream by an offset. Its append-only file, called the
+//! *log* here, records neither. So the agent keeps both in a [`Note`] inside the member's storage, where they follow
+//! each copy and restore of the files.
 
 #[cfg(test)]
 mod tests;

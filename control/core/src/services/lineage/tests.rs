@@ -1,7 +1,4 @@
 //! Tests the rules that decide whether a Redis primary has all the data of a replica.
-//!
-//! A `Look` is one observation of a member. A `Note` is the replication history that is saved beside its data, and an
-//! `Extent` says how far that data goes. A `Mark` remembers, outside the data folder, how far the member has ever got.
 
 use super::*;
 

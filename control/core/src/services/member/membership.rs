@@ -1,9 +1,7 @@
 //! The steps in which a member joins or leaves its service, takes part in a promotion, or learns that other members
-//! have changed. They run on the member's host. A *release* is the set of files and software with which a member runs.
+//! have changed. They run on the member's host.
 //!
-//! None of these steps deletes data, and each can be repeated after it was killed. All IO goes through the member's
-//! [`Site`]. A step's `manner` holds the time limits and flags of its operation, and its `ticket` identifies that
-//! operation.
+//! None of these steps deletes data, and each can be repeated after it was killed.
 
 use std::time::Duration;
 

@@ -1,17 +1,9 @@
-//! Decides what each step of a service's operation does to one member, which is one role of the service on one host.
-//! The agent on that host runs the steps, and all IO is behind [`Site`]. A *release* is the set of files and software
-//! with which a member runs, and its *storage* is its data folder.
+//! Decides what each step of a service's operation does to one member. The agent on the member's host runs the steps,
+//! and all IO is behind [`Site`].
 //!
 //! Two rules hold even if a step is killed at any moment. A healthy member stops for a change or a rollback only after
 //! the stack's `safe.sh` has confirmed that the service can spare it. The [`Record`] names the release to roll back to
 //! before anything stops.
-//!
-//! This file starts and stops a member. The module `rolling` changes and restores it, `membership` lets it join,
-//! leave and take another role, and `storage` initialises and repairs its storage.
-//!
-//! A step's `manner` holds the time limits and flags of its operation, and its `ticket`
-//! identifies that operation. The *stack* is the folder of scripts that runs the software, and a *verdict* is the
-//! assessment of the member's health that the agent reports to the server.
 
 mod membership;
 mod record;

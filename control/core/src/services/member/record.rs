@@ -1,10 +1,6 @@
 //! The data that an agent keeps about each member of a service on its host: the releases that the member runs with, its
 //! record, and the verdict of its health checks. The server also uses these types to pack the rendered files for the
 //! hosts.
-//!
-//! A *member* is one role of a service on one host, and its *storage* is its data folder. A *stack* is the folder of
-//! scripts and templates that describes the service's software. An *operation* changes a service in *steps*, which the
-//! hosts carry out. A *promotion* is an operation that changes a member's role.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -43,7 +39,7 @@ pub struct Release {
     pub fingerprint: Digest,
     /// Number of the settings version.
     pub settings_version: u32,
-    /// The artifact (a file stored at the server) with the stack's folder.
+    /// The artifact with the stack's folder.
     pub stack: Digest,
     /// The stack's version.
     pub stack_version: String,

@@ -1,13 +1,8 @@
 //! The steps that change one member while the rest of its service keeps running, and that roll such a change back. They
 //! run on the member's host.
 //!
-//! A change restarts the member with another *release*, which is a set of files, software and secrets. Before a healthy
-//! member stops, the stack's `safe.sh` must confirm that the service can spare it. The same applies to a member whose
-//! checks time out, except when a change that has never passed its checks is rolled back.
-//!
-//! All IO goes through the member's [`Site`]. A step's `manner` holds the time limits and flags of its operation, and
-//! its `ticket` identifies that operation. To *soak* is to keep checking a restarted member for a set time. A member's
-//! *verdict* is the saved result of its health checks.
+//! Before a healthy member stops, the stack's `safe.sh` must confirm that the service can spare it. The same applies to
+//! a member whose checks time out, except when a change that has never passed its checks is rolled back.
 
 use std::time::Duration;
 

@@ -1,7 +1,4 @@
 //! The trait behind which all IO of a member's steps happens. The agent implements it with real files and processes.
-//!
-//! A member is one role of a service on one host, its *storage* is its data folder, and a *release* is the set of files
-//! and software with which it runs.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The steps that inspect, initialise and repair a member's storage. [`crate::services::repair`] decides what the
-//! service needs, and this module does one member's part of it.
+//! The steps that inspect, initialise and repair a member's *storage*, the folder with its data.
+//! [`crate::services::repair`] decides what the service needs, and this module does one member's part of it.
 
 use anyhow::{Result, anyhow, bail, ensure};
 
