@@ -1,5 +1,4 @@
-//! Starts a command on a managed host, copies its output to the task's log, and waits for it to exit. This code runs in
-//! the *runner*, the process that carries out one order (a task from the control server).
+//! Starts a command on a managed host, copies its output to the task's log, and waits for it to exit.
 //!
 //! The runner is a subreaper, so every process that the command starts remains its descendant, even one that detaches
 //! itself. A cancellation or a timeout therefore stops them all. A command that exits by itself leaves its daemons
@@ -46,8 +45,7 @@ pub(super) struct CommandSpec<'a> {
     pub(super) user: Option<&'a Account>,
     pub(super) cwd: Option<&'a str>,
     pub(super) stdin: Option<&'a [u8]>,
-    /// Set if the command is a *step*: work that Hearsay's own program performs, such as a part of an update, of a
-    /// service's operation or of a file transfer.
+    /// Set if the command is a step.
     pub(super) step: Option<Step>,
 }
 

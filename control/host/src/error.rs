@@ -1,4 +1,4 @@
-//! The fatal errors of a managed host's processes: the agent, a runner (which runs one task), and a step of an update.
+//! The fatal errors of a managed host's processes: the agent, a runner, and a step of an update.
 
 /// The reason why a process of the host cannot continue. The message includes the remedy.
 #[derive(Debug, thiserror::Error)]

@@ -1,7 +1,6 @@
 //! Implements the action `exec`, which runs a command or a script on a managed host.
 //!
-//! It also launches *steps*: parts of an update or of a service's operation, which run as a command of Hearsay's own
-//! program. A `TaskStop` ends the task with an outcome and a reason, in place of an exit code.
+//! It also launches steps, which run as a command of Hearsay's own program.
 
 use std::fs;
 
@@ -20,7 +19,7 @@ use super::mask;
 use super::script::SavedScript;
 use super::task::{Task, TaskStop};
 
-/// The largest env file (a file on the host with secret variables) that is read, in bytes.
+/// The largest env file that is read, in bytes.
 const ENV_FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The failure that the process of a step has reported.

@@ -1,7 +1,7 @@
 //! Enrols a machine as a host of a control server, and keeps the resulting credentials in the agent's data folder.
 //!
-//! To enrol, the agent presents a *join token* (the server's address, its certificate and a secret) together with a
-//! random key, which identifies the host from then on. The data folder has these entries:
+//! To enrol, the agent presents a join token together with a random key, which identifies the host from then on. The
+//! data folder has these entries:
 //!
 //! ```text
 //! lock       held by the agent, with its process number
@@ -11,7 +11,7 @@
 //! hardware   UUID of the machine that was enrolled, if its firmware has one
 //! machine    identity of the machine, if /etc/machine-id does not serve
 //! ssh        the way to the machine, if it is a host by SSH. Its tasks take turns with the locks `login.N`
-//! orders/    a folder for each order, which is a task from the server (see `control/core/src/host/orders.rs`)
+//! orders/    a folder for each order (see `control/core/src/host/orders.rs`)
 //! ```
 
 use std::fs::{self, File};

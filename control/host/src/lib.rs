@@ -1,27 +1,12 @@
 //! The managed host of the control plane: the part of an agent that runs a control server's orders and reports their
 //! results. This crate is internal to Hearsay, and may change with any release.
 //!
-//! An *order* is the numbered message in which the server tells a host to run a task. Each order gets a folder, and a
-//! process of its own, the *runner*. One thread of the agent, the *order thread*, manages all orders.
+//! Each order gets a folder, and a process of its own, the runner. One thread of the agent, the *order thread*, manages
+//! all orders.
 //!
 //! ```text
 //!  server ◀─ gRPC ─▶ session ◀─ messages ─▶ host, on a thread of its own ─▶ orders/57/ ◀─ runner ─▶ command
 //! ```
-//!
-//! - `identity` manages the agent's data folder and key, and enrols the machine at the server.
-//! - `session` keeps the gRPC stream to the server, and reopens it whenever it breaks.
-//! - [`Host`] decides what happens to each order. `machine` gives it access to files and processes, `log` stores the
-//!   output, and `facts` describes the machine.
-//! - `runner` is the process that runs one order, and `task` holds that order's log and time limit. The runner and the
-//!   agent notify each other through `wake`.
-//! - `command` starts and stops a command, optionally under another user's `account`. `processes` finds the processes
-//!   that the command has started.
-//! - `exec`, `file` and `reboot` implement the actions of those names. `env_file` and `script` serve `exec`.
-//! - `steps` installs software updates, and checks the health of what they installed. `unpack` extracts archives.
-//! - `ssh` performs the same actions on another machine, which has no agent.
-//! - `transfer` moves files to and from the server, and `relay` passes a local request for an update on to it.
-//! - `mask` hides secrets in a task's output, `names` generates the names of temporary files, and `tool_settings`
-//!   passes the agent's variables for Docker and proxies on to the system tools that updates run.
 //!
 //! No order runs twice: if a runner dies without a result, its order ends as "interrupted". A running command is not
 //! disturbed when the agent or the server stops.

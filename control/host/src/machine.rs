@@ -1,7 +1,5 @@
 //! Implements `System`, through which the host's state machine reaches files and processes, for the real machine. The
 //! simulator has another implementation.
-//!
-//! An *order* is a task from the control server. Each order has a folder, and a *runner* process that carries it out.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Seek as _, Write as _};

@@ -1,8 +1,7 @@
 //! Finds and signals the processes that a command has started, by reading `/proc`.
 //!
 //! Processes are found as descendants of a known process, or by a *mark*: an environment variable that they inherit.
-//! There is a mark for each order (a task from the control server), and for each command of a step (a part of an update
-//! or of a service's operation).
+//! There is a mark for each order, and for each command of a step.
 
 use std::collections::BTreeSet;
 use std::fs;

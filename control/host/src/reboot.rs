@@ -1,8 +1,7 @@
 //! Implements the action `reboot` on a managed host.
 //!
 //! The reboot kills the process that runs the task. So that process first saves an id of the current boot in the task's
-//! folder, and the agent reports success when it later finds a different id. The host knows a task as an *order* from
-//! the server, so that folder is an `OrderFolder`.
+//! folder, and the agent reports success when it later finds a different id.
 //!
 //! On a host with members of services, the task first waits until the services can spare them. After the boot, the
 //! agent starts a second process for the task, which waits until they are healthy again.

@@ -1,10 +1,7 @@
-//! The *runner*: the process that carries out one order, which is a task from the control server.
+//! The *runner*: the process that carries out one order.
 //!
 //! The agent starts `hearsay runner FOLDER` with the order's locked file `order` as standard input. The runner outlives
 //! its agent, and a later agent sees from that lock that it is still running.
-//!
-//! An order's `Work` is its action together with the options. A *step* is an action that Hearsay's own program
-//! performs, such as a part of an update or a file transfer.
 
 use std::io;
 use std::path::{Path, PathBuf};

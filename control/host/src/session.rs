@@ -1,5 +1,5 @@
-//! Keeps the *session*: the gRPC stream over which an agent receives orders from its control server and reports
-//! results. The agent opens the connection, and reconnects whenever it breaks.
+//! Keeps the gRPC stream over which an agent receives orders from its control server and reports results. The agent
+//! opens the connection, and reconnects whenever it breaks.
 
 use std::time::{Duration, Instant};
 

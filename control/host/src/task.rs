@@ -1,8 +1,7 @@
 //! Gives a runner the log, the time limit and the cancellation of its task.
 //!
-//! A runner is the process that carries out one order, the server's message that tells a host to run a task. The code
-//! of each action writes its output through `Task`, which masks secrets and wakes the agent to send the new output to
-//! the server.
+//! The code of each action writes its output through `Task`, which masks secrets and wakes the agent to send the new
+//! output to the server.
 
 use std::fs::File;
 use std::io::Read as _;

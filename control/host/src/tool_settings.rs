@@ -2,9 +2,9 @@
 //! run.
 //!
 //! Commands, hooks and the scripts of stacks must not get these variables: a proxy would capture their health checks,
-//! and its address may contain a password. So the variables travel under a prefixed name through the runner (the
-//! process of a task) and the step. The step removes the prefixed variables from everything that it starts, and sets
-//! the real ones only for the tools that need them.
+//! and its address may contain a password. So the variables travel under a prefixed name through the runner and the
+//! step. The step removes the prefixed variables from everything that it starts, and sets the real ones only for the
+//! tools that need them.
 
 use std::env::var_os;
 use std::ffi::OsString;

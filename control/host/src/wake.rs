@@ -1,7 +1,6 @@
 //! Lets an agent and a runner wake each other through two named pipes.
 //!
-//! An *order* is a task that the control server has sent to this host. The agent keeps a folder for each order, and
-//! starts a separate process, the *runner*, to carry it out. The pipes are in that folder:
+//! The pipes are in the order's folder:
 //!
 //! ```text
 //! orders/57/wake-agent    the runner's standard output: a byte announces output, and end of file its exit

@@ -1,4 +1,4 @@
-//! Tests the parser of env files, whose lines `NAME=value` give a command its secrets.
+//! Tests the parser of env files.
 
 use std::process::Command;
 

@@ -34,8 +34,8 @@ pub(super) fn with_text(path: &str, old: Option<&OldFile>, text: &str) -> Result
     Ok(unified_diff(path, &String::from_utf8_lossy(&content), path, text))
 }
 
-/// Describes how an artifact (a file that is stored at the server) differs from the old file. The result is a diff if
-/// both are small and the artifact is text, and otherwise gives only their sizes.
+/// Describes how an artifact differs from the old file. The result is a diff if both are small and the artifact is
+/// text, and otherwise gives only their sizes.
 pub(super) fn with_artifact(
     path: &str,
     old: Option<&OldFile>,

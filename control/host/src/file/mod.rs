@@ -1,16 +1,7 @@
 //! Implements the action `file` (`hearsay put`) on a managed host: it writes a file, and restores the old one if the
 //! user's check command fails.
 //!
-//! The content is either a text in the task or an *artifact*, a file that is downloaded from the control server. The
-//! code runs in the *runner*, the process that carries out one order (a task from the server).
-//!
-//! - `target` describes the existing file and the wanted one. `attributes` copies the ACL, labels and other extended
-//!   attributes.
-//! - `lock` allows one change of a file at a time, even among hosts that share its folder.
-//! - `change` replaces the file in steps, each of which can be undone.
-//! - `compare` writes the output of a dry run.
-//! - `folder` copies a whole folder with the same guarantees.
-//! - `parents` creates the missing folders above the destination.
+//! The content is either a text in the task or an artifact that is downloaded from the control server.
 
 mod attributes;
 mod change;

@@ -1,8 +1,7 @@
 //! Performs the actions `exec`, `file` and `reboot` on a host that is reached by SSH.
 //!
 //! Each action becomes a shell script, such as `exec.sh` or `file.sh` with its variables prepended, which runs on the
-//! remote machine. A *step* is an action that Hearsay's own program performs, such as a part of an update. The only
-//! step that works here is the `put` of one file. A task's *order* is the server's message that asked for it.
+//! remote machine. The only step that works here is the `put` of one file.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -140,8 +139,8 @@ fn read_secrets(remote: &RemoteMachine, path: &str, task: &mut Task<'_>) -> Resu
     }
 }
 
-/// Writes a remote file through `file.sh`. The content is the artifact (a file that is stored at the server) if there
-/// is one, and otherwise the text in `file`.
+/// Writes a remote file through `file.sh`. The content is the artifact if there is one, and otherwise the text in
+/// `file`.
 fn put_file(
     remote: &RemoteMachine,
     file: &File,

@@ -1,7 +1,7 @@
 //! The agent that acts for a host that is reached by SSH.
 //!
-//! It does not gossip and has no API, so only its session (its connection to the control server) shows whether the host
-//! is up. It therefore probes the machine regularly by logging in, and keeps the session only while that succeeds.
+//! It does not gossip and has no API, so only its session shows whether the host is up. It therefore probes the machine
+//! regularly by logging in, and keeps the session only while that succeeds.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

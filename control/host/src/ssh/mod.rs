@@ -1,15 +1,9 @@
 //! Manages a machine on which nothing is installed. An agent on another machine enrols in its name, and runs its orders
-//! (tasks from the control server) through `ssh`. As on any host, each order has a local process, the *runner*.
+//! through `ssh`.
 //!
 //! ```text
 //!  server ◀─▶ agent ─▶ orders/57/ ◀─ runner ─▶ ssh ═══▶ sh: wrapper.sh ─▶ command
 //! ```
-//!
-//! - `agent` keeps a session with the server only while its `probe` of the remote machine succeeds.
-//! - `connection` is one `ssh` process with a remote shell. `shell` quotes text for that shell.
-//! - `wrapper` runs a script remotely, and stops its processes after a cancellation or a lost connection.
-//! - `sudo` replaces the remote shell with a root shell, if the SSH user's own rights do not suffice.
-//! - `actions` turns an order into such scripts.
 
 pub(super) mod actions;
 pub mod agent;

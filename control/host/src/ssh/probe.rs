@@ -1,5 +1,5 @@
-//! Probes a host that is reached by SSH: logs in, checks that the needed tools are installed, and collects the *facts*
-//! (system, resources and load) that the agent reports to the control server.
+//! Probes a host that is reached by SSH: logs in, checks that the needed tools are installed, and collects the facts
+//! that the agent reports to the control server.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,8 +1,5 @@
 //! Switches the remote shell of a host that is reached by SSH to root, if the SSH user's own rights do not suffice for
 //! a task. `sudo.sh` is the part that runs on the remote machine.
-//!
-//! A *report* is a line by which a remote script gives its result. It is marked with the connection's *token*, a random
-//! word, to tell it from other output.
 
 use anyhow::anyhow;
 use hearsay_control::model::text;

@@ -2,9 +2,6 @@
 //!
 //! Before a patch's reboot, it saves which daemons run. Afterwards, each of them that systemd starts at boot must run
 //! again. The reboot of an ordinary job only waits for the members of services.
-//!
-//! A patch's *neighbours* are the units that its packages affect, and a `Record` is its saved state on this host. The
-//! module `reserved` keeps JSON files that can be replaced even on a full disk.
 
 use std::path::{Path, PathBuf};
 

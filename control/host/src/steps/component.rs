@@ -1,8 +1,6 @@
-//! Gives access to the folder of a *component*, a piece of software that updates manage on this host.
+//! Gives access to the folder of a component.
 //!
-//! The folder has a *record* of each update, which is named after the update's *ticket*, a random
-//! identifier. *Neighbours* are the systemd units that an update may stop as a side effect. The *verdict* is the result
-//! of the regular health checks that the agent's tracker runs. The layout within the agent's data folder is:
+//! The layout within the agent's data folder is:
 //!
 //! ```text
 //! components/
@@ -26,9 +24,6 @@
 //!       downloads/
 //!       output.log     output of daemons and recoveries
 //! ```
-//!
-//! A *step* is one part of an update, such as installing, or restoring the old version. The module `reserved` stores
-//! JSON in files whose disk space is set aside in advance.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io::{self, ErrorKind};

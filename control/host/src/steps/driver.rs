@@ -1,9 +1,7 @@
 //! Implements updates of the kind `driver`, which replace one kernel module.
 //!
-//! The new module is first loaded from the agent's data folder. It is copied to `/lib/modules` only after the *soak*,
-//! the time for which it must stay healthy. A machine that crashes before then boots with the old module.
-//!
-//! A `Record` stores an update's progress on this host, and its *ticket* is the update's random identifier.
+//! The new module is first loaded from the agent's data folder. It is copied to `/lib/modules` only after the soak. A
+//! machine that crashes before then boots with the old module.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _};

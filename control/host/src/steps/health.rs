@@ -1,8 +1,7 @@
-//! Runs one health check of a component (a piece of software that `hearsay update` has installed), or of all the host's
-//! components during a patch (an update of the system's packages).
+//! Runs one health check of a component, or of all the host's components during a patch.
 //!
 //! The steps of an update run this check, and so does the agent at regular intervals between updates. It also covers
-//! the component's neighbours, the systemd units and Docker containers that a change may stop as a side effect.
+//! the component's neighbours.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

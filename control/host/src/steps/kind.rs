@@ -1,9 +1,7 @@
 //! Defines `UpdateKind`, the interface of the ways to install a component: archive, apt, dnf, container and driver
 //! (a kernel module).
 //!
-//! A component is a piece of software that `hearsay update` manages on a host. The steps of an update call the methods
-//! of its kind, and pass along the `Record` in which the host stores the update's progress. This file also has the
-//! helpers that all kinds share.
+//! This file also has the helpers that all kinds share.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

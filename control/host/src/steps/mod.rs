@@ -1,22 +1,5 @@
-//! Runs the *steps* of software updates on a managed host: prepare, install, verify and restore. Each step is a process
-//! `hearsay step VERB JSON`, and `hearsay_control::installer` decides what it does in which order. A *component* is a piece of
-//! software that updates manage.
-//!
-//! - `site` is the machine as the installer sees it. It hands the work to the component's `kind` (its way of
-//!   installing), and `health` checks the result.
-//! - The kinds are `archive`, `packages`, `container` and `driver`, which uses `module`.
-//! - `services` controls systemd units. `neighbours` keeps the units running that depend on a component, and `restarts`
-//!   restarts those that still use replaced files, which `stale` finds. `usage` reads which files processes use.
-//! - `boot` finds out whether the daemons have returned from the reboot that a patch has asked for.
-//! - `transaction` keeps jobs apart from the transactions of package managers.
-//! - `notes` saves warnings and results for the user.
-//! - `component` is a component's folder. It has the records of its updates, as `reserved` files that can be rewritten
-//!   on a full disk, and its `lock` files.
-//! - `shell` runs commands, and `output` logs what they and their daemons write.
-//! - `own` adds the checks for an update of Hearsay itself.
-//! - `members` has the steps and checks of services, such as Redis.
-//! - `report` and `tracker` run in the agent: `report` describes the components to the server, and `tracker` starts
-//!   health checks and recoveries.
+//! Runs the steps of software updates on a managed host: prepare, install, verify and restore. Each step is a process
+//! `hearsay step VERB JSON`, and `hearsay_control::installer` decides what it does in which order.
 
 mod archive;
 pub(super) mod boot;
@@ -88,8 +71,8 @@ pub fn run_if_requested() -> Option<Result<ExitCode, Error>> {
     let outcome = match &*verb.to_string_lossy() {
         CHECK_VERB => tracker::check_health(&ComponentFolder::from_path(argument.into())),
         RECOVER_VERB => tracker::recover(&ComponentFolder::from_path(argument.into())),
-        // These three take the folder of a member, which is one role of a service on this host. systemd runs the guard
-        // before it starts a member, and the supervisor runs a member where there is no systemd.
+        // These three take the folder of a member. systemd runs the guard before it starts a member, and the supervisor
+        // runs a member where there is no systemd.
         members::CHECK_VERB => members::check_health(Path::new(&argument)),
         members::GUARD_VERB => members::guard_start(Path::new(&argument)),
         members::SUPERVISE_VERB => members::supervise(Path::new(&argument)),
@@ -124,8 +107,7 @@ pub fn run_if_requested() -> Option<Result<ExitCode, Error>> {
     })
 }
 
-/// Runs a step for a task. `order` is the task's folder, `orders/N` in the agent's data folder. A step's *ticket*
-/// identifies its update, and a *release* describes the version to install.
+/// Runs a step for a task. `order` is the task's folder, `orders/N` in the agent's data folder.
 fn run(step: &Step, order: &Path) -> Result<(), Failure> {
     let data = order
         .ancestors()

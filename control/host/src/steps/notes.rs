@@ -1,7 +1,5 @@
 //! Saves the report in which the steps of an update leave warnings and other results for the person who started it. A
 //! host keeps only the newest report, and the agent sends it to the server with the other facts about the host.
-//!
-//! A *ticket* identifies an update. The module `reserved` keeps JSON files that can be replaced even on a full disk.
 
 use std::path::{Path, PathBuf};
 

@@ -1,6 +1,5 @@
-//! Writes the output of a step (a process that installs, checks or restores software on this host) and of its commands.
-//! The output goes to the task's log. If the agent started the step by itself, it goes to a file instead: `output.log`
-//! of the component (the updated software), or `scripts.log` of a service's member.
+//! Writes the output of a step and of its commands. The output goes to the task's log. If the agent started the step by
+//! itself, it goes to a file instead: `output.log` of the component, or `scripts.log` of a service's member.
 //!
 //! A daemon inherits the output pipe of the command that started it, and would die of SIGPIPE without a reader. So a
 //! small helper process takes over the pipe until its last writer has exited, and keeps the newest output in

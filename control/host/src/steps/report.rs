@@ -1,6 +1,5 @@
-//! Collects what the agent reports to the server about updates: the version and health of each component (a piece of
-//! software that an update has installed), the last step's report, and the pending package upgrades. These are part of
-//! the host's *facts*.
+//! Collects what the agent reports to the server about updates: the version and health of each component, the last
+//! step's report, and the pending package upgrades. These are part of the host's facts.
 
 use std::path::Path;
 
@@ -33,7 +32,7 @@ pub(crate) fn read_facts(data: &Path) -> Facts {
         components.extend(described);
 
         // Of each component's newest update, the server learns whether it found its version installed already, and
-        // which version was installed before. The ticket is the random name by which hosts know the update.
+        // which version was installed before.
         let newest = records.into_iter().max_by_key(|record| record.number);
         let identical = newest.as_ref().filter(|record| record.findings.is_identical);
         facts.unchanged.extend(

@@ -1,8 +1,5 @@
 //! Runs after packages have changed. It restarts the systemd units that a patch asks for, and reports the stale
-//! processes, which still use programs or libraries that the change has replaced.
-//!
-//! A *patch* is an update that installs pending package upgrades. An update *is identical* if it changes no package.
-//! A `Record` is the saved state of one update on this host.
+//! processes.
 
 use std::time::{Duration, Instant};
 

@@ -224,8 +224,7 @@ pub(super) fn check(shell: &mut Shell, names: &[String], restarts: &RestartCount
     verdicts.into_iter().collect()
 }
 
-/// The file that stores the restart counters of a component's units as they were at its last check. A component is a
-/// piece of software that updates manage on this host.
+/// The file that stores the restart counters of a component's units as they were at its last check.
 pub(super) struct RestartCounters(PathBuf);
 
 impl RestartCounters {

@@ -1,5 +1,4 @@
-//! Runs the external commands of a step (a process that installs, checks or restores software on this host), within a
-//! time limit.
+//! Runs the external commands of a step, within a time limit.
 //!
 //! Each command gets a *mark*, a unique value in an environment variable that its descendants inherit. The mark
 //! identifies the processes to kill when the command runs out of time, or when the step has died.

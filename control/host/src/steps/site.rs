@@ -1,13 +1,8 @@
 //! Does the IO for one step of an update on this host, such as preparing, installing or restoring a component.
 //!
-//! `hearsay_control::installer` decides what happens, and calls the trait `Surroundings`, which this file implements. The code
-//! here handles locks, records, systemd units and syncing, and leaves the installation itself to the update's kind
-//! (archive, apt and so on).
-//!
-//! A *component* is a piece of software that updates manage, a *release* describes the version to install, and a
-//! *restore* undoes an update. A *patch* installs pending package upgrades. An update *is identical* if its version is
-//! installed already. A *record* is the saved state of one update on this host, and an *order* is a task that the
-//! server has sent.
+//! `hearsay_control::installer` decides what happens, and calls the trait `Surroundings`, which this file implements.
+//! The code here handles locks, records, systemd units and syncing, and leaves the installation itself to the update's
+//! kind (archive, apt and so on).
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -36,8 +31,8 @@ use super::{boot, cannot, health, lock, members, own, packages, report, restarts
 use crate::machine::{Machine, OrderFolder};
 use crate::processes;
 
-/// The longest time for which a step waits for a recovery, which is a restore that the agent began by itself. The
-/// server's order to restore often arrives just after a recovery has begun.
+/// The longest time for which a step waits for a recovery. The server's order to restore often arrives just after a
+/// recovery has begun.
 const RECOVERY_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The paths whose file systems are synced after a change. Syncing all file systems would hang on any dead network

@@ -1,11 +1,7 @@
-//! Runs the agent's regular health checks of components (the software that updates have installed), and its recoveries,
-//! which restore a component after an interrupted step.
+//! Runs the agent's regular health checks of components, and its recoveries.
 //!
 //! Each check or recovery is a child process, and [`Tracker`] decides when it is due. This file has both the agent's
-//! side and the code of the child processes. A `Duty` says which of the two a child does, and the exit code `LATER`
-//! says that it has to be repeated later.
-//!
-//! A *step* is one part of an update on this host, such as preparing, installing or restoring a component.
+//! side and the code of the child processes.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -47,8 +43,7 @@ pub(crate) struct ComponentTracker {
     read_at: Option<Duration>,
     /// True while a step that an earlier run of the agent began holds the lock for installing.
     is_blocked: bool,
-    /// Schedules the health checks of this host's *members*, which also pause while a step runs. A member is one role
-    /// of a service on one host, such as one server of a ZooKeeper cluster.
+    /// Schedules the health checks of this host's members, which also pause while a step runs.
     members: MemberTracker,
 }
 

@@ -1,5 +1,5 @@
-//! Downloads an artifact (a file that the server stores under its SHA-256) to this host. A download resumes after an
-//! interruption, and is verified against the digest at the end.
+//! Downloads an artifact to this host. A download resumes after an interruption, and is verified against the digest at
+//! the end.
 
 use std::fs::File;
 use std::io::Write;

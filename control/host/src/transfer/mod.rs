@@ -1,10 +1,6 @@
-//! Transfers files between a managed host and the control server, such as artifacts (the files that the server stores
-//! under their SHA-256).
+//! Transfers files between a managed host and the control server, such as artifacts.
 //!
 //! Transfers use a connection of their own, so that a large file never delays the agent's session with the server.
-//!
-//! `upload::get` sends files to the server, as the host's side of `hearsay get`. `pack` puts a folder, or the
-//! files that match a pattern, into an archive for it.
 
 mod download;
 mod pack;

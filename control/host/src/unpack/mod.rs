@@ -1,8 +1,7 @@
 //! Unpacks an untrusted archive on a managed host, for example to install an update.
 //!
-//! The modules `tar` (with `sparse`) and `zip` read the formats. All entries pass through the module `tree`, which
-//! never writes through a link, and enforces the limits on size and number. Owners, set-ID bits and the write
-//! permissions of group and others are not restored.
+//! All entries pass through the module `tree`, which never writes through a link, and enforces the limits on size and
+//! number. Owners, set-ID bits and the write permissions of group and others are not restored.
 
 mod sparse;
 mod tar;

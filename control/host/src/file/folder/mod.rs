@@ -1,9 +1,5 @@
 //! Copies a folder to a managed host for `hearsay put`: either all differences are applied, or none. The folder arrives
 //! from the server as a tar archive. Symbolic links within the folder are never followed.
-//!
-//! - `survey` finds the differences between the unpacked archive and the destination folder.
-//! - `surplus` finds the entries that only the destination has, if they are to be deleted.
-//! - `plan` applies the change in steps, each of which can be undone.
 
 mod plan;
 mod surplus;

@@ -1,7 +1,7 @@
 //! Refuses an update with `--into DIR` whose new version would start without data that the present one has.
 //!
-//! Such data is in the present release, as *stray* files that its archive did not have, or in `DIR/shared`. The files
-//! decide what is shared, not only the options of the present version: a rollback leaves the data where it is.
+//! Such data is in the present release, as stray files, or in `DIR/shared`. The files decide what is shared, not only
+//! the options of the present version: a rollback leaves the data where it is.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -1,13 +1,8 @@
 //! Implements updates of the kind `archive`. Three scripts in the archive, its *hooks*, install it, check its health
-//! and roll it back. The module `plain` handles archives without hooks, with the help of `data`, `owners` and
-//! `shared`. `strays` protects the data that programs write into a release.
+//! and roll it back.
 //!
-//! Each version of the *component* (the software that is updated) is unpacked in the component's folder `releases`, and
-//! the link `root/current` points to the installed one.
-//!
-//! A `Release` describes the version to install, and a `Record` stores an update's progress on this host. `Findings`
-//! are the result of preparing it, and its `Footprint` is the installed files that it replaces. A `Ticket` is the
-//! random name by which hosts know an update, and a `Side` is either the old or the new version.
+//! Each version of the component is unpacked in the component's folder `releases`, and the link `root/current` points
+//! to the installed one.
 
 mod data;
 pub(super) mod hooks;

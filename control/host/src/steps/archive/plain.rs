@@ -2,10 +2,7 @@
 //! `DIR/releases/VERSION`, and the link `DIR/current` points to it.
 //!
 //! Preparing unpacks the archive beside the other releases, under a hidden name. Installing and restoring then only
-//! rename folders and switch the link. The *ticket* in hidden names is the update's random identifier.
-//!
-//! A *component* is the software that is updated, and a `Record` stores an update's progress on this host. The module
-//! `reserved` stores JSON in files whose disk space is set aside in advance.
+//! rename folders and switch the link.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;

@@ -1,6 +1,5 @@
-//! Obtains the Docker image for an update of a container, and remembers the images that the component (the updated
-//! software) has used, so that `--prune` can remove them later. The module `reserved` stores that list as JSON, in a
-//! file whose disk space is set aside in advance.
+//! Obtains the Docker image for an update of a container, and remembers the images that the component has used, so that
+//! `--prune` can remove them later.
 
 use anyhow::{Context, Result, anyhow, bail};
 use hearsay_control::model::release::Release;

@@ -1,13 +1,5 @@
 //! Implements updates of the kind `container`, which replace a Docker container. The old container is stopped and kept
 //! under another name, so that a restore can revive it as it was.
-//!
-//! *Sidecars* are other containers that are tied to the replaced one, for example by sharing its network, and are
-//! replaced along with it. A *ticket* is an update's random identifier, and a `Record` stores its progress on this
-//! host. A *trial* is a container with the new options that is only inspected, and never started. The *component* is
-//! the named piece of software that is updated.
-//!
-//! To *set aside* a container is to stop it and to rename it to its name, an infix and the ticket. The infix is
-//! `REPLACED_INFIX` for the updated container, and `COPIED_INFIX` for a sidecar.
 
 pub(super) mod docker;
 mod hidden;

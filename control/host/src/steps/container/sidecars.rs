@@ -2,11 +2,7 @@
 //! replaces, or that link to it.
 //!
 //! Docker ties a sidecar to the id of that container. So the update replaces the sidecar too, by a copy with the same
-//! image and volumes. An old container is *set aside*: it is stopped, and renamed with an infix and the update's
-//! *ticket*, which identifies that update.
-//!
-//! A container's `whole` is the complete JSON that Docker prints for it, and a blueprint's `create` is the body of the
-//! request that creates a container.
+//! image and volumes.
 
 use anyhow::{Context, Result, bail};
 use hearsay_control::model::step::Ticket;

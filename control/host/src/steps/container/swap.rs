@@ -1,5 +1,5 @@
 //! Creates the new containers of an update, and sets old ones aside (stops and renames them) in a way that can be
-//! undone. A *ticket* is the random identifier of an update.
+//! undone.
 
 use anyhow::{Context, Result};
 use hearsay_control::model::release::Release;
@@ -19,8 +19,8 @@ pub(super) const TICKET_LABEL: &str = "hearsay.update";
 /// The infix in `NAME-before-TICKET`, the name under which the updated container is set aside.
 pub(super) const REPLACED_INFIX: &str = "-before-";
 
-/// The infix for a sidecar, a container that is copied because it depends on the updated one. It differs from
-/// `REPLACED_INFIX`, because the sidecar may have updates of its own, which must not take this container for theirs.
+/// The infix for a sidecar. It differs from `REPLACED_INFIX`, because the sidecar may have updates of its own, which
+/// must not take this container for theirs.
 pub(super) const COPIED_INFIX: &str = "-beside-";
 
 /// Returns the former name of a container that an update has set aside, and the ticket of that update. Returns `None`

@@ -1,8 +1,5 @@
 //! Creates *trial* containers, which are inspected and removed without ever running. They let Docker validate an
 //! update's options before the old container stops, and show which configuration those options produce.
-//!
-//! A *ticket* is the random name that identifies the update on the hosts. A container's `whole` is the complete JSON
-//! that Docker has printed for it.
 
 use anyhow::{Context, Result, anyhow};
 use hearsay_control::model::release::Release;

@@ -1,7 +1,5 @@
 //! Runs the `run.sh` of a service's member without systemd. A small supervisor process saves the script's output,
 //! adopts its orphaned processes, and records how it ended. Nothing restarts the script after an exit.
-//!
-//! A *member* is one role of a service on this host, and a *release* is the scripts and files that it runs with.
 
 use std::fmt;
 use std::fs;

@@ -1,8 +1,4 @@
-//! The files of a member (one role of a service on this host), inside the agent's data folder.
-//!
-//! A release is everything that a member runs with: the stack with its scripts, the package and the rendered
-//! configuration. The record stores the member's releases and progress, and the verdict is the result of its health
-//! checks.
+//! The files of a member, inside the agent's data folder.
 //!
 //! ```text
 //! services/zk/

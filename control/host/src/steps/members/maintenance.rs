@@ -1,8 +1,7 @@
-//! Lets the steps of updates, patches and reboots ask about the members of services on this host, and restart them. A
-//! *member* is one role of a service, and its *stack* has the scripts that run it.
+//! Lets the steps of updates, patches and reboots ask about the members of services on this host, and restart them.
 //!
-//! `hearsay_control::installer` decides when to ask. The scripts run as they do between the operations of a service, with the
-//! files and secrets of the member's present *release*. A member's `Verdict` sums up its latest health checks.
+//! `hearsay_control::installer` decides when to ask. The scripts run as they do between the operations of a service,
+//! with the files and secrets of the member's present release.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,16 +1,5 @@
-//! Manages the members of services on this host. A member is one role of a service, such as a ZooKeeper server, and
-//! runs the scripts of a stack (the folder that describes the software). The server changes members through steps, and
+//! Manages the members of services on this host. The server changes members through steps, and
 //! `hearsay_control::services::member` decides what each step does.
-//!
-//! - `folder` is the layout of a member's files, and `prepare` downloads and writes them.
-//! - `site` does the IO of the steps. It runs the stack's `scripts` with the member's `secrets`.
-//! - `cause` finds the line of output that explains an exit.
-//! - `unit` runs the stack's `run.sh` as a systemd unit, and `detached` runs it without systemd.
-//! - `redis` keeps a primary from erasing the data of its replicas.
-//! - `leftovers` keeps a new member from taking over or ignoring data that a removed member has left on its host.
-//! - `rescue` carries a copy of data to a member whose storage is lost.
-//! - `maintenance` lets updates and reboots ask whether a member may stop.
-//! - `tracker` runs in the agent. It starts the health checks, and reads the states that the agent reports.
 
 mod cause;
 mod detached;

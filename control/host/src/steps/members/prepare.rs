@@ -1,9 +1,5 @@
-//! The prepare step of a service's operation. It downloads the stack (the service's scripts) and its package, writes
-//! the configuration files and secrets of each member on this host, and runs `install.sh`. It stops and starts no
-//! member.
-//!
-//! A *member* is one role of the service, a *release* is the files and settings that it runs with, and its *site* does
-//! its IO. A step's `manner` has the time limits and flags of the operation.
+//! The prepare step of a service's operation. It downloads the stack and its package, writes the configuration files
+//! and secrets of each member on this host, and runs `install.sh`. It stops and starts no member.
 
 use std::fs::{self, Permissions};
 use std::io;

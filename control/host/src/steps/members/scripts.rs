@@ -1,8 +1,5 @@
-//! Builds the commands that run the scripts of a stack (the folder that describes a service's software) for a member on
-//! this host. It chooses the user and the environment variables of each script.
-//!
-//! A *member* is one role of a service, and a *release* is the files and settings that it runs with. A step's `manner`
-//! has the time limits and flags of the operation.
+//! Builds the commands that run the scripts of a stack for a member on this host. It chooses the user and the
+//! environment variables of each script.
 
 use std::ffi::OsString;
 use std::fs;

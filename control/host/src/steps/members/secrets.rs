@@ -1,9 +1,8 @@
-//! Keeps the secrets of a service's member, which come from an env file on the host, or are *named* secrets that the
+//! Keeps the secrets of a service's member, which come from an env file on the host, or are named secrets that the
 //! server sends with the step that prepares the host.
 //!
-//! Each release (the files and settings that a member runs with) keeps a copy of both. Checks, restarts and rollbacks
-//! thus use the secrets with which the member started, whatever the file or the server has now. The member's `Record`
-//! is its saved state on the host, which includes its releases.
+//! Each release keeps a copy of both. Checks, restarts and rollbacks thus use the secrets with which the member
+//! started, whatever the file or the server has now.
 
 use std::collections::BTreeMap;
 use std::fs;

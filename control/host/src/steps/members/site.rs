@@ -1,11 +1,9 @@
-//! Does the IO for the steps and health checks of a member (one role of a service on this host).
+//! Does the IO for the steps and health checks of a member.
 //!
-//! `hearsay_control::services::member` decides what happens, and calls the trait `member::Site`, which this file implements. It
-//! runs the scripts of the member's stack, starts and stops `run.sh`, and saves the member's record.
+//! `hearsay_control::services::member` decides what happens, and calls the trait `member::Site`, which this file
+//! implements.
 //!
-//! A *stack* is the folder that describes the service's software, a *release* is the files and settings that the member
-//! runs with, and the *storage* is the folder with its data. An *order* is the server's message that tells the host to
-//! run a task. `run.sh` runs as a systemd unit where that is available, and otherwise as a detached process.
+//! `run.sh` runs as a systemd unit where that is available, and otherwise as a detached process.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,5 @@
-//! Schedules the regular health checks of the members of services on this host, and reads their states for the facts
-//! (what the agent reports to the server about its host). It runs in the agent, and each check is a child process.
-//!
-//! A *member* is one role of a service on one host. Its `Verdict` sums up its latest health checks.
+//! Schedules the regular health checks of the members of services on this host, and reads their states for the host's
+//! facts. It runs in the agent, and each check is a child process.
 
 use std::collections::BTreeMap;
 use std::mem;

@@ -1,9 +1,6 @@
 //! Runs the `run.sh` of a service's member as a systemd unit, so that it is restarted after an exit and after a reboot.
 //!
 //! If an automatic restart could erase data, the unit gets a *guard*: a drop-in that lets Hearsay refuse each start.
-//!
-//! A *member* is one role of a service on this host, a *stack* is the folder that describes the service's software, and
-//! a *release* is the files and settings that the member runs with. A *promotion* makes another member the primary.
 
 use std::fs::{self, File};
 use std::io::Write as _;

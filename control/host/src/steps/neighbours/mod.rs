@@ -1,19 +1,10 @@
-//! Tracks the neighbours of a component, a piece of software that updates manage. Neighbours are the systemd units and
-//! Docker containers that an update or patch may stop as a side effect. Those that ran before a change are started
-//! again after it, and the health check requires them to run.
+//! Tracks the neighbours of a component. Neighbours are the systemd units and Docker containers that an update or patch
+//! may stop as a side effect. Those that ran before a change are started again after it, and the health check requires
+//! them to run.
 //!
 //! This is needed because systemd passes a stop on to dependent units, but not the start that follows. Being active is
 //! also not always proof of health. A unit that only groups other units (its *parts*) stays active when they fail, and
 //! the unit of an init script stays active when its daemon exits. Such a daemon is called *unwatched* here.
-//!
-//! A *release* describes the version that an update installs, and its *services* are the units that the user has named
-//! with `--service`. A *patch* upgrades the system's packages.
-//!
-//! A neighbour's rule says what is required of it. A `Part` and a `Dependent` must run, while a `Loose` unit may exit
-//! but must not fail.
-//!
-//! `relations` finds the affected units and their rules, and `engine` handles Docker's containers. Files are saved
-//! through `reserved`, which can replace them even on a full disk.
 
 mod engine;
 mod relations;

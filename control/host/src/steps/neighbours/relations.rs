@@ -1,7 +1,5 @@
 //! Chooses the systemd units that an update of a component may affect. It starts from the component's own units, and
 //! follows the dependencies along which systemd passes on a stop.
-//!
-//! A *component* is a piece of software that updates manage, and a *release* describes the version to install.
 
 use std::collections::BTreeSet;
 

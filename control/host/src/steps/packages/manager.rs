@@ -1,8 +1,5 @@
 //! Defines `PackageManager`, the interface through which updates and patches use apt or dnf, and the types for
 //! packages, changes and transactions that it works with.
-//!
-//! An *update* installs one package, and a *patch* installs pending upgrades. A `Side` is the state before (`Old`) or
-//! after (`New`) either of them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

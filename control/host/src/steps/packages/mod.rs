@@ -3,15 +3,6 @@
 //! The prepare step lets the package manager (`manager`) choose the packages, and saves the old and the new file of
 //! each (`store`). Installing and restoring (`restore`) are then each one transaction of apt or dnf on those files, so
 //! neither depends on a repository. `etc` saves what the transaction does to the host's configuration, and restores it.
-//!
-//! A *patch* installs pending upgrades, and a *restore* undoes an update. A *release* describes what an update
-//! installs, and a record's *findings* are what its prepare step has found out. A *ticket* identifies an update. The
-//! *pool* keeps the files of installed packages for later updates.
-//!
-//! The module `needs` chooses the changes that a restore can undo without breaking other packages, and `tracked`
-//! updates the recorded version of a package when another update changes it. `unfinished` refuses a restore that
-//! another update's restore would undo. The imported `module` handles kernel modules, and `own` the update of Hearsay's
-//! own package.
 
 mod apt;
 mod dnf;

@@ -1,7 +1,4 @@
 //! Searches for the pending package upgrades of this host, and prepares a patch, which installs a selection of them.
-//!
-//! A `Choice` is the user's selection. *Stale* processes still use replaced files. The module `reserved` keeps JSON
-//! files that can be replaced even on a full disk. `Packages` wraps the host's package manager.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,4 @@
 //! Finds the files that the restore of an update or patch would delete, because the update has added their packages.
-//!
-//! A *restore* undoes an update on this host, and a `Record` is the saved state of that update. `Packages` wraps the
-//! host's package manager. A `Footprint` is a set of installed files.
 
 use anyhow::Result;
 use hearsay_control::installer::Record;

@@ -1,12 +1,5 @@
 //! Undoes the package changes of an update or patch. A package is left as it is if another package now needs it, if
 //! somebody has changed, held or requested it since, or if it is the running kernel.
-//!
-//! A *restore* is the step of a rollback that does this. A change has `is_beside` set if its package is installed
-//! beside its other versions. The module `reserved` keeps JSON files that can be replaced even on a full disk.
-//!
-//! `Packages` wraps a package manager, apt or dnf, and a `Transaction` is one run of it. A `Record` is the saved state
-//! of an update on this host, and its *ticket* is the random name that identifies the update. A `Side` selects the old
-//! or the new version.
 
 use std::collections::BTreeSet;
 

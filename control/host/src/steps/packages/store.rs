@@ -1,6 +1,5 @@
 //! Stores the package files that one update needs for installing and for rolling back. They are in the component's
-//! folders `releases/TICKET/new` and `releases/TICKET/old`, where the ticket is the update's identifier. A *component*
-//! is the named piece of software that an update installs.
+//! folders `releases/TICKET/new` and `releases/TICKET/old`, where the ticket is the update's identifier.
 //!
 //! Repositories drop old versions, which a later rollback may need. So the agent also keeps a *pool* with the file of
 //! each package that an update has installed, for as long as that version stays installed.

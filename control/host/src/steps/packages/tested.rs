@@ -1,8 +1,5 @@
 //! Chooses the packages of a patch that installs the versions which other hosts have tested, instead of the newest
 //! ones.
-//!
-//! `Packages` wraps the host's package manager. A *pinned* package is one that must get exactly the given version, and
-//! a `Choice` is the user's selection of packages, to which the server has added the tested versions.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,5 @@
 //! Keeps the recorded version of a package's component up to date when a patch, or the update of another package,
 //! changes that package. Otherwise the component's health check would still expect the former version.
-//!
-//! A *component* is a piece of software that updates manage, and it has a record of each update. A record *stands* if
-//! its update is installed and has not been undone.
 
 use anyhow::Result;
 use hearsay_control::installer::Side;

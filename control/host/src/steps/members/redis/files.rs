@@ -1,8 +1,5 @@
-//! Reads and changes the files in the storage (the data folder) of a Redis member, so that the agent can compare how
-//! far the members' data goes. To compare them, it reads only the first and last bytes of each file.
-//!
-//! The *log* is Redis's append-only file, the *snapshot* is `dump.rdb`, and the *note* is the file in which the agent
-//! records the data's replication history.
+//! Reads and changes the files in the storage of a Redis member, so that the agent can compare how far the members'
+//! data goes. To compare them, it reads only the first and last bytes of each file.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read as _, Write as _};

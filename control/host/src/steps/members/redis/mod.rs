@@ -1,13 +1,8 @@
 //! Keeps the primary of a Redis service from erasing newer data on its replicas. This module reads each member's files
-//! and state, and `hearsay_control::services::lineage` compares them. In that model, the *log* is Redis's append-only file, and
-//! the *snapshot* is `dump.rdb`.
-//!
-//! A *member* is the primary or a replica on this host, its *storage* is the folder with its data, and its *site* does
-//! its IO. Its *record* has the release that was prepared last (`prepared`), and the one that was started last
-//! (`current`). A step's `manner` has the time limits and flags of the operation.
+//! and state, and `hearsay_control::services::lineage` compares them.
 //!
 //! A primary is *rewound* if its files are older than what it has written. Its snapshot is *foreign* if its log does
-//! not cover it. The method `after` of a note or a mark returns a copy that is updated with an observation.
+//! not cover it.
 //!
 //! This code is in the agent and not in the stack's scripts, because a service keeps the version of the stack that it
 //! was added with.

@@ -1,5 +1,5 @@
 //! Simulates, runs and undoes the apt transactions of updates and patches. They use only the package files that the
-//! prepare step has stored, and no repository. A *step* is one part of an update that the agent performs on its host.
+//! prepare step has stored, and no repository.
 
 use std::fs;
 use std::process::Command;

@@ -1,9 +1,5 @@
 //! Implements the package manager's interface for RPM packages, for updates and patches. dnf runs the transactions, or
 //! yum where dnf is absent. rpm changes packages directly only to repair what an interrupted run has left.
-//!
-//! An *update* installs one version of a piece of software, a *patch* installs pending package upgrades, and a
-//! *restore* undoes either. The first argument of the shell's `capture`, `execute` and `run` names the command in
-//! messages.
 
 mod download;
 mod output;

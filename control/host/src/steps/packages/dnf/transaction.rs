@@ -1,7 +1,5 @@
 //! Simulates, runs and undoes the dnf or yum transactions of updates and patches. They use only the package files that
 //! the prepare step has stored, and no repository.
-//!
-//! In a `Transaction`, `installed` has the packages to install, each with its file, and `removed` has those to remove.
 
 use std::fs;
 use std::process::Command;
