@@ -1,7 +1,4 @@
 //! Injects random faults into the control plane's simulation. Each seed enables a random subset of the kinds of faults.
-//!
-//! The *agent* is a host's process that talks to the server, and a *runner* is the process that runs one task. An
-//! *update* installs new software on the hosts in several *steps*, each of which is a process.
 
 use std::time::Duration;
 

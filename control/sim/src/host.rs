@@ -1,10 +1,5 @@
-//! A managed host in the control plane's simulation. Its agent runs the real logic of `hearsay_control::host` on simulated
-//! files and processes.
-//!
-//! The server sends the agent orders, each of which tells it to run one task. The agent starts a runner process for
-//! each order. The machine's `update_site` holds its installed software, and the steps of updates that are changing it.
-//!
-//! The argument of `chance` is a probability in percent.
+//! A managed host in the control plane's simulation. Its agent runs the real logic of `hearsay_control::host` on
+//! simulated files and processes.
 
 use std::cell::RefCell;
 use std::fmt;

@@ -1,13 +1,11 @@
 //! Simulates the control plane in virtual time. The real decision logic of the server and the hosts runs on simulated
-//! processes, machines, disks and links, all of which can fail. A runner is the process that runs one task on a host.
+//! processes, machines, disks and links, all of which can fail.
 //!
 //! ```text
 //!  people, membership ─▶ server (engine, store) ◀─ network ─▶ host (agent, disk) ─▶ runner ─▶ command
 //! ```
 //!
-//! `faults` injects failures into all of these parts. Each file in `checkers` verifies one property that users rely on.
-//! `world` is the main loop, and `base` holds the clock, the random numbers and the rest that all parts share. A run
-//! depends only on its seed.
+//! A run depends only on its seed.
 
 mod base;
 mod batches;
@@ -47,8 +45,7 @@ pub fn run_updates(seed: u64, trace: Option<Trace>) -> Outcome {
     world::World::new(seed, trace, Workload::Updates).run()
 }
 
-/// Runs the simulation of `seed`, in which simulated users start batches as well as jobs. A batch runs one command for
-/// each of many items.
+/// Runs the simulation of `seed`, in which simulated users start batches as well as jobs.
 pub fn run_batches(seed: u64, trace: Option<Trace>) -> Outcome {
     world::World::new(seed, trace, Workload::Batches).run()
 }

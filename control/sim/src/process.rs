@@ -1,8 +1,5 @@
 //! The machines and processes of the control plane's simulation. A process implements [`System`], through which the
 //! real host logic does its IO, on a simulated disk.
-//!
-//! An order is a task that the server has sent to the host. It has a folder on the disk, and a runner process that runs
-//! its command.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,8 +1,5 @@
-//! Simulates `hearsay runner`, the process that carries out one order on a host. An order is a task as the server sends
-//! it. Its action is either a command, whose output and duration are random here, or a step of an update.
-//!
-//! `without_code` builds the result of a task that has no exit code, from the order's number, the outcome, the reason
-//! and the length of the log.
+//! Simulates `hearsay runner`. An order's action is either a command, whose output and duration are random here, or a
+//! step of an update.
 
 use std::cell::RefCell;
 use std::path::PathBuf;

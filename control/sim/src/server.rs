@@ -1,11 +1,6 @@
 //! The server of the control plane's simulation. It drives the real decision logic (`Fleet`, which wraps the job
 //! `Engine`), saves the decisions in a simulated database, and sends them over a simulated network. The server can
 //! crash, and its database can fail.
-//!
-//! An *order* is the numbered message that tells a host to run one task. When a host mentions an order, the engine gets
-//! the saved task of that order in a field named `former`. An *update* installs new software on hosts, and a *batch*
-//! runs one command for many items. On a network link, *up* is the direction from an agent to the server, and *down* is
-//! the opposite one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,6 +1,5 @@
 //! The in-memory database of the simulated control server, and the logs of its tasks. Writes are also passed to the
-//! checkers of the simulation's properties, such as that a task runs at most once. An order is the numbered message
-//! that tells a host to run one task.
+//! checkers of the simulation's properties, such as that a task runs at most once.
 
 use std::collections::{BTreeMap, BTreeSet};
 

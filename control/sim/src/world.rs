@@ -1,10 +1,5 @@
 //! The main loop of the control plane's simulation. A run has a fixed number of steps in which faults happen and
 //! simulated users submit work. Then the faults end, and the system must recover.
-//!
-//! The work is *jobs*, which run commands on hosts in stages, *updates*, which install software, or *batches*, which
-//! run one command for each of many items.
-//!
-//! `draw` is the run's stream of random numbers, and `draw.chance` takes a percentage.
 
 use std::time::Duration;
 

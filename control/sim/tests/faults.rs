@@ -1,8 +1,5 @@
 //! Simulates the control server and its hosts under random faults, and checks that jobs, updates and batches keep their
 //! guarantees. `hearsay-control-sim control seeds` runs many more of these simulations.
-//!
-//! `size` chooses between the number of seeds for a small test run and that for a full one. The argument `None` runs a
-//! simulation without tracing it.
 
 use hearsay_control_sim::{Tally, run, run_batches, run_updates};
 use hearsay_testing::size;

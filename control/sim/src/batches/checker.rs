@@ -1,6 +1,5 @@
 //! Checks the properties of batches in the control plane's simulation. The simulated server calls most of these checks
-//! when it saves a transaction. A batch runs one command for each of many *items*, and a host's *slots* are the number
-//! of items that it may run at once.
+//! when it saves a transaction.
 //!
 //! The starts of an item are counted from the jobs that were really created, not from the server's own rows about the
 //! batch.

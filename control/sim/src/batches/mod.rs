@@ -1,6 +1,4 @@
-//! Adds batches to the control plane's simulation, where they run alongside jobs and under the same faults. A batch
-//! runs one command for each of many items, and each attempt at an item is a job of its own. The module `people` has
-//! the simulated users, and `tables` the batches' part of the simulated database.
+//! Adds batches to the control plane's simulation, where they run alongside jobs and under the same faults.
 
 mod checker;
 mod people;

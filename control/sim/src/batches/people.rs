@@ -1,5 +1,4 @@
-//! The simulated users of batches. At random, they start, cancel and retry batches, and change how many items a host
-//! may run at once (its slots). A *batch* runs one command for many items.
+//! The simulated users of batches. At random, they start, cancel and retry batches, and change the hosts' slots.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The tables of batches in the simulated server's database. A batch runs one command for each of many items.
+//! The tables of batches in the simulated server's database.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,8 +9,8 @@ use hearsay_control::model::job::{JobId, State};
 
 use super::list_item;
 
-/// The rows of batches and items, and notes for the *checker*, which verifies the properties of batches during a run.
-/// The notes are kept here so that restoring a backup of the database also restores them.
+/// The rows of batches and items, and notes for the checker. The notes are kept here so that restoring a backup of the
+/// database also restores them.
 #[derive(Debug, Default, Clone)]
 pub(in super::super) struct BatchTables {
     pub(super) batches: BTreeMap<BatchId, SavedBatch>,

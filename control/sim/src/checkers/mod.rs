@@ -1,14 +1,4 @@
-//! The checkers of the control plane's simulation. Each file verifies one property that users rely on:
-//! - `ended`: once a host's report of a task's end is saved, the task's command does not run any more.
-//! - `exclusive`: a host runs at most one exclusive command at a time.
-//! - `final_states`: a job, stage or task that has ended stays as it is.
-//! - `jobs`: every job ends.
-//! - `keep_going`: in a job with this option, the other hosts continue after one has failed.
-//! - `logs`: the server's log of a task has each byte of the output once and in order.
-//! - `once`: the command of a task starts at most once.
-//! - `options`: a host gets a task with the options that were submitted.
-//! - `recovery`: after the faults have ended, every host is connected and runs new jobs.
-//! - `saved`: the server sends and answers nothing before the database has it.
+//! The checkers of the control plane's simulation. Each file verifies one property that users rely on.
 
 mod ended;
 mod exclusive;

@@ -1,6 +1,5 @@
-//! Checks the property `options` of the control plane's simulation. An order, the message that tells a host to run a
-//! task, must carry the options that its stage was submitted with, even after a restart of the server and in a retry.
-//! A *stage* is the part of a job that runs one action on a set of hosts.
+//! Checks the property `options` of the control plane's simulation. An order must carry the options that its stage was
+//! submitted with, even after a restart of the server and in a retry.
 
 use hearsay_control::model::action::Action;
 use hearsay_control::model::options::{HostOptions, Work};

@@ -1,6 +1,6 @@
 //! Checks the property `recovery` of the control plane's simulation. After the faults have ended, every host has a
-//! session with the server, has no leftover orders (tasks that it was sent) or commands, and runs new jobs. No host has
-//! to be enrolled again without a reason.
+//! session with the server, has no leftover orders or commands, and runs new jobs. No host has to be enrolled again
+//! without a reason.
 
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
-//! Checks the properties of updates in the control plane's simulation, by comparing what the server reports with
-//! what the machines really did. An update installs new software on hosts, and a *patch* is an update of the installed
-//! packages. *Canaries* are the hosts that install first, and a *restore* takes one host back to its old version.
+//! Checks the properties of updates in the control plane's simulation, by comparing what the server reports with what
+//! the machines really did.
 //!
 //! - `all_or_none`: hosts have the version that the server reports, durably and from then on.
 //! - `order`: no service stops before all hosts have prepared, and only canaries install before all canaries succeeded.
@@ -50,7 +49,7 @@ struct HostProgress {
 /// The record of what the machines have done, and of what the server has reported about them.
 #[derive(Debug, Default)]
 pub(in super::super) struct UpdateChecker {
-    /// The progress of each host, by the update's ticket (its unique random name) and the host's name.
+    /// The progress of each host, by the update's ticket and the host's name.
     progress: BTreeMap<(Ticket, String), HostProgress>,
     /// The files that each host must have, according to the server's reports so far.
     expected_files: BTreeMap<String, FileVersions>,
@@ -76,8 +75,7 @@ fn with_site<T>(hosts: &[Host], name: &str, inspect: impl FnOnce(&UpdateSite) ->
 
 /// Returns whether the server still waits for the step with this mark.
 pub(super) fn is_task_open(store: &Store, host: &str, mark: &str) -> bool {
-    // The mark of a step is the folder of its order (the message that tells the host to run the task), which ends in
-    // the order's number.
+    // The mark of a step is the folder of its order, which ends in the order's number.
     let order = mark.rsplit_once('/').and_then(|(_, number)| number.parse().ok());
     order
         .and_then(|order| store.task_of_order(host, order))

@@ -1,7 +1,5 @@
-//! A service with a quorum in the control plane's simulation. It behaves like a ZooKeeper ensemble: a *member* runs on
+//! A service with a quorum in the control plane's simulation. It behaves like a ZooKeeper ensemble: a member runs on
 //! each of its hosts, and *serves* only while a majority of them runs.
-//!
-//! A *step* is a process that performs one part of an update, and a *mark* is the string that identifies it.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

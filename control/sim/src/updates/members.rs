@@ -1,10 +1,7 @@
-//! Gives the control plane's simulation an *ensemble*, a service with a quorum, and checks that updates respect it. A
-//! *member* is the ensemble's process on one host, and a *step* is a process that performs one part of an update.
+//! Gives the control plane's simulation an ensemble, and checks that updates respect it.
 //!
 //! - `quorum`: no step takes the quorum, unless the user has asked for that or another change has surprised the step.
 //! - `turns`: no step stops a member while the server waits for a step that has stopped another.
-//!
-//! A step's *mark* is the folder of its order, the message that tells a host to run a task.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

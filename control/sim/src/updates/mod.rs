@@ -1,11 +1,7 @@
 //! Adds software updates to the control plane's simulation. The server's real rollout logic and the hosts' real
 //! installer steps run on simulated software, while faults are injected.
 //!
-//! `people` are the simulated users who start updates, `site` runs the steps on a machine, and `tables` is the server's
-//! database of updates. `checker` compares what the server reports with what the machines really did.
-//!
-//! In some runs the hosts also have a service with a quorum. `ensemble` simulates it, and `members` checks that updates
-//! respect it.
+//! In some runs the hosts also have a service with a quorum.
 
 mod checker;
 mod ensemble;

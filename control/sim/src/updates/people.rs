@@ -1,8 +1,5 @@
-//! The simulated users of updates and patches (upgrades of installed packages). At random, they start them, extend them
-//! to more hosts, cancel them and roll them back.
-//!
-//! `draw` is the source of random numbers, and `draw.chance` takes a percentage. A machine's `update_site` holds its
-//! installed software.
+//! The simulated users of updates and patches. At random, they start them, extend them to more hosts, cancel them and
+//! roll them back.
 
 use std::time::Duration;
 
@@ -53,7 +50,6 @@ impl World {
     /// host.
     fn draw_update(&mut self, who: String) -> Start {
         let draw = &mut self.context.draw;
-        // A ticket is the unique random name of an update.
         let ticket = draw.below(u64::MAX);
         let last = self.server.store.updates.updates.values().next_back();
         let is_patch = draw.chance(25);

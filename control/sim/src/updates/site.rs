@@ -1,8 +1,5 @@
 //! Runs the steps of updates (prepare, install, verify, restore, and those around a reboot) on a simulated machine.
 //! Each step is a future of the real `hearsay_control::installer`, which the simulation polls, stalls or drops.
-//!
-//! The installer keeps a *record* of each update on the machine, under the update's unique name, its *ticket*. A
-//! *restore* takes the machine back to its old version, and a *patch* is an update of the installed packages.
 
 use std::cell::{Ref, RefCell, RefMut};
 use std::collections::BTreeMap;

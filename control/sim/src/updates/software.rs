@@ -1,8 +1,5 @@
 //! The software of a machine in the control plane's simulation: one component with two files and a service. A machine
-//! may also have a *member*, its part of a service with a quorum.
-//!
-//! A *mark* is the string that identifies a step and the processes that it has started. A *patch* is an update of the
-//! installed packages, and a *restore* takes the machine back to the version that it had before an update.
+//! may also have a member of a service with a quorum.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -132,7 +129,6 @@ impl Software {
     /// component.
     pub(super) fn replace_recorded_version(&mut self, from: Option<&String>, to: Option<&String>) {
         for record in &mut self.records {
-            // A record *stands* if its version was installed and has not been taken back.
             if record.release.name == COMPONENT_NAME && record.stands() && Some(&record.release.version) == from {
                 record.release.version = to.cloned().unwrap_or_default();
             }

@@ -1,8 +1,4 @@
 //! Implements [`Surroundings`] on a simulated machine's software. The real steps of an update do their IO through it.
-//!
-//! A *mark* is the string that identifies a step and the processes that it has started. A *patch* is an update of the
-//! installed packages, and a *restore* takes the machine back to the version that it had before an update. A *member*
-//! is this machine's part of a service with a quorum, which the scripts of packages may restart.
 
 use std::cell::RefCell;
 use std::future::poll_fn;

@@ -1,5 +1,4 @@
-//! The tables of software updates in the database of the simulated control server. An update installs a *release*, one
-//! version of a software component, on some hosts. A *patch* is an update of the installed packages.
+//! The tables of software updates in the database of the simulated control server.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +42,7 @@ impl UpdateTables {
         open.any(|update| self.hosts[&update.id].get(host).is_some_and(|row| row.state == state))
     }
 
-    /// Returns the update with this ticket, which is an update's unique random name.
+    /// Returns the update with this ticket.
     pub(super) fn update_by_ticket(&self, ticket: &Ticket) -> &Update {
         self.updates
             .values()
