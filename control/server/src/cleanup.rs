@@ -49,7 +49,6 @@ async fn clean_artifacts(app: &Arc<App>) -> Result<(), Problem> {
     let rows = app.read(|store| store.artifacts(None, None, u64::MAX)).await?;
 
     // Keep the artifacts of the versions that hosts currently have, because `update sync` needs them.
-    // An update is *standing* if it is still the latest successful one on one of its hosts.
     let only_standing = true;
     let standing = app.read(move |store| store.releases(only_standing)).await?;
     let is_standing = |sha256: &_| {

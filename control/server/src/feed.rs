@@ -1,6 +1,5 @@
-//! Passes saved changes to the async tasks that follow a job, so that they need not read the database again. They come
-//! from the driver, the thread that runs the control plane's state machines and saves their decisions. The feed also
-//! signals new events and changes of hosts and webhooks.
+//! Passes the changes that the driver has saved to the async tasks that follow a job, so that they need not read the
+//! database again. The feed also signals new events and changes of hosts and webhooks.
 //!
 //! A subscriber holds only the newest version of each row. A slow subscriber therefore delays nobody, and its memory is
 //! bounded by the size of its job.

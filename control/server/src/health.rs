@@ -1,4 +1,4 @@
-//! Tracks the health of each job source (Kafka, Redis, the drop folder) or each webhook, for the API and the metrics.
+//! Tracks the health of each job source or each webhook, for the API and the metrics.
 //!
 //! The work with a source is divided into named parts, such as reading one partition. The source is failing while any
 //! part is.

@@ -6,13 +6,8 @@
 //!  Kafka, Redis, drop folder ─┘
 //! ```
 //!
-//! The *driver* is the one thread that decides about all jobs and writes to the database. `service` has the operations
-//! that the API and the integrations call. They read the database through connections of their own.
-//!
-//! `opening` opens the database at the start. `presence` makes the server a member of the hosts' gossip network.
-//! `feed` passes saved changes to the tasks that follow a job, and `follower` orders them for one reader. `relay`
-//! passes an agent's request to update its own host on to the API. `health` tracks the job sources and webhooks, and
-//! `stacks` handles the folders of scripts that describe services.
+//! `service` has the operations that the API and the integrations call. They read the database through connections of
+//! their own.
 
 // Parts of the store, the driver and the API serve only integrations, so they are unused if a feature is off.
 #![cfg_attr(

@@ -1,10 +1,7 @@
-//! Chooses the events that a webhook reports, and builds the *notice* about each: the message that is sent.
+//! Chooses the events that a webhook reports, and builds the notice about each.
 //!
 //! A message has only names, numbers and states. Commands, output and reasons that quote output are left out, because
 //! they may contain secrets.
-//!
-//! A *batch* runs a job for each of many items. An *update* installs a version of a component on hosts, and a *patch*
-//! upgrades their system packages.
 
 use hearsay_control::model::action::Action;
 use hearsay_control::model::event::Event;

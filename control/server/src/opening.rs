@@ -27,8 +27,8 @@ pub(crate) struct StartConditions {
     pub(crate) erase_unreadable: bool,
 }
 
-/// Opens the database. Returns the connection for the driver (the thread that does all writing), the saved state that
-/// the driver starts from, and a connection for readers.
+/// Opens the database. Returns the connection for the driver, the saved state that the driver starts from, and a
+/// connection for readers.
 pub(crate) async fn open(place: DatabaseLocation, start: StartConditions) -> Result<(Store, LoadedState, Store)> {
     let opened = spawn_blocking(move || open_blocking(&place, start)).await;
     opened.context("cannot open the database")?

@@ -76,8 +76,7 @@ pub(crate) async fn join(
         .map_err(|error| anyhow!("cannot join the gossip network: {error}"))
 }
 
-/// Reports regularly to the driver, the thread that owns the server's state, which hosts are alive. Returns when the
-/// gossip agent or the driver has stopped.
+/// Reports regularly to the driver which hosts are alive. Returns when the gossip agent or the driver has stopped.
 pub(crate) async fn watch_members(agent: Agent, driver: mpsc::Sender<DriverMessage>, shared: Arc<SharedState>) {
     while let Ok(members) = agent.members().await {
         let mut alive = BTreeMap::new();

@@ -1,5 +1,5 @@
 //! Passes an agent's gRPC request to update its own host on to the API's handler, and returns the HTTP status and body
-//! to the agent. An *update* installs a version of a component (a named piece of software) on hosts.
+//! to the agent.
 
 use std::sync::Arc;
 

@@ -1,7 +1,5 @@
 //! The control server's gRPC endpoint for agents. An agent enrols once, and then keeps a session open, over which it
 //! gets tasks and reports results.
-//!
-//! This module passes the messages on to the driver, the thread that owns the server's state.
 
 use std::path::PathBuf;
 use std::pin::Pin;

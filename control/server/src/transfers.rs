@@ -1,7 +1,7 @@
 //! The gRPC service through which agents transfer files, beside the service for their sessions.
 //!
-//! Hosts download artifacts (files stored at the server) through it, and upload the files that `hearsay get` asks for.
-//! It also accepts an agent's request to update its own host. An *order* is a task as a host gets it, with a number.
+//! Hosts download artifacts through it, and upload the files that `hearsay get` asks for. It also accepts an agent's
+//! request to update its own host.
 
 use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom};

@@ -1,12 +1,7 @@
 //! The integration tests of the control server. Each test starts the real server on loopback, and plays both the API's
-//! clients and the hosts' agents. An agent receives each task as a numbered *order*.
+//! clients and the hosts' agents.
 //!
-//! A mock agent opens a session with the highest order number that it has seen and the orders that it still has.
-//! `send_log` takes an order and an offset, and `succeed` takes an order and the length of its log.
-//!
-//! This file tests jobs, sessions and authentication, and the submodules test the other features. Of these, `inbox`
-//! tests the sources of jobs other than the API, `released` the data that earlier releases stored, and `stream` the
-//! stream of a job's progress.
+//! This file tests jobs, sessions and authentication, and the submodules test the other features.
 
 mod access;
 mod artifacts;

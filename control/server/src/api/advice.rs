@@ -1,5 +1,4 @@
-//! The API route of the adviser, the optional language model behind `hearsay ask`. It responds with status 501 if the
-//! server has no model.
+//! The API route of the adviser. It responds with status 501 if the server has no model.
 
 use axum::extract::State;
 use axum::routing::post;

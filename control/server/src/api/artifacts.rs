@@ -57,7 +57,7 @@ pub(super) async fn list(
     let read = move |store: &Store| {
         let mut rows = store.artifacts(uploader.as_deref(), page.after.as_ref(), limit)?;
 
-        // An artifact that an update installs is labelled with that update's *release*, one version of some software.
+        // An artifact that an update installs is labelled with that update's release.
         let only_standing = false;
         let own_updates = store
             .releases(only_standing)?

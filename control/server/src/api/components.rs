@@ -1,5 +1,4 @@
-//! The API route that lists the components on hosts, with their health. A component is a named piece of software that
-//! `hearsay update` has installed.
+//! The API route that lists the components on hosts, with their health.
 
 use axum::extract::State;
 use axum::{Extension, Json};

@@ -1,5 +1,4 @@
-//! The API route for the control server's history, which is the list of events such as `job.ended`. With `follow`, the
-//! response is an endless stream of JSON lines.
+//! The API route for the history of events. With `follow`, the response is an endless stream of JSON lines.
 
 use std::io;
 use std::sync::Arc;

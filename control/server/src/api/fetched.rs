@@ -1,5 +1,4 @@
-//! The API routes that download and delete a fetched file. That is a file which a host has sent to the control server
-//! in a task with the action `get`.
+//! The API routes that download and delete a file that a `get` task has fetched from a host.
 
 use std::io::{self, Seek as _, SeekFrom};
 

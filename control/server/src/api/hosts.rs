@@ -1,6 +1,4 @@
-//! The API routes that list, label, move and remove the control server's hosts, and the route that creates join tokens,
-//! with which machines enrol as hosts. Changes go through the *driver*, the one thread that owns the server's state and
-//! writes its database.
+//! The API routes that list, label, move and remove the control server's hosts, and the route that creates join tokens.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,5 +1,4 @@
-//! The API routes that submit, cancel, retry and remove jobs. A job is work that the control server runs on chosen
-//! hosts. Changes go to the *driver*, the thread that decides about jobs and saves them.
+//! The API routes that submit, cancel, retry and remove jobs.
 
 use std::sync::Arc;
 

@@ -90,8 +90,7 @@ pub(super) async fn login(
     }
 
     let (token, response) = NewToken::generate(TokenPurpose::Login { account: name.clone() }, LOGIN_LIFETIME)?;
-    // The driver, the thread that writes to the database, refuses the login if the password has changed since its hash
-    // was read.
+    // The driver refuses the login if the password has changed since its hash was read.
     let change = AccessChange::LogIn { token, password: password_hash, from: peer.0.ip() };
     app.ask_driver(|reply| DriverMessage::Access(name, change, reply))
         .await?;

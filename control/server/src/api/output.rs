@@ -1,7 +1,5 @@
 //! The API routes for the output of jobs: a stream of JSON lines with the states and output of a whole job, and the
-//! plain log of one task (one stage of a job on one host). Both can follow a running job.
-//!
-//! A `JobFollower` decides what to send next. This file checks the account's access, and formats the response.
+//! plain log of one task. Both can follow a running job.
 
 use std::io::{self, Write as _};
 use std::sync::Arc;

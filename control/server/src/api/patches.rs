@@ -1,7 +1,6 @@
 //! The API routes for patches, and for the package upgrades that are pending on hosts.
 //!
-//! A patch upgrades the packages that hosts already have. The control server rolls it out and back like an update, so
-//! most routes here call the code for updates.
+//! The control server rolls a patch out and back like an update, so most routes here call the code for updates.
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;

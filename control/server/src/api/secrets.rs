@@ -1,4 +1,4 @@
-//! The API routes for named secrets: values to which jobs and services refer by name. No route returns a value.
+//! The API routes for named secrets. No route returns a value.
 //!
 //! A secret is meant for some clusters. An operator of one of them may use it there, and an admin of all of them may
 //! change it.

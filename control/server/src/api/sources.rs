@@ -1,5 +1,4 @@
-//! The API route and the metric for the health of job sources. A source is a system other than the API from which the
-//! server takes jobs: Kafka, Redis or the drop folder.
+//! The API route and the metric for the health of job sources.
 
 use axum::extract::State;
 use axum::routing::get;

@@ -1,8 +1,6 @@
-//! The API routes that start, list, cancel and roll back updates. An update installs one version of a component on many
-//! hosts. A *component* is a named piece of software, and a *release* is one version of it. A *restore* job undoes an
-//! update on a host, and a *sync* installs the latest release on the hosts that lag.
+//! The API routes that start, list, cancel and roll back updates.
 //!
-//! A patch (an upgrade of installed packages) is stored as an update, so the routes for patches share these methods.
+//! A patch is stored as an update, so the routes for patches share these methods.
 
 use std::sync::Arc;
 

@@ -1,7 +1,5 @@
-//! Handles `PUT /api/artifacts/{sha256}`, which uploads an artifact: a file that the server stores under its SHA-256.
-//! An upload can be split over several requests, and resumed after an interruption.
-//!
-//! The bytes received so far are kept in a partial file, the *part*. A *claim* is the exclusive right to change it.
+//! Handles `PUT /api/artifacts/{sha256}`, which uploads an artifact. An upload can be split over several requests, and
+//! resumed after an interruption.
 //!
 //! This is the only route whose body is streamed instead of being read in advance.
 

@@ -1,8 +1,5 @@
-//! The API routes that manage webhooks, the URLs to which the server posts events. Webhooks report events of all
-//! clusters, so only an admin of all clusters may see or change them. A message is *set aside* if its receiver has
-//! refused it, and the webhook has gone on without it.
-//!
-//! Changes go through the *driver*, the server's thread that owns the database.
+//! The API routes that manage webhooks. Webhooks report events of all clusters, so only an admin of all clusters may
+//! see or change them.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Decides when the server reports a host as lost: the host has no session (its agent's connection to the server), and
-//! either gossip considers it dead or a timeout has passed.
+//! Decides when the server reports a host as lost: the host has no session, and either gossip considers it dead or a
+//! timeout has passed.
 //!
 //! Gossip membership alone would miss a stopped agent, a host that is managed by SSH, and a host that died while the
 //! server was down. This module does no IO and reads no clock.

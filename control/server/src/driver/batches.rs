@@ -1,7 +1,4 @@
-//! The driver's handling of requests about batches. A batch runs one command for each of many items.
-//!
-//! The *fleet* is the control server's state machine, which decides about requests, and the *driver* does the IO for
-//! it. The driver adds the rows that a request needs from the database, and passes the request to the fleet.
+//! The driver's handling of requests about batches.
 
 use hearsay_control::engine::{Answer, Problem, Refusal};
 use hearsay_control::fleet::Input;

@@ -1,5 +1,4 @@
-//! The driver's handling of enrolment, in which a machine presents a join token to become a host. The *driver* is the
-//! thread that runs the control plane's state machines and saves their decisions.
+//! The driver's handling of enrolment.
 
 use hearsay_control::engine::{Answer, Enrolment, Problem, Refusal, Request};
 use hearsay_control::session::grpc::proto;
@@ -10,8 +9,7 @@ use crate::secret;
 use crate::store::{self, Token, TokenPurpose};
 
 impl Driver {
-    /// Checks the machine's key and join token, and then asks the engine, the state machine for hosts and jobs, to add
-    /// the host.
+    /// Checks the machine's key and join token, and then asks the engine to add the host.
     pub(super) fn enrol(&mut self, request: proto::EnrolRequest, reply: Reply<Answer>) -> store::Result<()> {
         // `secret` is that of the join token, `key` is the host's own secret, and `machine` is its machine id.
         let proto::EnrolRequest { secret, name, machine, key, last_order } = request;
@@ -53,8 +51,8 @@ impl Driver {
             return Ok(());
         }
 
-        // An *order* is the numbered message that tells a host to run a task. `last_order` is the highest number that
-        // the agent has accepted, and `used_order` the highest that the database has for this name.
+        // `last_order` is the highest order number that the agent has accepted, and `used_order` the highest that the
+        // database has for this name.
         let used_order = self.store.highest_order(&name)?;
         // A token that names a host replaces any existing host of that name.
         let replaces = host.is_some();

@@ -1,7 +1,5 @@
 //! Limits the rate at which the driver records events for failed logins, because anybody can cause them. Failures
 //! beyond the limit are only counted. This module does no IO and reads no clock.
-//!
-//! The driver is the thread of the control server that owns the database.
 
 use std::time::Duration;
 

@@ -1,9 +1,6 @@
-//! The driver's handling of messages from job sources: Kafka, Redis and the drop folder.
+//! The driver's handling of messages from job sources.
 //!
-//! The *driver* is the server's thread that does all writing to the database.
-//!
-//! A position records how far the server has read a source. The position after a message is saved in the same
-//! transaction as the message's job or answer.
+//! The position after a message is saved in the same transaction as the message's job or answer.
 
 use hearsay_control::engine::{self, Request, Submission};
 use tokio::sync::oneshot;
@@ -18,8 +15,7 @@ pub(crate) const REFUSED_EVENT: &str = "inbox.refused";
 pub(crate) const REPEATED_EVENT: &str = "inbox.repeated";
 
 pub(crate) enum InboxDriverMessage {
-    /// Submits a job that has an idempotency key. If the engine (the state machine for hosts and jobs) refuses the job,
-    /// the position is not saved.
+    /// Submits a job that has an idempotency key. If the engine refuses the job, the position is not saved.
     Submit(Box<Submission>, Option<SourcePosition>, Reply<engine::Answer>),
     /// Records the answer to a message that started no job. The string is the name of the source's account.
     Answer(String, InboxAnswer, Option<SourcePosition>, Reply<engine::Answer>),

@@ -1,5 +1,4 @@
-//! The messages that other threads send to the driver, and its replies. The driver is the thread that owns the server's
-//! state machine and writes the database.
+//! The messages that other threads send to the driver, and its replies.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -26,7 +25,7 @@ pub(crate) type OutgoingItem = Result<proto::ToHost, Status>;
 
 /// A request or notification for the driver. A `String` in first place is the name of the account that asks.
 pub(crate) enum DriverMessage {
-    /// A request that the engine, the state machine for hosts and jobs, answers.
+    /// A request that the engine answers.
     Request(Request, Reply<Answer>),
     /// Retries a job. If a schedule has started the job, the retry is recorded as a run of that schedule.
     Retry(String, JobId, Option<Box<Schedule>>, Reply<Answer>),
@@ -74,8 +73,7 @@ pub(crate) enum DriverMessage {
     FromHost(SessionId, FromHost),
     /// A session is over.
     SessionClosed(SessionId),
-    /// The log of the order (a task sent to a host) with this number is synced to disk, so the agent may forget the
-    /// order.
+    /// The log of the order with this number is synced to disk, so the agent may forget the order.
     LogSynced(SessionId, u64),
     /// The members of the gossip network by name. The value is true if the member is alive.
     Members(BTreeMap<String, bool>),

@@ -1,13 +1,7 @@
 //! The driver: the one thread of the control server that owns the fleet, the database and the task logs.
 //!
-//! The fleet is the state machine that decides about hosts, jobs, updates, services and batches. It wraps the engine,
-//! which knows only hosts and jobs. The driver passes messages from other threads to the fleet, and saves its decisions
-//! in one transaction before it sends anything to agents or clients. A *session* is an agent's connection to the
-//! server.
-//!
-//! Most submodules handle one kind of message. `inbox` handles those from job sources such as Kafka, and `removal` the
-//! removal of jobs. `retention` is the periodic clean-up. `absences` decides when a host is lost, and `watch` records
-//! the events for lost hosts, failed logins and backups.
+//! The driver passes messages from other threads to the fleet, and saves the fleet's decisions in one transaction
+//! before it sends anything to agents or clients.
 
 mod absences;
 pub(crate) mod batches;

@@ -1,5 +1,4 @@
-//! The driver's handling of a request to remove a job that has ended. The driver is the thread that writes the database
-//! and owns the *fleet*, the server's state machine, whose method `note` records an event.
+//! The driver's handling of a request to remove a job that has ended.
 
 use hearsay_control::engine::Answer;
 use hearsay_control::model::job::JobId;

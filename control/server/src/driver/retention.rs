@@ -1,5 +1,4 @@
-//! The periodic clean-up, which deletes old jobs, batches, events and logs. It runs in the *driver*, the control
-//! server's thread that owns the database and the task logs.
+//! The periodic clean-up, which deletes old jobs, batches, events and logs.
 
 use std::thread;
 use std::time::{Duration, Instant};

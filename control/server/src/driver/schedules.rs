@@ -1,6 +1,5 @@
 //! The driver's handling of changes to schedules. Each change is saved in one transaction with the events that describe
-//! it. The driver is the thread that writes the database and owns the *fleet*, the server's state machine, whose method
-//! `note` records an event.
+//! it.
 
 use hearsay_control::engine::Answer;
 use hearsay_control::model::job::JobId;

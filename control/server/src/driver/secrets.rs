@@ -1,5 +1,4 @@
-//! The driver's handling of requests to set or remove a named secret. The driver is the thread that writes the database
-//! and owns the *fleet*, the server's state machine, which puts the values into the tasks that it sends to hosts.
+//! The driver's handling of requests to set or remove a named secret.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,4 @@
-//! The driver's handling of requests to add a stack or to begin an operation on a service. A *stack* describes how to
-//! run some software, and a *service* is a stack that runs in one cluster. The driver is the thread that writes the
-//! database.
+//! The driver's handling of requests to add a stack or to begin an operation on a service.
 
 use hearsay_control::engine::Answer;
 use hearsay_control::fleet::{Begin, Input};
@@ -28,7 +26,7 @@ impl Driver {
                 if let Some((key, _body_hash)) = &begin.key {
                     begin.former = self.store.job_by_request_key(&begin.draft.author, key)?;
                 }
-                // The fleet, the state machine that decides about services, gets the request under a new number `id`.
+                // The fleet gets the request under a new number `id`.
                 self.pass_request(WaitingCaller::Reply(reply), |id| Input::Service(id, begin));
             }
         }

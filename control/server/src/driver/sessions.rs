@@ -1,8 +1,6 @@
-//! The driver's side of sessions, the connections that agents keep to the server. It opens and ends them, and passes
-//! their messages to and from the engine, the state machine for hosts and jobs.
+//! The driver's side of sessions. It opens and ends them, and passes their messages to and from the engine.
 //!
-//! An order is the numbered message that tells a host to run a task. The *former* task of an order is the task that the
-//! database has for that number. The *fleet* wraps the engine, and takes its inputs.
+//! The *former* task of an order is the task that the database has for that number.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, PoisonError};

@@ -1,7 +1,7 @@
 //! Writes the output of tasks, as agents send it, to log files.
 //!
-//! An agent keeps each order (a task as sent to its host) with its log until the server tells it to forget the order.
-//! The driver, the thread that writes the database, does so only once the log is synced to disk.
+//! An agent keeps each order with its log until the server tells it to forget the order. The driver does so only once
+//! the log is synced to disk.
 
 use std::collections::hash_map::Entry;
 use std::sync::mpsc::Receiver;

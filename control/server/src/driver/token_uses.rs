@@ -1,7 +1,7 @@
 //! Keeps the time at which each token was last used.
 //!
-//! A request only notes the time in memory, so that it never waits for the database. The driver, the thread that writes
-//! the database, saves the noted times together once a minute, and when the server stops.
+//! A request only notes the time in memory, so that it never waits for the database. The driver saves the noted times
+//! together once a minute, and when the server stops.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

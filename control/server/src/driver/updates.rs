@@ -1,6 +1,4 @@
-//! Handles requests about software updates in the *driver*, the thread that runs the server's state machines. The
-//! driver adds the rows that a request needs from the database, and passes the request to the fleet, the state machine
-//! that decides about it.
+//! The driver's handling of requests about software updates.
 
 use hearsay_control::engine::{Answer, Problem, Refusal};
 use hearsay_control::fleet::{Input, Request};

@@ -1,6 +1,5 @@
-//! Records the events that the driver notices itself, because the engine (the state machine for hosts and jobs) does
-//! not see them: lost hosts, failed logins and backups. The events are recorded through the *fleet*, which wraps the
-//! engine. The *driver* is the server's thread that decides about jobs.
+//! Records the events that the driver notices itself, because the engine does not see them: lost hosts, failed logins
+//! and backups.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,6 +1,5 @@
 //! The driver's handling of requests to change webhooks and their refused messages. Each change is saved together with
-//! an event. The driver is the thread that writes the database and owns the *fleet*, the server's state machine, whose
-//! method `note` records an event.
+//! an event.
 
 use hearsay_control::engine::Answer;
 

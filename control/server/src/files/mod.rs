@@ -1,14 +1,11 @@
-//! Stores artifacts (files named by their SHA-256) and the files that `get` jobs have fetched from hosts, in the
-//! server's data folder. No call here holds more than a few chunks of a file in memory.
+//! Stores artifacts and the files that `get` jobs have fetched from hosts, in the server's data folder. No call here
+//! holds more than a few chunks of a file in memory.
 //!
 //! ```text
 //! artifacts/SHA256                     complete and verified
 //! artifacts/parts/SHA256.ACCOUNT       an unfinished upload, beside the same name with `.size`
 //! fetched/JOB/STAGE-HOST/{file,about}  the file of a `get`, and its checksum and mode
 //! ```
-//!
-//! `parts` stores the unfinished uploads, and `fetched` the files from hosts. Both write through `sink`, a file that
-//! computes its SHA-256 as it grows. `last_backup` reads the file with which a backup makes itself known to the server.
 
 pub(crate) mod fetched;
 pub(crate) mod last_backup;

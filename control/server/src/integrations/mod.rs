@@ -9,8 +9,7 @@
 //!         ftp, kafka ◀─ output ─── tail ◀─── logs of tasks
 //! ```
 //!
-//! A *position* records how far a source of messages, or the table of events, has been read. The *driver* is the thread
-//! that owns the server's state.
+//! A *position* records how far a source of messages, or the table of events, has been read.
 //!
 //! Integrations run as async tasks alongside the API, and send requests to the driver as the API does. A service that
 //! is down therefore delays no job.

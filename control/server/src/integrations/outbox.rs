@@ -1,7 +1,6 @@
 //! Reads new rows of the table `event` for an integration that publishes them, such as Kafka, Redis or a webhook.
 //!
 //! Reading starts at a position that the integration saves after publishing, so each event is published at least once.
-//! An `Inbox` is the receiving side of a source of jobs, and knows the source's account and saved positions.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Retries the control server's work with a source of jobs (Kafka, Redis or the drop folder) after failures. The
-//! failures are logged, and recorded as the source's health.
+//! Retries the control server's work with a source of jobs after failures. The failures are logged, and recorded as the
+//! source's health.
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! Follows the output of a job for a source of jobs, such as Kafka or the drop folder, with the rights of that source's
-//! account.
+//! Follows the output of a job for a source of jobs, with the rights of that source's account.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -214,7 +214,7 @@ impl WebhookSender {
         self.request(WebhookChangeRequest::SetAside(webhook, message)).await
     }
 
-    /// Asks the driver, the thread that writes the database, for a change in the name of the server.
+    /// Asks the driver for a change in the name of the server.
     async fn request(&self, request: WebhookChangeRequest) -> Result<(), Problem> {
         let message = |reply| DriverMessage::Webhook("server".to_owned(), request, reply);
         self.app.ask_driver(message).await.map(drop)

@@ -1,5 +1,4 @@
-//! Schedules: saved jobs, patches and syncs that the control server runs on request or at set times. A sync installs
-//! the latest release of a component on the hosts that lack it.
+//! Schedules: saved jobs, patches and syncs that the control server runs on request or at set times.
 //!
 //! [`hearsay_control::schedules`] decides when schedules run, and `service::schedules` starts their runs.
 

@@ -3,9 +3,6 @@
 //!
 //! The expected due times come from arithmetic, not from the calendar under test. The simulated server accepts the same
 //! idempotency key twice, so only the schedule's `Progress` prevents a second start.
-//!
-//! `Progress` is the saved record of the due times that were handled. The server first saves a *claim* to a due time,
-//! then submits the job, and then *settles* the claim with the outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

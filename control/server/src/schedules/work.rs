@@ -1,5 +1,4 @@
-//! The work that a schedule runs: a job, a patch (an upgrade of the hosts' system packages) or a sync (see
-//! `SyncOptions`).
+//! The work that a schedule runs: a job, a patch or a sync.
 
 use std::collections::BTreeSet;
 

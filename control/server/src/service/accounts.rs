@@ -19,8 +19,7 @@ const FAILURES_MAX: usize = 5;
 const FAILURE_WINDOW: Duration = Duration::from_secs(60);
 
 impl App {
-    /// Has the driver (the thread that writes to the database) save a change that `account` has made to accounts or
-    /// tokens.
+    /// Has the driver save a change that `account` has made to accounts or tokens.
     pub(crate) async fn save_access_change(&self, account: Account, change: AccessChange) -> Result<(), Problem> {
         self.ask_driver(|reply| DriverMessage::Access(account.name, change, reply))
             .await

@@ -47,7 +47,7 @@ impl App {
     /// Checks that the account may use every artifact in the stages of a new job.
     pub(super) async fn check_artifacts(self: &Arc<Self>, account: &Account, job: &NewJob) -> Result<(), Problem> {
         for (i, stage) in job.stage.iter().enumerate() {
-            // Only a *step*, an action that the agent's own program carries out, can use artifacts.
+            // Only a step can use artifacts.
             let Some(step) = stage.action.step() else {
                 continue;
             };

@@ -43,8 +43,7 @@ impl App {
         Ok(saved)
     }
 
-    /// Sends a request about a batch to the driver (the thread that decides about jobs), and returns the batch's
-    /// number.
+    /// Sends a request about a batch to the driver, and returns the batch's number.
     pub(crate) async fn change_batch(&self, message: batches::BatchMessage) -> Result<BatchId, Problem> {
         match self.ask_driver(|reply| DriverMessage::Batch(message, reply)).await? {
             // For a request about a batch, this answer carries the batch's number.

@@ -1,5 +1,4 @@
 //! Adds and removes the files of artifacts together with their rows in the database, and removes the files of jobs.
-//! An artifact is a file that is stored at the control server and named by its SHA-256.
 
 use std::fs;
 use std::io::Write as _;

@@ -1,8 +1,5 @@
 //! The JSON form in which the control server's API shows a job, with its stages and tasks. It leaves out what may be
 //! secret: the content of files, standard input, and the values of environment variables.
-//!
-//! A job may belong to an *update*, which installs a version of some software, or to a *patch*, which upgrades
-//! installed packages. Such a job either installs, or *restores* the earlier state in a rollback.
 
 use std::collections::BTreeMap;
 

@@ -17,8 +17,8 @@ impl App {
         self.read(move |store| store.secret(&name)).await
     }
 
-    /// Has the driver, the thread that writes to the database, save a change. It refuses if the secret no longer has
-    /// the `checked_clusters`, for which the account's rights were checked.
+    /// Has the driver save a change. It refuses if the secret no longer has the `checked_clusters`, for which the
+    /// account's rights were checked.
     pub(crate) async fn change_secret(
         &self,
         account: Account,

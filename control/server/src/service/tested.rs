@@ -1,5 +1,4 @@
-//! Looks up the package versions that earlier patches have installed, for a patch that is to install the same ones. A
-//! patch upgrades the packages that hosts already have, and its `Choice` says which.
+//! Looks up the package versions that earlier patches have installed, for a patch that is to install the same ones.
 
 use std::sync::Arc;
 

@@ -238,8 +238,8 @@ impl App {
         self.submit_update(start, dry_run, earlier.is_some()).await
     }
 
-    /// Sends a checked update to the driver, the thread that runs the server's state machines. The driver starts it or,
-    /// in a dry run, previews it. `replayed` says that the request repeats an idempotency key.
+    /// Sends a checked update to the driver. The driver starts it or, in a dry run, previews it. `replayed` says that
+    /// the request repeats an idempotency key.
     pub(super) async fn submit_update(
         self: &Arc<Self>,
         start: Start,

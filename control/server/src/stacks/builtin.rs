@@ -1,5 +1,4 @@
-//! The built-in stacks, which are embedded in the program from the folder `stacks/`. A stack has the scripts and
-//! templates that run some software, such as Kafka, as a service.
+//! The built-in stacks, which are embedded in the program from the folder `stacks/`.
 
 use std::sync::LazyLock;
 

@@ -1,7 +1,6 @@
 //! Reads a stack from its tar archive, and validates it.
 //!
-//! A stack describes how to run some software as a service. It has the manifest `stack.toml`, and scripts and templates
-//! for each role, such as `primary` or `replica`.
+//! A stack has the manifest `stack.toml`, and scripts and templates for each role, such as `primary` or `replica`.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read};

@@ -1,8 +1,5 @@
 //! Handles the content of stacks. A stack is a folder of scripts and templates that describes how to run some software
 //! as a service.
-//!
-//! `folder` reads and validates a stack's archive, `builtin` has the stacks that ship with the server, and `render`
-//! renders the templates.
 
 pub(crate) mod builtin;
 pub(crate) mod folder;

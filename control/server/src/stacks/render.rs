@@ -1,6 +1,4 @@
-//! Renders the templates of a stack into the configuration files of a service's members, and compares the results. A
-//! stack describes how to run some software, and a member is one of its roles on one host. A `Bundle` holds the
-//! rendered files of all members.
+//! Renders the templates of a stack into the configuration files of a service's members, and compares the results.
 
 use std::collections::BTreeMap;
 use std::error::Error as _;

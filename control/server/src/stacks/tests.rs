@@ -1,7 +1,4 @@
-//! Tests the validation and rendering of stacks, the folders of scripts and templates that describe a service.
-//!
-//! A *member* is one role of the service on one host. A `Draft` is the planned service, and a `Bundle` has the rendered
-//! files of its members.
+//! Tests the validation and rendering of stacks.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};

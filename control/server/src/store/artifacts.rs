@@ -1,7 +1,4 @@
-//! Stores the records of artifacts, which are files on the server that are named by their SHA-256. It tracks which
-//! accounts uploaded each artifact, and which stages of jobs use it.
-//!
-//! A `Store` wraps a `Database`, and a `Time` wraps Unix milliseconds.
+//! Stores the records of artifacts. It tracks which accounts uploaded each artifact, and which stages of jobs use it.
 
 use hearsay_control::engine::{Problem, Refusal};
 use hearsay_control::model::action::Action;

@@ -1,8 +1,6 @@
-//! Stores batches. A batch runs one command once for each of many items, each time as a job of its own.
+//! Stores batches and their items.
 //!
 //! The *list* of a batch holds its input items, in chunks. An item gets a row in `batch_item` once it is run.
-//! The number that is passed to `upsert` says how many of the leading columns form the primary key. `Store` wraps the
-//! `Database`, and `Time` wraps Unix milliseconds.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

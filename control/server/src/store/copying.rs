@@ -1,5 +1,5 @@
 //! Copies all tables between SQLite and PostgreSQL databases, for backups and restores, and prepares a restored
-//! database for use. A [`Store`] wraps one [`Database`]. An *artifact* is a file that the server stores for hosts.
+//! database for use.
 
 use std::path::Path;
 

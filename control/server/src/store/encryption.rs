@@ -2,9 +2,6 @@
 //! missing.
 //!
 //! Only rows with a secret are encrypted, so losing a key loses only those rows.
-//!
-//! An *update* installs a version of some software on hosts, and is a row of the table `rollout`. A *batch* runs one
-//! command for each of many items. A [`Store`] wraps one [`Database`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -343,8 +340,7 @@ impl Store {
 
     /// Erases the rows that [`find_unreadable`](Self::find_unreadable) returns, and records an event about it.
     ///
-    /// The engine, the state machine that numbers the events, must not be running, because this function takes the next
-    /// event number itself.
+    /// The engine must not be running, because this function takes the next event number itself.
     pub(crate) fn erase_unreadable(&mut self, now: Time, detail: &str) -> Result<()> {
         let rows = self.0.unreadable_rows()?;
         let event = self.last_event()? + 1;

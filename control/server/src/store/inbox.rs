@@ -1,8 +1,7 @@
 //! Stores the state of the control server's integrations, such as Kafka, Redis and webhooks: how far each has read or
 //! written, and the answers to incoming messages that started no job.
 //!
-//! An integration is called a *source* here. The number that is passed to `upsert` says how many of the leading columns
-//! form the primary key.
+//! An integration is called a *source* here.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
-//! Reads jobs from the control server's database. A job has stages, and a task is one stage on one host. A task that is
-//! sent to its host gets an *order number*, which is counted per host.
+//! Reads jobs from the control server's database.
 
 use hearsay_control::engine::{Former, Problem, Refusal, SavedJob};
 use hearsay_control::model::action::Action;

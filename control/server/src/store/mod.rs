@@ -1,14 +1,5 @@
 //! The control server's database, on SQLite or PostgreSQL. This module opens and migrates it, loads the saved state,
 //! and writes changes in transactions. The submodules have the queries for each subject.
-//!
-//! Most changes come from two state machines: the *engine*, which decides about hosts and jobs, and the *fleet*, which
-//! wraps it and adds updates, services and batches. An *update* installs a version of a *component*, a named piece of
-//! software. A *service* runs from a *stack* of scripts, and a *batch* runs one command for each of many items.
-//!
-//! Among the submodules, `copying` serves backups and restores, `preflight` checks an SQLite database before the first
-//! write, `readers` is the pool of read-only connections, `removal` erases single jobs, and `keys` has the keys that
-//! encrypt secrets. `holds` has the accounts and tokens that wait after a restore. `inbox` stores how far the
-//! integrations, such as Kafka, have read and written.
 
 pub(crate) mod accounts;
 pub(crate) mod artifacts;

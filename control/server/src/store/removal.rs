@@ -1,8 +1,7 @@
 //! Erases individual jobs on request. A removed job keeps its row, hidden and without content, so that a repeated
 //! request with its idempotency key starts nothing.
 //!
-//! A job cannot be removed while larger work needs it: a batch (one job for each of many items), an operation on a
-//! service, or an update (the installation of a release on hosts).
+//! A job cannot be removed while larger work needs it: a batch, an operation on a service, or an update.
 
 use hearsay_control::engine::{Problem, Refusal};
 use hearsay_control::model::job::JobId;

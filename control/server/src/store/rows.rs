@@ -1,10 +1,8 @@
 //! Converts between database rows and the types of the model: hosts, jobs, stages, tasks, events and tokens. It also
 //! has the helpers with which the rest of the store reads and writes columns.
 //!
-//! An *order* is the numbered message that tells a host to run a task. A stage's `tolerate` is the number of its tasks
-//! that may fail. A task's `start_by` is the time until which it waits for its host. A job's `request_key` is the
-//! idempotency key of the request that created it, and `request_hash` is the hash of that request. A `Time` wraps Unix
-//! milliseconds.
+//! A job's `request_key` is the idempotency key of the request that created it, and `request_hash` is the hash of that
+//! request.
 
 use std::time::Duration;
 

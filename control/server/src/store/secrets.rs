@@ -1,4 +1,4 @@
-//! Stores named secrets: encrypted values to which jobs and services refer by name, each meant for some clusters.
+//! Stores named secrets, with their values encrypted.
 //!
 //! Values are read only when the server loads its state. The API's handlers get rows without them.
 

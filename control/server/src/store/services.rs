@@ -1,7 +1,4 @@
 //! The control server's tables of stacks and services, and of each service's settings versions and operations.
-//!
-//! A stack describes how to run some software, and a service is a stack that runs in one cluster. An operation is one
-//! command that acts on a service, such as `restart`.
 
 use hearsay_control::fleet::ServiceChange;
 use hearsay_control::model::digest::Digest;
@@ -16,7 +13,7 @@ use super::rows::{read_json, sql_int, to_json, upsert};
 
 /// A change to the tables of stacks and services.
 pub(crate) enum ServiceTableChange {
-    /// A change that the fleet, the server's state machine, has decided.
+    /// A change that the fleet has decided.
     Fleet(ServiceChange),
     /// Adds a stack, unless one with the same name and version exists.
     Stack(Box<Stack>),
@@ -69,7 +66,7 @@ pub(super) fn write(database: &Database, change: &ServiceTableChange) -> Result<
     }
 }
 
-/// Records that a service needs an artifact (a file stored at the server), which then cannot be removed.
+/// Records that a service needs an artifact, which then cannot be removed.
 fn retain_artifact(database: &Database, cluster: &str, name: &str, sha256: &Digest) -> Result<()> {
     let sql = "INSERT INTO service_artifact VALUES (?1, ?2, ?3) ON CONFLICT (sha256, cluster, name) DO NOTHING";
     database.execute(sql, params![cluster, name, sha256.as_str()])

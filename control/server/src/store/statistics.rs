@@ -1,5 +1,5 @@
 //! Queries about the tasks, jobs and runs of schedules in the control server's database, for its statistics and
-//! metrics. A task is one stage of a job on one host.
+//! metrics.
 
 use hearsay_control::model::time::Time;
 use serde::{Deserialize, Serialize};

@@ -1,11 +1,6 @@
 //! The control server's tables of updates and components. This file also writes the events of the server's history.
 //!
-//! An update installs one version of a component (a named piece of software) on many hosts, and is a row of the table
-//! `rollout`. A patch, which upgrades the hosts' packages, is stored as an update with the name `patch::NAME`. A
-//! successful update is *standing* as long as at least one of its hosts still has the component, and no later update of
-//! that component has replaced it on that host. A *restore* puts back on a host what it had before the update.
-//!
-//! A `Store` wraps its `Database` as `self.0`.
+//! An update is a row of the table `rollout`. A patch is stored as an update with the name `patch::NAME`.
 
 use anyhow::anyhow;
 use hearsay_control::engine::SavedJob;

@@ -1,8 +1,7 @@
-//! The control server's tables of webhooks, and the checks of requests that change them. A webhook is a URL to which
-//! the server posts events, such as a failed job.
+//! The control server's tables of webhooks, and the checks of requests that change them.
 //!
 //! A webhook's *position* is the number of the last event that it has handled. A message is *set aside* if its receiver
-//! has refused it, and the webhook has gone on without it. A `Store` wraps a `Database`.
+//! has refused it, and the webhook has gone on without it.
 
 use anyhow::anyhow;
 use hearsay_control::engine::{Problem, Refusal};

@@ -1,11 +1,5 @@
 //! Tests access control in the server's API: what each role may do and see, and how passwords and tokens end. It also
 //! covers the limits on requests, the statistics, and the OpenAPI document.
-//!
-//! An *order* is a task as a host gets it, and each host's orders are numbered from 1. A mock agent opens a session
-//! with the highest order number that it has seen and the orders that it still has. `send_log` takes an order and an
-//! offset, and `succeed` takes an order and the length of its log.
-//!
-//! `ApiClient::send` takes the method, the path, further headers and the body, and returns the status and the response.
 
 mod tokens;
 

@@ -1,8 +1,5 @@
-//! Tests the files that the server stores: artifacts, which clients upload and hosts fetch by their SHA-256, and the
-//! files that hosts upload for a `get` task. It covers resumed uploads, access rights and the deletion of unused files.
-//!
-//! An *order* is a task as a host gets it, and each host's orders are numbered from 1. `open_session(0, &[])` connects
-//! a host that has seen no order, and `succeed` takes an order and the length of its log.
+//! Tests the files that the server stores: artifacts, and the files that hosts upload for a `get` task. It covers
+//! resumed uploads, access rights and the deletion of unused files.
 
 use std::fs::{self, File};
 use std::path::Path;

@@ -1,9 +1,5 @@
 //! Tests backups of a running server, and restoring them. When the tests run under `checks/lib/postgres`, a backup of
 //! PostgreSQL is restored into both SQLite and PostgreSQL.
-//!
-//! An *order* is a task as a host gets it, with a number. A mock agent opens a session with the highest number that it
-//! has seen and the orders that it still has. `succeed` takes an order and the length of its log. A *batch* runs one
-//! job for each of its items.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,9 +1,4 @@
-//! Tests batches through the server's API: their state across restarts, access rights, lists of items, and removal. A
-//! batch runs one command for each of many items, and each attempt at an item is a job of its own.
-//!
-//! An *order* is a task as a host gets it, with a number. A mock agent opens a session with the highest number that it
-//! has seen and the orders that it still has. `send_log` takes an order and an offset, and `succeed` takes an order and
-//! the length of its log.
+//! Tests batches through the server's API: their state across restarts, access rights, lists of items, and removal.
 
 use std::path::Path;
 

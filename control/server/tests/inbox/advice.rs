@@ -1,8 +1,4 @@
-//! Tests the adviser, which passes a user's question to a language model and may return a proposed job. A local mock of
-//! the chat completions API plays the model.
-//!
-//! `InboxServer` is a running server with the hosts h1 and d1, and the account `ci`, which sees only h1. An *order* is
-//! a task as a host gets it, and `succeed` takes its number and the length of its log.
+//! Tests the adviser. A local mock of the chat completions API plays the language model.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};

@@ -1,10 +1,4 @@
-//! Tests the drop folder, from which the server takes jobs as files. A user writes `in/NAME.json` or `in/NAME.toml`,
-//! and then the empty marker `in/NAME.ready`. The server moves the job to `work/`, runs it, and writes the result to
-//! `out/NAME.json`.
-//!
-//! `InboxServer` is a running server with the hosts h1 and d1, and the account `ci`, which may use only h1. An *order*
-//! is a task as a host gets it, with a number. A mock agent opens a session with the highest number that it has seen
-//! and the orders that it still has. `succeed` takes an order and the length of its log.
+//! Tests the drop folder as a source of jobs.
 
 use std::fs;
 use std::os::unix::fs::symlink;

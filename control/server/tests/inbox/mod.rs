@@ -1,6 +1,5 @@
-//! Tests the server's integrations: the sources of jobs other than the API (a drop folder, Kafka and Redis), which
-//! together are called the inbox, and the adviser, which passes questions to a language model. This file has the
-//! fixture that they share. The third argument of `send` and `send_for_text` is a list of extra headers.
+//! Tests the server's integrations: the drop folder, Kafka, Redis and the adviser. This file has the fixture that they
+//! share.
 
 #[cfg(feature = "advice")]
 mod advice;

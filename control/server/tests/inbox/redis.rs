@@ -1,8 +1,7 @@
 //! Tests Redis as a source of jobs, against a small mock that implements only the commands that the server sends.
 //! `.ci/long integrations/redis` tests with real Redis servers.
 //!
-//! The server reads jobs from the stream `hearsay:tasks`, and answers in the stream `hearsay:status`. `InboxServer` is
-//! a running server with the hosts h1 and d1, and an *order* is a task as a host gets it.
+//! The server reads jobs from the stream `hearsay:tasks`, and answers in the stream `hearsay:status`.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};

@@ -1,7 +1,7 @@
 //! Tests the API's fields `update` of a job and `skipped` of a task. They save programs from parsing the job's name and
 //! the task's reason, which are written for people.
 //!
-//! An *update* installs a release on hosts, and its *restore* undoes that. a4a1164 is the commit of release 0.1.2.
+//! a4a1164 is the commit of release 0.1.2.
 
 use hearsay_server::Server;
 use serde_json::{Value, json};
@@ -49,7 +49,7 @@ async fn a_skipped_task_says_so_in_the_job_and_in_its_stream() {
     let client = ApiClient::log_in_as_admin(&server, data.path()).await;
     let agent = MockAgent::new(client.join_token(json!({})).await, "h1");
     agent.enrol().await.unwrap();
-    // The agent reports that it has never accepted an order (a task as a host gets it), and has none open.
+    // The agent reports that it has never accepted an order, and has none open.
     let mut session = agent.open_session(0, &[]).await.unwrap();
 
     let stage = json!({ "on": "all", "exec": { "command": ["true"] } });

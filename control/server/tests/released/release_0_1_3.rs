@@ -1,8 +1,7 @@
 //! Tests that the server opens the data folder and the backup of release 0.1.3, which have the same content. That
 //! release is the first with encrypted values.
 //!
-//! A `Shift` moves the stored times to the present, so that the server does not delete the data as too old. The
-//! *sample* is the stored data of that release, together with the API's responses for it.
+//! A `Shift` moves the stored times to the present, so that the server does not delete the data as too old.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,6 @@
-//! Tests schedules through the server's API. A schedule is saved work that runs on request or at set times: a job, a
-//! *patch*, which upgrades installed packages, or a *sync*, which updates the hosts that lag behind.
+//! Tests schedules through the server's API.
 //!
-//! A `TwoClusterServer` has the host h1 in the cluster `web`, and h2 in the cluster `db`. The hosts never connect, so a
-//! job either fails at once or waits.
+//! The tests' hosts never connect, so a job either fails at once or waits.
 
 mod editing;
 mod grants;

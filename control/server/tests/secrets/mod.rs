@@ -1,9 +1,5 @@
 //! Tests how the server protects the secrets of jobs in its database: their encryption, the behaviour when a key is
 //! missing, and the removal of jobs.
-//!
-//! An *order* is a task as a host gets it, with a number. A mock agent opens a session with the highest number that it
-//! has seen and the orders that it still has. `succeed` takes an order and the length of its log, and `send_log` takes
-//! an order, an offset in its log and a text.
 
 mod named;
 

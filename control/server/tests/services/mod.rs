@@ -1,8 +1,5 @@
 //! Tests that the server stores a service, its settings and its artifacts across a restart, in SQLite or PostgreSQL.
 //! The test plays the host's agent, so no Redis really runs.
-//!
-//! A service runs from a *stack*, an archive of scripts that the server stores as an *artifact*. An *order* is a task
-//! as a host gets it, and `succeed` takes its number and the length of its log.
 
 use hearsay_control::session::{FromHost, ToHost};
 use serde_json::{Value, json};

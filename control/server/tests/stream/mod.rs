@@ -1,9 +1,5 @@
 //! Tests the stream of a job, which sends the job's stages, output and results as lines of JSON called frames. It also
 //! tests which secrets the API hides from viewers.
-//!
-//! An *order* is a task as a host gets it, and each host's orders are numbered from 1. `send_log` takes an order and an
-//! offset, and `succeed` takes an order and the length of its log. `open_session` takes the highest order that the host
-//! ever accepted, and the orders that it still has. The `&[]` in a request of an `ApiClient` is its list of headers.
 
 use hearsay_control::session::{FromHost, Log};
 use hearsay_server::Server;

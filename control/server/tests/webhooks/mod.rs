@@ -1,7 +1,4 @@
-//! Tests webhooks, which post the server's events to a URL, with a receiver on loopback. It also tests the audit events
-//! for failed logins and changed labels.
-//!
-//! `client.send` takes the method, the path, extra headers and the body, and returns the status and the response.
+//! Tests webhooks with a receiver on loopback. It also tests the audit events for failed logins and changed labels.
 
 mod delivery;
 mod watchdog;

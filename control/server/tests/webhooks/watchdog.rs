@@ -1,6 +1,4 @@
 //! Tests what an outside watchdog can learn: the webhooks for good news, and the metrics of schedules.
-//!
-//! An *order* is a task as a host gets it. `succeed` takes an order's number and the length of its log.
 
 use hearsay_control::session::{FromHost, ToHost};
 use hearsay_server::Server;

@@ -1,8 +1,7 @@
-//! Saves the items of a new batch in the database, for `POST /api/batches`. A batch runs one command once for each
-//! item.
+//! Saves the items of a new batch in the database, for `POST /api/batches`.
 //!
 //! The items are saved in chunks. A long list takes many short transactions, and a list from a file is never in memory
-//! as a whole. The *driver*, the thread that owns the database, runs the transactions.
+//! as a whole.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};

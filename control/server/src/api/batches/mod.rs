@@ -1,6 +1,4 @@
-//! The API routes for batches. A batch runs one command once for each of many items, on whichever host has room.
-//!
-//! The module `list` saves the items of a new batch, and `output` reads what their commands printed.
+//! The API routes for batches.
 
 mod list;
 mod output;

@@ -1,5 +1,5 @@
-//! The API route that returns the output of a batch, in the order of its items. A batch runs one command once for each
-//! item. The output comes in pages, so that a client can resume after any interruption.
+//! The API route that returns the output of a batch, in the order of its items. The output comes in pages, so that a
+//! client can resume after any interruption.
 
 use std::io;
 use std::path::Path;

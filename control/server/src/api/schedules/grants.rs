@@ -1,5 +1,5 @@
-//! The API routes that allow an account to run a schedule, and that take this right away. Such an account is a
-//! *grantee*. It needs no role, and gains nothing but the runs of that schedule and their output.
+//! The API routes that allow an account to run a schedule, and that take this right away. Such an account needs no
+//! role, and gains nothing but the runs of that schedule and their output.
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
-//! The API route that adds or replaces a schedule. A schedule's *work* is a saved job, patch or sync, which the control
-//! server runs on request or at the times of a cron expression. A patch upgrades installed packages, and a sync
-//! installs the latest version of some software on the hosts that lag.
+//! The API route that adds or replaces a schedule.
 
 use std::sync::Arc;
 use std::time::Duration;

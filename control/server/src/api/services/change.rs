@@ -1,12 +1,7 @@
 //! The API routes that begin an operation on a service, such as `add`, `set` or `restart`.
 //!
 //! Each route builds a draft of the changed service, renders its configuration files, and hands the result to the
-//! fleet, the state machine that runs the operation as a job. The *driver* is the thread that owns the fleet. A dry
-//! run returns a preview instead of beginning the operation.
-//!
-//! A *stack* describes how to run some software. A *recipe* is all that users choose about a service's software, such
-//! as its stack and settings. A *bundle* has the rendered files of all members, and a *deployment* refers to a stored
-//! bundle.
+//! fleet, which runs the operation as a job. A dry run returns a preview instead of beginning the operation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -96,7 +91,7 @@ struct OperationPreview {
     kept_down: Vec<String>,
 }
 
-/// A member (one role on one host) that the service would have after the operation.
+/// A member that the service would have after the operation.
 #[derive(Serialize)]
 struct PlannedMember {
     host: String,
@@ -291,7 +286,6 @@ impl OperationCall {
         request.host = fields.host.or(fields.new);
         request.old = fields.old;
 
-        // The *manner* holds the time limits and flags with which the operation runs.
         let manner = &mut request.manner;
         manner.force = fields.force;
         manner.accept_loss = fields.accept_loss;

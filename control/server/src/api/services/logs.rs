@@ -1,5 +1,5 @@
 //! The API route that fetches the output of a service's members. It submits an ordinary job that runs `logs.sh` on
-//! their hosts, so it works with agents of any version. A *member* is one role of the service on one host.
+//! their hosts, so it works with agents of any version.
 
 use std::collections::BTreeSet;
 

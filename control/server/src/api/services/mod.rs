@@ -1,8 +1,4 @@
-//! The API routes for stacks and services. A stack describes how to run some software, and a service is a stack that
-//! runs in one cluster.
-//!
-//! The module `stacks` lists and adds stacks, `view` reads services, `change` begins an operation on a service,
-//! `logs` fetches the output of a service's members, and `client` has what its clients need.
+//! The API routes for stacks and services.
 
 mod change;
 mod client;

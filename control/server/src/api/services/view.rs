@@ -1,8 +1,4 @@
 //! The API routes that read services, their settings and their operations, and the metrics about their health.
-//!
-//! A service is a stack that runs in one cluster. A member is one of its roles on one host, and an operation is one
-//! command that acts on it, such as `add` or `restart`. A stack describes how to run some software, and a *recipe* is
-//! all that users choose about a service's software, such as its stack and settings.
 
 use std::sync::{Arc, PoisonError};
 

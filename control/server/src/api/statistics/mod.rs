@@ -133,8 +133,7 @@ fn unix_seconds(time: Time) -> usize {
     (time.0 / 1000) as usize
 }
 
-/// Appends the gauges for updates, patches and the health of components. An update installs a version of a component,
-/// which is a named piece of software. A patch upgrades installed packages.
+/// Appends the gauges for updates, patches and the health of components.
 async fn add_update_metrics(app: &App, text: &mut String) -> Result<(), Problem> {
     use update::State::{
         Failed, Incomplete, Inconsistent, RollbackIncomplete, RolledBack, RollingBack, Running, Successful,

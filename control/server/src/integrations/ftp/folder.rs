@@ -1,5 +1,5 @@
-//! The file operations of the drop folder, from which the server takes uploaded jobs. Uploads arrive in `in/`, jobs in
-//! progress are kept in `work/`, and results go to `out/`. All functions block.
+//! The file operations of the drop folder. Uploads arrive in `in/`, jobs in progress are kept in `work/`, and results
+//! go to `out/`. All functions block.
 //!
 //! Uploaders can put anything into `in/` and `out/`. The server therefore follows no link there, and reads jobs and
 //! writes results only in its private `work/`. A job in `work/` is *claimed*. Its file is named `KEY.NAME.FORMAT`,

@@ -1,4 +1,4 @@
-//! Parses and builds the names of files in the drop folder, from which the server takes uploaded jobs.
+//! Parses and builds the names of files in the drop folder.
 //!
 //! An uploader writes `in/NAME.toml` or `in/NAME.json`, and then the marker `in/NAME.ready`. The server renames the job
 //! into `work/`. This module does no IO.

@@ -1,8 +1,5 @@
 //! Writes the result of a job from the drop folder into `out/`: a log for each host, and `NAME.json` with the ended job
 //! or an error.
-//!
-//! The *drop folder* is filled by an FTP or SFTP server. An uploader puts a job file into `in/`, followed by a *marker*
-//! file which says that the upload is complete. The server *claims* the job by moving it to `work/`.
 
 use std::io;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Parses a message from a job source (Kafka, Redis or the drop folder). A message is either the body of `POST
-//! /api/jobs` or `{"cancel":7}`, with an optional idempotency `key`.
+//! Parses a message from a job source. A message is either the body of `POST /api/jobs` or `{"cancel":7}`, with an
+//! optional idempotency `key`.
 
 use hearsay_control::model::job::JobId;
 use hearsay_control::model::job::NewJob;

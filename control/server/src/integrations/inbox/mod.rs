@@ -1,7 +1,5 @@
-//! Handles the messages of all job sources (Kafka, Redis and the drop folder). A message starts or cancels a job, or
-//! gets an answer which says that it was refused or is a repeat.
-//!
-//! A position is a named value in the database that records how far a source has been read or written.
+//! Handles the messages of all job sources. A message starts or cancels a job, or gets an answer which says that it was
+//! refused or is a repeat.
 
 mod content;
 mod rules;
@@ -252,7 +250,7 @@ impl Inbox {
         // This checks that the account may start jobs, and restricts the job to the hosts that it may operate.
         self.app.admit_job(&self.operator_account().await?, &mut job).await?;
 
-        // The driver, the thread that writes the database, fills in `former`: the job that this key has started before.
+        // The driver fills in `former`: the job that this key has started before.
         let submission = Submission {
             author: self.account.clone(),
             job,

@@ -1,5 +1,5 @@
-//! Decides whether a message from a job source (Kafka, Redis or the drop folder) is carried out, skipped, refused or
-//! answered as a repeat. This module does no IO and reads no clock.
+//! Decides whether a message from a job source is carried out, skipped, refused or answered as a repeat. This module
+//! does no IO and reads no clock.
 
 use std::time::Duration;
 

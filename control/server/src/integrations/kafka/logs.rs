@@ -3,9 +3,6 @@
 //! Two kinds of positions, saved in the database, let the writer resume after a restart. One is the last event that was
 //! checked for starting jobs. The other exists for each job whose output is not completely written, and records how
 //! much of each task's output has been written.
-//!
-//! The `Inbox` stands for Kafka as a source of jobs, with its account and its saved positions. The `Outbox` reads the
-//! server's events, and a `SourcePart` reports whether this writer is healthy.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

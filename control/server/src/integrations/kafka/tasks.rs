@@ -1,5 +1,4 @@
-//! Reads one partition of the Kafka topic `tasks` or `admin_commands`, and passes each message to the inbox, which
-//! starts or cancels the job.
+//! Reads one partition of the Kafka topic `tasks` or `admin_commands`, and passes each message to the inbox.
 //!
 //! The read position is saved in the server's database. If the partition no longer has that position, reading continues
 //! from the oldest record. A *hidden* record has an offset but no message to handle, such as a transaction's marker.

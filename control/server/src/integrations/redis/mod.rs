@@ -1,7 +1,5 @@
 //! The control server's integration with Redis. It takes jobs from the stream `tasks`, writes their progress to the
 //! stream `status`, and keeps a copy of the hosts and open jobs in Redis.
-//!
-//! `mirror` writes that copy. `tally` detects entries that were removed from `tasks` before the server read them.
 
 mod mirror;
 mod tally;

@@ -1,5 +1,5 @@
-//! Reads the Redis stream `tasks`, and passes each entry to the inbox, which starts or cancels the job. It also reports
-//! entries that were trimmed before they could be read.
+//! Reads the Redis stream `tasks`, and passes each entry to the inbox. It also reports entries that were trimmed before
+//! they could be read.
 
 use std::collections::HashMap;
 use std::fmt;

@@ -1,5 +1,5 @@
 //! Finds the advice, a JSON object with an `answer`, in the text that a language model has written. Unless a schema
-//! constrains them, models surround the object with thoughts (their reasoning), sentences and code fences.
+//! constrains them, models surround the object with thoughts, sentences and code fences.
 
 use serde_json::{Deserializer, Value};
 

@@ -1,9 +1,5 @@
 //! Gathers the facts about hosts, services, events and a job that the adviser sends to its language model. They include
 //! only what the asking account may view.
-//!
-//! A *component* is a named piece of software that an update has installed on a host. A *stack* describes how to run
-//! some software, and a *service* is a running stack, whose *members* are its roles on hosts. A *task* is one stage of
-//! a job on one host.
 
 use std::collections::BTreeSet;
 use std::io;

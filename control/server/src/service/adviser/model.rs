@@ -1,5 +1,5 @@
-//! The HTTP client with which the adviser behind `hearsay ask` reaches the server of its language model. That server
-//! must offer OpenAI's API for chat completions.
+//! The HTTP client with which the adviser reaches the server of its language model. That server must offer OpenAI's API
+//! for chat completions.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -34,8 +34,8 @@ impl App {
     }
 
     async fn refuse_overlapping_retry(self: &Arc<Self>, schedule: &Schedule, job: JobId) -> Result<(), Problem> {
-        // If the open run is this job itself or its retry, leave the refusal to the engine (the state machine that
-        // decides about jobs), which has a more precise message.
+        // If the open run is this job itself or its retry, leave the refusal to the engine, which has a more precise
+        // message.
         let latest = self.read(move |store| store.latest_attempt(job)).await?;
         match self.open_run(schedule).await? {
             Some(open) if open != latest => {

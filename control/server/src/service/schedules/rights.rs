@@ -1,5 +1,5 @@
 //! Decides what an account may do with a schedule. Its roles count if it has them in all clusters of the schedule.
-//! Without any role, it may still have been allowed to run the schedule, which makes it a *grantee*.
+//! Without any role, it may still have been allowed to run the schedule.
 
 use std::sync::Arc;
 

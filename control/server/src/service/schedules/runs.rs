@@ -1,8 +1,7 @@
 //! Starts the runs of schedules that are due or requested, and saves their outcome.
 //!
-//! Before its work is submitted, a run is saved as a *claim* with an idempotency key. After a crash, that key shows
-//! whether the job was created, so no run starts twice. A schedule's *work* is the job, package upgrade (patch) or
-//! `hearsay update sync` that it runs, and its `progress` is the state machine that tracks its due times and its claim.
+//! Before its work is submitted, a run is saved as a claim with an idempotency key. After a crash, that key shows
+//! whether the job was created, so no run starts twice.
 
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};

@@ -1,6 +1,4 @@
-//! The JSON views of a schedule in the API. A schedule is a saved job, patch or sync that runs on request or at set
-//! times. A patch upgrades installed packages, and a sync installs the latest version of some software on the hosts
-//! that lag.
+//! The JSON views of a schedule in the API.
 //!
 //! The saved job is redacted in the same way as a submitted job.
 

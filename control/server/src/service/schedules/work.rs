@@ -1,5 +1,4 @@
-//! Submits the work of a schedule through the same code as an ordinary API request. The *work* is a job, a patch (an
-//! upgrade of installed packages), or a sync (which installs the latest version of some software on hosts that lag).
+//! Submits the work of a schedule through the same code as an ordinary API request.
 
 use std::sync::Arc;
 

@@ -1,11 +1,7 @@
 //! Tests that the Kafka stack keeps the cluster-wide default of `min.insync.replicas` at the lowest value in the
 //! brokers' configuration files.
 //!
-//! `expect(script, code, end)` runs one of the broker's scripts, and asserts its exit code and the end of its output.
-//! `expect_in` first names the operation that is under way, where `set` changes the service's settings. The code 124
-//! is that of a timeout. The script `safe` tells whether the broker may stop.
-//!
-//! The brokers have the IDs 4 and 5. `stub_tool(NAME, code)` replaces `kafka-NAME.sh` by shell code.
+//! The brokers have the IDs 4 and 5. The exit code 124 is that of a timeout.
 
 use std::fs;
 

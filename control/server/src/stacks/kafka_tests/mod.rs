@@ -2,9 +2,6 @@
 //! and against mock nodes whose responses follow the specification of Kafka's protocol.
 //!
 //! The script `check` reports a member's health, `safe` says whether it may be stopped, and `leader` whether it leads.
-//!
-//! The submodule `minimum` tests the cluster-wide default of `min.insync.replicas`, and `voters` tests controllers
-//! beside a dead controller and with the voters stored in the metadata log.
 
 mod minimum;
 mod voters;

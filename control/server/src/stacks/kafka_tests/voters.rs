@@ -1,10 +1,5 @@
 //! Tests the scripts of Kafka's controllers when another controller is dead, and after an upgrade to `kraft.version=1`
 //! has stored the voters in the metadata log.
-//!
-//! `expect(script, code, end)` runs one of a controller's scripts, and asserts its exit code and the end of its output.
-//! A `Replica` is an ID, a directory ID, the end of its log and the time of its last fetch. `quorum_response` takes the
-//! same without the directory ID, and names node 2 as the leader. The first argument of `quorum_response` and of
-//! `controllers_response` is the error code.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -1,8 +1,6 @@
-//! Stores schedules, which are saved jobs, patches or syncs that run on request or at set times. The module
-//! `runs` finds the runs and retries of a schedule, and `grants` has the accounts that may run it without a role.
+//! Stores schedules.
 //!
-//! A *patch* upgrades the hosts' packages, and a *sync* brings lagging hosts to the latest release of some software.
-//! Each of their runs is an *update*: a row of the table `rollout` that has the number of its first job.
+//! Each run of a patch or a sync is an update: a row of the table `rollout` that has the number of its first job.
 
 mod grants;
 mod runs;

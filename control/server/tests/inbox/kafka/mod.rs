@@ -1,12 +1,8 @@
 //! Tests Kafka as a source of jobs, against the mock in [`broker`]. `checks/integrations` has the tests with
 //! third-party brokers.
 //!
-//! The server reads jobs from the topic `tasks`, and answers in the topic `status`. Its *position* is the saved offset
-//! up to which it has read. Each job in these tests has an idempotency key, by which the tests recognise its answer.
-//!
-//! `InboxServer` is a running server with the host h1. `Batch::marker` ends the transaction of a numbered producer,
-//! with `true` for a commit and `false` for an abort. `InboxServer::restart` calls its closure while the server is
-//! stopped, and the second argument of `MockKafka::start` turns TLS on.
+//! The server reads jobs from the topic `tasks`, and answers in the topic `status`. Each job in these tests has an
+//! idempotency key, by which the tests recognise its answer.
 
 mod batch;
 mod broker;

@@ -1,8 +1,4 @@
 //! Tests the decoding of Kafka record batches, including compressed, compacted, truncated and invalid ones.
-//!
-//! `Batch::new` takes a timestamp and the values of the records. `encode` takes the offset of the first record, and
-//! `encode_with` also the number of a codec and a function that compresses. `Batch::marker` ends a transaction, and its
-//! last argument is true for a commit.
 
 #[path = "../../../../tests/inbox/kafka/batch.rs"]
 mod batch;
