@@ -1,7 +1,7 @@
 //! Defines the JSON forms in which the agent's API sends payloads and the lines of its history.
 //!
 //! The history is the agent's numbered list of the events, queries, messages and changes of membership that it has
-//! seen. `hearsay watch` and the event handlers read it.
+//! seen.
 
 use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};

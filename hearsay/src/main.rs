@@ -1,8 +1,5 @@
 //! The entry point of the program `hearsay`, which is the gossip agent, the control server and the command line for
 //! both. `hearsay --help` lists its commands.
-//!
-//! `destination` validates the destinations of `ssh`. `event` defines the JSON forms of the agent's history, and
-//! `handlers` runs commands for its entries. `socket` chooses the path of the agent's Unix socket.
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,5 @@
-//! `hearsay health`: lists the components (the software that updates have installed on the hosts) with their versions
-//! and health. The command fails if a component is not healthy.
+//! `hearsay health`: lists the installed components with their versions and health. The command fails if a component is
+//! not healthy.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -138,8 +138,8 @@ impl JobCommand {
     }
 }
 
-/// Erases a job, and warns about its artifacts (the files that were uploaded for it). These stay on the server, because
-/// their uploader or another job may still need them.
+/// Erases a job, and warns about its artifacts. These stay on the server, because their uploader or another job may
+/// still need them.
 async fn remove_job(client: &Client, id: JobId, json: bool) -> Result<(), Error> {
     #[derive(serde::Deserialize)]
     struct Artifact {

@@ -1,5 +1,4 @@
-//! `hearsay job log`: prints the output of a job, for all its hosts or for one. A job is a sequence of *stages*, and a
-//! *task* is the work of one stage on one host.
+//! `hearsay job log`: prints the output of a job, for all its hosts or for one.
 
 use hearsay_control::model::job::JobId;
 

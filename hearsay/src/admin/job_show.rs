@@ -1,7 +1,4 @@
 //! `hearsay job show`: prints a job as text, with the state of each host's task and the settings of each stage.
-//!
-//! A *task* is the work of one stage on one host. A *step* is an action that the agent's own program carries out, such
-//! as putting an uploaded file in place.
 
 use hearsay_control::model::action::Action;
 use hearsay_control::model::step::Step;

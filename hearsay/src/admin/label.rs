@@ -1,5 +1,4 @@
-//! `hearsay host label`: adds, removes or replaces the labels of hosts. A label is a pair such as `role=web` that the
-//! control server stores for a host, and by which users choose hosts.
+//! `hearsay host label`: adds, removes or replaces the labels of hosts.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,13 +1,5 @@
 //! The subcommands of `hearsay` for administrators of the control plane. They call the HTTP API of the control server,
 //! with the saved login of a person or program.
-//!
-//! Most modules are named after their subcommand, and `import` and `label` belong to `hearsay host`. The others are
-//! shared:
-//!
-//! - `target` has the flags that choose a job's hosts and set its pace.
-//! - `input` and `content` bring local files into a job, and `stdin` decides about standard input.
-//! - `submit` submits a job, `follow` prints its output until it ends, and `view` formats its parts as text.
-//! - `pages` reads lists that are longer than one response.
 
 mod account;
 mod artifact;

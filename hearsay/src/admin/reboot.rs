@@ -1,7 +1,5 @@
 //! Implements `hearsay reboot`. It submits a job that reboots the chosen hosts. With `--rolling` it starts a patch that
 //! changes no package instead, because a patch begins with one host, and checks the daemons after the boot.
-//!
-//! A *member* is one role of a service on one host.
 
 use std::time::Duration;
 

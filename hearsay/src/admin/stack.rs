@@ -1,7 +1,4 @@
 //! Implements `hearsay stack`, which lists, shows, adds and exports the server's stacks.
-//!
-//! A stack is a folder that describes how to run some software as a service: its roles, settings, scripts and
-//! templates.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,5 @@
 //! Implements `hearsay stats`, which prints the number, failures and median duration of the tasks that the server has
-//! recorded. A task is one stage of a job on one host.
+//! recorded.
 
 use std::time::Duration;
 

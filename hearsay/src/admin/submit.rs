@@ -2,8 +2,6 @@
 //!
 //! Commands that start other work, such as updates, also send their requests through this module. Each request carries
 //! an idempotency key, so that it can be retried without starting anything twice.
-//!
-//! `Error::Lost` means that the response did not arrive, so the request may have taken effect.
 
 use std::time::{Duration, Instant};
 
@@ -170,7 +168,7 @@ pub(super) async fn print_plan(client: &Client, spec: &NewJob, json: bool) -> Re
     let Plan { hosts, waits_for } = parse(&text)?;
     for ((index, stage), hosts) in spec.stage.iter().enumerate().zip(hosts) {
         let name = stage.name.as_ref().map(|name| format!(" ({})", output::escape(name)));
-        // A step is an action that the agent's own program performs. It has a description of its own.
+        // A step has a description of its own.
         let step = stage.action.step().map(|step| output::escape(&step.to_string()));
         let number = index + 1;
         let action = step.as_deref().unwrap_or(stage.action.name());

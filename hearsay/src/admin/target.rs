@@ -1,8 +1,7 @@
 //! Defines the flags that choose the hosts of a job and set its pace, which commands such as `hearsay put` and `hearsay
 //! reboot` share.
 //!
-//! A *choice* of hosts is the value of `--on`: a list of *terms* such as names, patterns and labels. This module also
-//! expands the term `@FILE`, which stands for the terms in a local file.
+//! This module also expands the term `@FILE` of `--on`, which stands for the terms in a local file.
 
 use std::path::Path;
 use std::time::Duration;

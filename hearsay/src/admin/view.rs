@@ -1,7 +1,4 @@
 //! Defines the command line's view of a job in the server's API, and formats its parts as text.
-//!
-//! A job is a list of stages. A stage is one action on some hosts, and a task is that action on one host. A *step* is
-//! an action that the agent's own program performs, such as installing an update.
 
 use hearsay_control::model::action::Action;
 use hearsay_control::model::job::{JobId, State};

@@ -1,8 +1,7 @@
 //! Manages the task in which `hearsay agent` runs the `event_handlers` of Serf's configuration: scripts that run on
 //! events, queries and changes of membership.
 //!
-//! The task reads the agent's *history*, its numbered list of these occurrences, through the agent's own API. It is
-//! started only once there is a handler.
+//! The task reads the agent's history through the agent's own API. It is started only once there is a handler.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -2,9 +2,6 @@
 //!
 //! The module reads the settings, starts a `gossip_node::Agent` with its API and event handlers, and handles signals
 //! and reloads. If the setting `server` has a join token, the agent also runs the control server's tasks on this host.
-//!
-//! `serf` imports the configuration of a Serf agent. `ssh` implements an agent that does not gossip, and runs the
-//! server's tasks on another machine over SSH.
 
 mod handlers;
 mod join_command;

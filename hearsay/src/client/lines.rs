@@ -1,5 +1,4 @@
-//! Follows an agent's history as one stream, across reconnections. The history is the agent's numbered list of events,
-//! queries and changes of membership. `hearsay watch` prints it.
+//! Follows an agent's history as one stream, across reconnections. `hearsay watch` prints it.
 
 use std::time::Duration;
 

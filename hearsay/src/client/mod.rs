@@ -1,11 +1,5 @@
 //! The HTTP/1.1 client with which commands call the API of the local agent, over a Unix socket, or the API of the
 //! control server, over TCP.
-//!
-//! - `url` parses the address of a server.
-//! - `connection` opens connections, and keeps one for the next request.
-//! - `answer` reads the body of a response, whole or line by line.
-//! - `refusal` turns an unsuccessful response into an error.
-//! - `lines` follows an agent's history, which is its list of events, queries and changes of membership.
 
 mod answer;
 mod connection;

@@ -1,6 +1,5 @@
 //! Tests the command line's HTTP client against a listener on loopback that sends scripted responses, including
-//! truncated and malformed ones. `Error::Lost` means that the response did not arrive or was cut off, so the request
-//! may still have taken effect.
+//! truncated and malformed ones.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -1,4 +1,4 @@
-//! Implements `hearsay join`, which asks the local agent to join a cluster through other members, the seeds.
+//! Implements `hearsay join`, which asks the local agent to join a cluster through seeds.
 
 use serde::Deserialize;
 use serde_json::json;

@@ -1,8 +1,4 @@
 //! Defines the top-level subcommands of the program `hearsay`, and dispatches them.
-//!
-//! Most subcommands have a file here with their arguments and their `run` function. The agent is in `crate::agent`, and
-//! most of the commands that talk to a control server are in `crate::admin`. The hidden subcommand `runner` executes an
-//! *order*, which is the control server's instruction to run one task on this host.
 
 mod ask;
 mod completions;

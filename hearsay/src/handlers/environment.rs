@@ -1,6 +1,5 @@
 //! Builds the environment variables and the standard input of an event handler in the same form as Serf, so that
-//! scripts written for Serf keep working. In an `Event`, `who` is the member's name, `what` the kind of the entry, and
-//! `ltime` its Lamport time.
+//! scripts written for Serf keep working.
 
 use std::net::SocketAddr;
 

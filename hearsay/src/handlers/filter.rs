@@ -1,8 +1,5 @@
 //! Selects the entries of the agent's history for which an event handler runs. A filter may name the kinds of entries
 //! in Hearsay's terms, such as `member.dead`, or in Serf's, such as `member-failed`.
-//!
-//! The *history* is the agent's numbered list of events, queries, messages and changes of membership. A *gap* is an
-//! entry that says that other entries were missed.
 
 use anyhow::{Result, bail};
 

@@ -1,11 +1,7 @@
 //! Runs event handlers, for `hearsay on` and for `event_handlers` in Serf's configuration. A handler is a command that
 //! runs for selected entries of the agent's history: events, queries and changes of membership.
 //!
-//! A [`HandlerRunner`] reads the history through the agent's API. `schedule` decides which entries the handlers get,
-//! and `process` runs a handler. Handlers run one at a time, unless the settings allow more.
-//!
-//! `roster` tracks what the handlers have been told about each member, and `replay` recognises the old events that
-//! arrive when the agent joins. `marker` keeps a file while handlers have work, which reveals lost runs after a crash.
+//! Handlers run one at a time, unless the settings allow more.
 
 mod environment;
 mod filter;

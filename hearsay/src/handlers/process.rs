@@ -1,5 +1,5 @@
 //! Runs the process of one event handler for one entry of the agent's history. If the entry is a query, the handler's
-//! output becomes the reply. A *request* is a query to a single member, whose response may be long or an error.
+//! output becomes the reply.
 //!
 //! A handler is either a *script*, which is a shell command from Serf's configuration and has no time limit, or a
 //! *program* with its arguments, from `hearsay on`.

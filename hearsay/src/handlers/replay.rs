@@ -2,9 +2,6 @@
 //!
 //! Serf runs no handlers for such events either. Otherwise, a handler that restarts the agent would run again and
 //! again. `HandledEvents` recognises the events that a restarted agent receives for the second time.
-//!
-//! The input is the agent's *history*, its list of events, queries and changes of membership. In each entry, `what` is
-//! the kind, `at` the Unix time of its arrival in milliseconds, and `ltime` the sender's Lamport time.
 
 use std::collections::VecDeque;
 

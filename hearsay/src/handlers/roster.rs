@@ -1,8 +1,7 @@
 //! Tracks what the event handlers have been told about each member, so that they get each change of membership once.
 //!
 //! As in Serf, a member is identified by its name here, although the agent identifies it by its address. Changes are
-//! expressed as entries of the agent's history, in which `who` is the member's name and `what` the kind of change. A
-//! member's *generation* rises with each of its restarts that the cluster notices.
+//! expressed as entries of the agent's history.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,4 @@
-//! Follows an agent's history through its API, and runs the matching event handlers for each entry. The history is the
-//! agent's numbered list of events, queries and changes of membership. A *gap* is an entry that says that others were
-//! missed, and a *request* is a query to a single member. Only entries about membership have an address.
+//! Follows an agent's history through its API, and runs the matching event handlers for each entry.
 //!
 //! `hearsay on` uses this module, and so does the agent itself for the handlers in Serf's configuration.
 

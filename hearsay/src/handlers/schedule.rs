@@ -2,10 +2,6 @@
 //!
 //! It drops changes of membership that the handlers already know, and holds back events that a newer one may replace.
 //! It does no IO and reads no clock: the `HandlerRunner` feeds it, and polls it for the entries that are ready.
-//!
-//! The *history* is the agent's numbered list of events, queries and changes of membership. A *gap* is an entry that
-//! says that other entries were missed. An entry's `id` is its number, `ltime` is its Lamport time, and `coalesce`
-//! allows the handlers to skip it in favour of a newer event of the same name.
 
 use std::collections::VecDeque;
 use std::time::Duration;

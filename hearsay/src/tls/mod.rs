@@ -1,5 +1,4 @@
-//! Opens the TLS connections from the command line to the control server. The module `trust` decides which certificates
-//! are accepted.
+//! Opens the TLS connections from the command line to the control server.
 
 mod trust;
 

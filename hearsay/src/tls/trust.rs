@@ -1,7 +1,4 @@
 //! Decides which server certificates the command line accepts.
-//!
-//! `hearsay login` saves a *login*: the server's address, a token, and what to trust, which is either certificate
-//! authorities or one pinned certificate.
 
 use std::sync::LazyLock;
 use std::time::{Duration, UNIX_EPOCH};

@@ -1,8 +1,5 @@
 //! Tests `hearsay agent` as a process: signals, restarts, notifications to systemd, its socket, and a log that cannot
 //! be written.
-//!
-//! `Sandbox::new(N)` gives a test a temporary folder and its own loopback addresses, 127.0.N.x. Its agents are named
-//! n1, n2 and so on, and use n1 as their seed. `start_agent(2, flags)` starts n2, and `address(2)` is its address.
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,5 +1,4 @@
-//! Tests moving a host to another cluster with `hearsay host move`, on a demo of local processes. `Demo::up("1")`
-//! starts a server and the one host h1.
+//! Tests moving a host to another cluster with `hearsay host move`.
 
 use crate::jobs::Demo;
 

@@ -1,10 +1,5 @@
 //! Tests the commands that talk to a local gossip agent, such as `members`, `event` and `watch`, against real agent
 //! processes.
-//!
-//! `Sandbox::new(N)` gives a test a temporary folder and its own loopback addresses, 127.0.N.x. Its agents are named
-//! n1, n2 and so on, and use n1 as their seed. `start_agent(2, flags)` starts n2, and `address(2)` is its address.
-//!
-//! `members --wait N` waits until N members are alive. `watch --after 0` begins at the oldest line that the agent has.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};

@@ -1,8 +1,5 @@
 //! Tests `hearsay demo up` when another program holds the port that the demo wants for its server. The demo saves its
 //! ports in the file `demo/ports`.
-//!
-//! `Demo(Sandbox::new(0))` is a demo that has not started yet, and `demo.0` is its temporary folder. The 0 selects the
-//! sandbox's loopback addresses, 127.0.0.x.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};

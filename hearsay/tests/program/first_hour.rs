@@ -1,6 +1,5 @@
 //! Tests the commands that an administrator meets first: choosing hosts, labels, scripts with input and variables, and
-//! copying files. They run against a demo, which is a server and hosts as local processes. `Demo::up("2")` starts one
-//! with the hosts h1 and h2, and `demo.0` is its temporary folder.
+//! copying files.
 
 use std::fs::{self, Permissions};
 use std::io::Write as _;

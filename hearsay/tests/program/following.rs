@@ -1,6 +1,4 @@
-//! Tests the output and the exit code of the command line while it follows a running job. The tests use a demo, which
-//! is a server and hosts as local processes. `Demo::up("2")` starts one with the hosts h1 and h2, and `demo.0` is its
-//! temporary folder.
+//! Tests the output and the exit code of the command line while it follows a running job.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Stdio};

@@ -1,6 +1,5 @@
 //! Tests `hearsay host import`, which turns the groups of an Ansible inventory into labels, the labelling of several
-//! hosts at once, and `host show`. The tests run on a demo: a server and the hosts `h1`, `h2` … as local processes.
-//! `Demo::up` takes the number of hosts, and `demo.0` is the demo's temporary folder.
+//! hosts at once, and `host show`.
 
 use std::fs;
 

@@ -1,5 +1,4 @@
-//! Tests jobs from the command line, on the hosts of `hearsay demo`. Other test modules use the fixture `Demo` from
-//! this file too.
+//! Tests jobs from the command line, on the hosts of `hearsay demo`.
 
 use std::fs;
 use std::io::Read as _;

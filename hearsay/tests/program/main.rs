@@ -1,10 +1,5 @@
 //! Tests the program `hearsay` as people use it. The tests start agents and servers as processes on this machine, and
-//! run the commands that talk to them. The module `support` has the shared helpers.
-//!
-//! `first_hour` tests the commands that an administrator meets first, `following` the output while a job runs, `on`
-//! the command `hearsay on`, `page` the web UI, and `steps` the steps of an update on one host. `packages` tests the
-//! updates that use apt. `released` and `released_fleet` start from the files of earlier releases. `unreadable` tests
-//! that a file which cannot be read is neither overwritten nor deleted.
+//! run the commands that talk to them.
 
 #[cfg(feature = "server")]
 mod accounts;

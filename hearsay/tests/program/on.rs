@@ -1,8 +1,4 @@
-//! Tests `hearsay on`, which runs a command (a *handler*) for each event, query or change of membership that an agent
-//! sees.
-//!
-//! `Sandbox::new(N)` gives a test a temporary folder and its own loopback addresses, 127.0.N.x. `start_agent(2, flags)`
-//! starts the agent n2 at `address(2)`, with n1 as its seed.
+//! Tests `hearsay on`, which runs a command for each event, query or change of membership that an agent sees.
 
 use std::fs;
 use std::path::Path;

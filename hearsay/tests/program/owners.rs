@@ -1,6 +1,4 @@
 //! Tests `hearsay owner` and `hearsay drain`, and the flag `--wait` of `tags` and `state`.
-//!
-//! `Sandbox::new(N)` gives a test a temporary folder and its own loopback addresses, 127.0.N.x.
 
 use std::fs::File;
 

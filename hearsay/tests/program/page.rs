@@ -9,8 +9,7 @@ use rustix::process::{Pid, kill_process};
 use crate::browser::Browser;
 use crate::support::{Sandbox, Signal, hearsay};
 
-/// A demo (a server and its hosts as local processes) that is shut down when it is dropped. The field is its temporary
-/// folder. The number in `Sandbox::new` selects loopback addresses, 127.0.N.x, which a demo does not use.
+/// A demo that is shut down when it is dropped. The field is its temporary folder.
 struct PageDemo(Sandbox);
 
 impl PageDemo {

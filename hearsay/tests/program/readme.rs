@@ -1,6 +1,5 @@
 //! Runs the commands of the README and of `docs/agent.md`, and compares their output with what those pages show. Only
-//! the addresses and the temporary folder are replaced. `Sandbox::new(N)` gives a test that folder and its own loopback
-//! addresses, 127.0.N.x.
+//! the addresses and the temporary folder are replaced.
 
 use std::path::Path;
 

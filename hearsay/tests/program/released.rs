@@ -1,8 +1,5 @@
 //! Tests the command line with the login files and job files of release 0.1.1 (commit 5318529), and with a server that
 //! is too old for a request.
-//!
-//! `Demo::up("6")` starts a server and the hosts h1 to h6 as local processes. A `Sandbox` is a temporary folder, and
-//! its number selects the loopback addresses 127.0.N.x.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};

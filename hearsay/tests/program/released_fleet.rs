@@ -1,8 +1,7 @@
-//! Tests that a server and its hosts continue from the folders that an earlier release stored. They run as a *demo*,
-//! which means as local processes, and `demo.0` is their temporary folder. The commit a4a1164 is release 0.1.2.
+//! Tests that a server and its hosts continue from the folders that an earlier release stored. The commit a4a1164 is
+//! release 0.1.2.
 //!
-//! `answers` gives access to the releases' stored samples, and `times` moves their times to the present. The numbers of
-//! jobs, updates and patches in the commands are those of the samples.
+//! The numbers of jobs, updates and patches in the commands are those of the samples.
 
 #[path = "../../../checks/released/answers.rs"]
 mod answers;

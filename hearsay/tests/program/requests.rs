@@ -1,8 +1,5 @@
 //! Tests `hearsay request`, which asks one member and waits for its response, and the handlers that answer requests.
 //! The last test covers the state that a new member sees after `--sync`.
-//!
-//! `Sandbox::new(N)` gives a test a temporary folder and its own loopback addresses, 127.0.N.x. `start_agent(2, flags)`
-//! starts the agent n2 at `address(2)`, with n1 as its seed.
 
 use std::fs;
 use std::process::Stdio;

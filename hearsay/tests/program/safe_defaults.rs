@@ -1,6 +1,4 @@
 //! Tests that commands fail, and that the agent refuses, where success would be wrong.
-//!
-//! `Sandbox::new(N)` gives a test a temporary folder and its own loopback addresses, 127.0.N.x.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;

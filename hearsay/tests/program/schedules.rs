@@ -1,6 +1,4 @@
-//! Tests schedules (saved work that runs on request or at set times) from the command line. The tests run on a demo: a
-//! server and its hosts as local processes. `Demo::up("2")` starts one with the hosts h1 and h2, and `demo.0` is its
-//! temporary folder.
+//! Tests schedules from the command line.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,6 +1,4 @@
-//! Tests that the secrets of jobs and webhooks stay out of output, listings and the server's files. The tests run on a
-//! demo: a server and its hosts as local processes. `Demo::up("1")` starts one with the host h1, and `demo.0` is its
-//! temporary folder.
+//! Tests that the secrets of jobs and webhooks stay out of output, listings and the server's files.
 
 use std::fs::{self, File};
 use std::path::Path;

@@ -1,8 +1,5 @@
 //! Tests `hearsay agent --serf-config`, which reads the JSON configuration files of HashiCorp's Serf.
 //! `.ci/long agent/serf` compares more of this behaviour with Serf itself.
-//!
-//! `Sandbox::new(N)` gives a test a temporary folder and its own loopback addresses. Its `address(2)` is
-//! 127.0.N.2:7400.
 
 use std::fs::{self, File};
 

@@ -1,8 +1,5 @@
 //! Tests how an agent reads its settings from flags, environment variables and a file. A wrong setting must stop the
 //! agent at once, with an error that names the flag or the line.
-//!
-//! `Sandbox::new(N)` gives a test a temporary folder and its own loopback addresses, 127.0.N.x. `start_agent(2, flags)`
-//! starts the agent n2 at `address(2)`, with n1 as its seed.
 
 use crate::support::{Sandbox, hearsay, run};
 

@@ -1,8 +1,4 @@
-//! Tests two features of agents from the command line: state (keys and values that each member publishes to the
-//! others), and long messages, which one member sends to another over TCP.
-//!
-//! `Sandbox::new(N)` gives a test a temporary folder and its own loopback addresses, 127.0.N.x. `start_agent(2, flags)`
-//! starts the agent n2, with n1 as its seed. A `Process` wraps a child process.
+//! Tests the state and the long messages of agents from the command line.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Output, Stdio};

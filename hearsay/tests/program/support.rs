@@ -16,6 +16,7 @@ use tempfile::TempDir;
 pub(crate) const RELEASED_HOST_FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../checks/released/5318529/host");
 
 /// A temporary folder for the sockets and files of a test, and a range of loopback addresses for its agents.
+/// `Sandbox::new(N)` selects 127.0.N.x.
 pub(crate) struct Sandbox {
     folder: TempDir,
     /// The third byte of the agents' addresses, 127.0.NETWORK.x. Tests that run in parallel need different numbers if

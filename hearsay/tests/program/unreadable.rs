@@ -1,5 +1,4 @@
-//! Tests that `hearsay login` and `hearsay demo` neither overwrite nor delete a file that they cannot read. A *demo*
-//! is a server and a given number of hosts as local processes, and `demo.0` is its temporary folder.
+//! Tests that `hearsay login` and `hearsay demo` neither overwrite nor delete a file that they cannot read.
 
 use std::fs::{self, File};
 

@@ -1,7 +1,4 @@
-//! `hearsay artifact`, and the functions with which other commands upload files. An artifact is a file that is stored
-//! at the control server and named by its SHA-256.
-//!
-//! `source` opens and hashes the local input, `folder` packs a folder into an archive, and `bar` shows the progress.
+//! `hearsay artifact`, and the functions with which other commands upload files.
 
 pub(super) mod bar;
 pub(super) mod folder;

@@ -1,5 +1,5 @@
 //! `hearsay batch run --dry-run`: prints the command for each item of a batch, and the hosts that would run them,
-//! without starting anything. A *batch* runs one command once for each of many items.
+//! without starting anything.
 
 use std::io::{self, IsTerminal as _};
 

@@ -1,10 +1,7 @@
-//! Follows a batch (one command that runs for each of many items) until it ends, even across restarts of the server.
+//! Follows a batch until it ends, even across restarts of the server.
 //!
 //! A command that has started the batch cancels it on Ctrl-C or SIGTERM, and its exit code tells whether the batch
 //! succeeded. `hearsay batch output` and `hearsay batch cancel` are also here.
-//!
-//! `Error::Reported` fails a command that has already printed why. An `IdReuseGuard` fails if the batch's number comes
-//! to mean another batch, because the server was restored from a backup.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};

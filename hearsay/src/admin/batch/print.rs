@@ -1,5 +1,4 @@
-//! Prints the output of a batch's items to standard output, and the batch's progress and failures to standard error. A
-//! batch runs one command once for each item.
+//! Prints the output of a batch's items to standard output, and the batch's progress and failures to standard error.
 
 use std::io::{self, IsTerminal as _};
 

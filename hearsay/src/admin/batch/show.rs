@@ -1,5 +1,4 @@
-//! `hearsay batch ls` and `hearsay batch show`, and the formatting of batches that the other batch commands share. A
-//! batch runs one command once for each of many items.
+//! `hearsay batch ls` and `hearsay batch show`, and the formatting of batches that the other batch commands share.
 
 use hearsay_control::model::batch::{BatchId, Item, PLACEHOLDER, is_failed_items_reason};
 use hearsay_control::model::job::State;

@@ -1,5 +1,4 @@
-//! `hearsay batch run`: builds a batch from the arguments, submits it to the control server, and follows it. A batch
-//! runs one command once for each of many items, which are numbers or the lines of a file.
+//! `hearsay batch run`: builds a batch from the arguments, submits it to the control server, and follows it.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};

@@ -18,7 +18,7 @@ use crate::error::Error;
 /// The largest number of bytes of output that are held in memory.
 const OUTPUT_BYTES_MAX: usize = 256 << 20;
 
-/// A task (one stage of a job on one host) with its output.
+/// A task with its output.
 #[derive(Debug)]
 pub(in crate::admin) struct TaskOutcome {
     pub(in crate::admin) task: Task,

@@ -1,9 +1,5 @@
 //! Follows a job of the control server until it ends, for the commands that start or watch jobs. It prints the job's
 //! output, cancels the job on a signal, and turns the job's result into the exit code.
-//!
-//! `stream` reads a job's states and output from the server, and `progress` tracks the states. `live` prints the output
-//! as it arrives, split by `lines`. `collect` reads all of it, and `group` prints it once for hosts on which it is
-//! equal. `identity` detects that a job's number has been reused, and `via` follows jobs through Kafka.
 
 pub(super) mod collect;
 pub(super) mod group;

@@ -1,5 +1,4 @@
-//! `hearsay whoami` and `hearsay logout`, which show and end the saved login. A login is a file with the control
-//! server's address and a token.
+//! `hearsay whoami` and `hearsay logout`, which show and end the saved login.
 
 use std::fs;
 use std::path::Path;

@@ -1,9 +1,8 @@
-//! Implements `hearsay patch apply`, which starts a patch: an upgrade of the packages that hosts have installed.
+//! Implements `hearsay patch apply`, which starts a patch.
 //!
 //! `hearsay schedule add --patch` uses the same flags and request body.
 //!
-//! The server treats a patch as a kind of *update*: its *release* says what to install, and its *rollout* says on which
-//! hosts and in what order.
+//! The server treats a patch as a kind of update.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

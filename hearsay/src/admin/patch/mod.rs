@@ -1,7 +1,7 @@
 //! Implements `hearsay patch`, which upgrades the packages that hosts have installed.
 //!
-//! The server rolls a patch out and back like an *update*, which installs a version of the user's own software on
-//! hosts. Most subcommands therefore share their code with `hearsay update`.
+//! The server rolls a patch out and back like an update. Most subcommands therefore share their code with
+//! `hearsay update`.
 
 pub(super) mod apply;
 mod pending;

@@ -1,6 +1,5 @@
 //! Implements `hearsay schedule add`, which saves a job, a patch or an `update sync` at the server, to be run on
-//! request or at set times. A *patch* upgrades the hosts' packages, and a *sync* installs the latest release of a
-//! component (a named piece of software) on the hosts that lack it.
+//! request or at set times.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,6 +1,5 @@
 //! Implements `hearsay schedule`. A schedule is a job, a patch or an `update sync` that is saved at the server, which
-//! runs it on request or at set times. A *patch* upgrades the hosts' packages, and a *sync* installs the latest release
-//! of a component (a named piece of software) on the hosts that lack it.
+//! runs it on request or at set times.
 
 mod add;
 mod edit;

@@ -1,6 +1,4 @@
-//! Prints the server's responses for `hearsay schedule`, as text or as JSON. A schedule is a saved job, patch or
-//! `update sync` that runs on request or at set times. A *patch* upgrades the hosts' packages, and a *sync* installs
-//! the latest release of a component on the hosts that lack it.
+//! Prints the server's responses for `hearsay schedule`, as text or as JSON.
 
 use hearsay_control::model::event::Event;
 use hearsay_control::model::job::JobId;

@@ -1,4 +1,4 @@
-//! Follows an operation on a service, such as a restart or a change of settings, to its end.
+//! Follows an operation on a service to its end.
 //!
 //! The module prints the output of the hosts and cancels the operation on a signal. The command succeeds only if the
 //! operation does.

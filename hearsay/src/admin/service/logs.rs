@@ -1,5 +1,5 @@
 //! Implements `hearsay service logs`. It starts a job that prints the latest output of a service's members, and follows
-//! that job. A *member* is one role of a service on one host.
+//! that job.
 
 use serde_json::json;
 

@@ -1,9 +1,4 @@
-//! Implements `hearsay service`, which runs software such as ZooKeeper or Redis on hosts. A *stack* describes how to
-//! run the software, and a *service* is one running instance of a stack. A *member* is one role of a service on one
-//! host, and an *operation* is a command that changes a service.
-//!
-//! `request` has the flags that operations share, `follow` waits for an operation, `show` prints services, `logs`
-//! prints the output of their members, and `client` has what their clients need.
+//! Implements `hearsay service`, which runs software such as ZooKeeper or Redis on hosts.
 
 mod client;
 mod follow;

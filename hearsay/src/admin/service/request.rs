@@ -1,5 +1,4 @@
-//! Defines the flags that the operations of `hearsay service` share, and sends the request that starts an operation. An
-//! operation is a command that changes a service, such as `add`, `set` or `restart`.
+//! Defines the flags that the operations of `hearsay service` share, and sends the request that starts an operation.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -1,8 +1,6 @@
 //! Prints services, their settings and their operations for `hearsay service`.
 //!
-//! A service runs the software that a *stack* describes. A *member* is one role of a service on one host, and
-//! an *operation* is a command that changes a service. The structs here are the parts of the API's responses that are
-//! printed.
+//! The structs here are the parts of the API's responses that are printed.
 //!
 //! An operation's `kind` is its subcommand. For example, `grow` adds members, `shrink` takes members out, and `promote`
 //! makes a replica the primary.

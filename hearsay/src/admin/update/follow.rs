@@ -2,9 +2,6 @@
 //!
 //! The module prints the progress of each host, and cancels the update on a signal. The exit code reports whether the
 //! hosts ended up with the wanted version.
-//!
-//! An *update* installs a *release*, which is one version of some software, on many hosts. A *patch* is an update that
-//! upgrades their packages. A *restore* brings back the earlier version on one host during a rollback.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;

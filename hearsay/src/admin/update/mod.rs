@@ -1,10 +1,7 @@
-//! Implements `hearsay update`. An update installs one version of a *component*, a named piece of software, on many
-//! hosts, and rolls them back if one fails.
+//! Implements `hearsay update`. An update installs one version of a component on many hosts, and rolls them back if one
+//! fails.
 //!
-//! `hearsay patch`, which upgrades installed packages in the same way, shares most of this code.
-//!
-//! `start` and `sync` begin an update, with the flags from `rollout`. `follow` polls it until it ends, `show` prints
-//! it, and `notes` formats the warnings and findings that the hosts report.
+//! `hearsay patch` shares most of this code.
 
 mod follow;
 pub(super) mod notes;

@@ -1,8 +1,5 @@
 //! Formats the warnings and findings that hosts report during an update or a patch. A line that several hosts share is
 //! printed once, after their names.
-//!
-//! An *update* installs a *release*, which is one version of some software, and a *patch* upgrades the hosts' packages.
-//! A *restore* undoes either on one host. A *sync* installs an earlier update's release on hosts that lack it.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,4 @@
 //! Defines the flags of all commands that start an update or a patch, and sends the request that starts it.
-//! An *update* installs one version of some software on many hosts, and a *patch* upgrades their packages. The
-//! *rollout* is the choice of hosts, and the order and pace at which they change.
 
 use std::path::Path;
 use std::time::Duration;

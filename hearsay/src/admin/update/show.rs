@@ -1,8 +1,5 @@
 //! Prints updates and patches for `hearsay update` and `hearsay patch`: the list, the details of one, the preview of a
 //! dry run, and the final summary.
-//!
-//! An *update* installs a *release*, which is one version of some software, on many hosts. A *patch* is an update that
-//! upgrades their packages. A *restore* undoes either on one host, and a *canary* is a host that is changed first.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,6 @@
-//! Implements `hearsay update NAME=VERSION`, which installs one version of a named piece of software on many hosts.
+//! Implements `hearsay update NAME=VERSION`, which installs one version of a component on many hosts.
 //!
 //! The module builds the request from the flags, uploads the files, and starts the update or prints what it would do.
-//! In the request, the *release* says what to install and how, and the *rollout* says on which hosts and at what pace.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -1,6 +1,5 @@
 //! Implements `hearsay update sync`, which installs the latest release of a component on the hosts that lack it or lag
-//! behind. A component is a named piece of software that `hearsay update` has installed, and a release is one of its
-//! versions.
+//! behind.
 
 use hearsay_control::fleet::sync::Plan;
 use serde::Deserialize;
@@ -65,7 +64,7 @@ impl UpdateSyncArguments {
 
 /// Returns the lines about the chosen release, and about the hosts that do not get it.
 fn describe_plan(name: &str, plan: &Plan) -> Vec<String> {
-    // `patched` is true if a patch (an upgrade of system packages) has raised the version since the update `source`.
+    // `patched` is true if a patch has raised the version since the update `source`.
     let Plan { source, version, .. } = plan;
     let patch = if plan.patched { " and a patch" } else { "" };
     let heading = format!("the latest release is {name} {version}, from update {source}{patch}");

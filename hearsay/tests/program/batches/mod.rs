@@ -1,6 +1,4 @@
-//! Tests the `hearsay batch` commands, which run one command for each of many items. The tests use `hearsay demo`,
-//! which starts a server and hosts as local processes. `Demo::up("2")` starts one with the hosts h1 and h2, and
-//! `demo.0` is its temporary folder.
+//! Tests the `hearsay batch` commands.
 
 mod options;
 

@@ -1,7 +1,5 @@
 //! Tests the options of `hearsay batch run` on a local demo cluster: replacement strings such as `{.}`, the options
 //! that it shares with `exec`, the dry run, the failure limit and `--stdout-only`.
-//!
-//! `Demo::up("1")` starts a server and the host h1 as local processes, and `demo.0` is their temporary folder.
 
 use std::fs;
 use std::io::Write as _;

@@ -1,8 +1,5 @@
 //! Tests the program's integrations with mocks: the drop folder, Redis and Kafka as sources of jobs, and the adviser,
 //! which asks a language model. `.ci/long integrations` tests them with real servers.
-//!
-//! A *demo* is a server and hosts as local processes, and `demo.0` is its temporary folder. `Sandbox::new(0)` creates
-//! such a folder; the 0 selects the loopback addresses 127.0.0.x.
 
 #![cfg(all(feature = "advice", feature = "ftp", feature = "kafka", feature = "redis"))]
 

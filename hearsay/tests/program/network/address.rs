@@ -1,9 +1,5 @@
 //! Tests the addresses of the control server: which address it advertises to hosts, when its API is encrypted, and how
 //! hosts follow it to a new address.
-//!
-//! `ServerSite::new(N)` is a temporary folder for a server, with the loopback addresses 127.0.N.x. The first argument
-//! of `run_ok` and `assert_exit` names the login file, and `assert_exit` ends with the expected exit code and error.
-//! The number in `wait_for_log` says how often the text must appear.
 
 use std::fs;
 use std::io::Write as _;

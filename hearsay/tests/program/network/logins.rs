@@ -1,9 +1,4 @@
-//! Tests which server certificates a login accepts. A login is the file that `hearsay login` saves for later commands.
-//! It trusts either certificate authorities or one *pinned* certificate with its renewals.
-//!
-//! The first argument of `run_ok` and `assert_exit` names the login file, so one test can keep several logins.
-//! `assert_exit` ends with the expected exit code and error. The number in `wait_for_log` says how often the text must
-//! appear. The file `system.pem` stands in for the system's authorities.
+//! Tests which server certificates a login accepts. The file `system.pem` stands in for the system's authorities.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _};

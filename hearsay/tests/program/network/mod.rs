@@ -1,6 +1,5 @@
 //! Tests how clients and agents reach the control server: its certificates and their renewal, its addresses, and a move
-//! to another address. The submodule `windows` tests certificates and keys as a Windows editor saves them. This file
-//! has the fixture that the submodules share.
+//! to another address. This file has the fixture that the submodules share.
 
 mod address;
 mod logins;

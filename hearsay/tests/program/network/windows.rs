@@ -1,8 +1,7 @@
 //! Tests that certificates and keys are accepted as a Windows editor saves them, with a byte order mark and CRLF, in
 //! each place that reads one. "Such" in the names of the tests refers to this format.
 //!
-//! A `ServerSite` is a temporary folder for a server, and its number selects the loopback addresses 127.0.N.x. The
-//! first argument of `run_ok` and `assert_exit` names the login file. `system.pem` holds the system's authorities.
+//! `system.pem` holds the system's authorities.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;

@@ -1,5 +1,5 @@
-//! Tests updates and patches (upgrades of the packages that a host already has) with the real apt and dpkg. Their
-//! repository and their installed packages are in a folder of the test, apart from those of this machine.
+//! Tests updates and patches with the real apt and dpkg. Their repository and their installed packages are in a folder
+//! of the test, apart from those of this machine.
 //!
 //! An update or patch has the number of its job. Rollbacks and searches for pending packages are jobs too, so the
 //! numbers in these tests have gaps.
@@ -27,7 +27,7 @@ use crate::updates::code_and_last_line;
 /// The script that creates such a folder, publishes packages in it, and runs commands against it.
 const APT_ROOT_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../checks/lib/apt-root");
 
-/// A demo (a server and its hosts as local processes) whose only host manages the packages in the test's folder.
+/// A demo whose only host manages the packages in the test's folder.
 struct AptHost(Demo);
 
 impl AptHost {

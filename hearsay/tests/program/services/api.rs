@@ -1,9 +1,5 @@
 //! Tests the errors for wrong requests about services, the rights that accounts need, and the records that hosts store
 //! about their members. The fixture's service is called `q`, and runs the test stack `quorum` on three hosts.
-//!
-//! A *stack* describes how to run some software, and a *member* is one role of a service on one host. `cluster.0` runs
-//! commands against a local server, and `cluster.0.0` is its temporary folder. `run_operation` runs `hearsay service`,
-//! and checks its exit code and the beginning of its last line.
 
 use std::fs;
 

@@ -1,5 +1,5 @@
 //! Tests what format 3 of `stack.toml` adds, with real processes: scripts that roles share, the signal that stops a
-//! member (one role of a service on one host), and the role's user in a demo.
+//! member, and the role's user in a demo.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};

@@ -1,7 +1,7 @@
 //! Tests that updates respect the service `q` on their hosts. Its stack `quorum` can spare a member only while all
 //! three run.
 //!
-//! The updates install an archive with *hooks*, scripts that can do anything to a host, as those of a package can.
+//! The updates install an archive with hooks, which can do anything to a host, as those of a package can.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;

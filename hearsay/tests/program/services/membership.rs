@@ -4,11 +4,7 @@
 //! The test stack `pair` has two roles. There is one `head`, like a primary, and any number of `hand` members, like
 //! replicas, one of which can be promoted to head.
 //!
-//! A *stack* is a folder of scripts that runs some software, and a *member* is one of its roles on one host.
-//! `cluster.0` runs commands against a local server, and `cluster.0.0` is its temporary folder. `run_operation` runs
-//! `hearsay service`, and checks its exit code and the beginning of its last line.
-//!
-//! A member's *offset* is added to its ports. A service is *stale* if a restart would change the files of a member.
+//! A service is *stale* if a restart would change the files of a member.
 //!
 //! A member's folder is `demo/HOST/services/SERVICE/ROLE`, named after the role in which it joined. Its data is in
 //! `storage`, and data that must no longer be used is moved to `storage/set-aside-N`.

@@ -1,5 +1,4 @@
-//! Tests services with real processes on the hosts of a demo. A *stack* is a folder of scripts and templates that
-//! describes how to run some software. A *service* is a running stack, and a *member* is one of its roles on one host.
+//! Tests services with real processes on the hosts of a demo.
 //!
 //! Most tests use the small stack `quorum` from this file, and name their service `q`. A member's folder is
 //! `demo/HOST/services/SERVICE/ROLE`. Its data is in `storage` there, and saved copies are in `set-aside-N`.
@@ -75,8 +74,8 @@ fn until_checked(what: &str, is_so: impl FnMut() -> bool) {
     within(Duration::from_secs(120), what, is_so, |&is_so| is_so);
 }
 
-/// A demo (a server and its hosts as local processes) on which a test runs services. `cluster.0` is the demo, which
-/// runs commands, and `cluster.0.0` is its temporary folder.
+/// A demo on which a test runs services. `cluster.0` is the demo, which runs commands, and `cluster.0.0` is its
+/// temporary folder.
 struct ServiceCluster(Demo);
 
 impl ServiceCluster {

@@ -1,7 +1,7 @@
 //! Tests the page of a service in the control server's web UI, with a Chromium browser.
 //!
 //! The fixture runs the service `q` on three local hosts. On each host, the service writes its setting `word` to a
-//! file, which `read_host_files` reads.
+//! file.
 
 use hearsay_testing::{need, require};
 

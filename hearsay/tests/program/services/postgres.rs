@@ -1,5 +1,4 @@
-//! Tests the built-in stack `postgres` with Debian's PostgreSQL, and psql as its client. A *stack* is a folder of
-//! scripts that runs some software, and a *member* is one of its roles on one host.
+//! Tests the built-in stack `postgres` with Debian's PostgreSQL, and psql as its client.
 //!
 //! The service is called `q`, and its primary is h1 at first. `checks/services/postgres-daily.py` has the slow cases.
 

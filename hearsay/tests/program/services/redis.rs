@@ -1,9 +1,5 @@
 //! Tests that the hosts protect the data of a service of the stack `redis`. Shell scripts stand in for Redis. The
 //! service is called `q`, with its primary on h1 and its replica on h2.
-//!
-//! A *stack* is a folder of scripts that runs some software, and a *member* is one of its roles on one host.
-//! `cluster.0` runs commands against a local server, and `cluster.0.0` is its temporary folder. `run_operation` runs
-//! `hearsay service`, and checks its exit code and the beginning of its last line.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,4 +1,4 @@
-//! Tests services that get named secrets from the server. A *member* is one role of a service on one host.
+//! Tests services that get named secrets from the server.
 
 use std::fs;
 

@@ -52,8 +52,7 @@ shift
 exec "$@"
 "#;
 
-/// A demo (a server and its hosts as local processes) with the additional host `db1`, which is reached by SSH.
-/// `demo.0` is the test's temporary folder.
+/// A demo with the additional host `db1`, which is reached by SSH. `demo.0` is the test's temporary folder.
 struct SshHost {
     _agent: Process,
     demo: Demo,

@@ -1,8 +1,5 @@
 //! Tests when the agent of a host by SSH uses sudo, and how it reports that sudo has refused. Stand-ins replace `sudo`
 //! and `id` here, and `checks/integrations/ssh-sudo.sh` tests with real rights.
-//!
-//! An `SshHost` is a local server with one such host, `db1`. `host.demo.0` is the test's temporary folder, whose `bin`
-//! holds the stand-ins.
 
 use std::fs;
 

@@ -1,7 +1,4 @@
-//! Tests updates that come as an archive, and the hooks in it. The three strings that `StepHost::build_update` takes
-//! are the hooks that install the version, check its health and roll it back.
-//!
-//! A *step* is one part of an update on a host: it prepares, installs or restores a version.
+//! Tests updates that come as an archive, and the hooks in it.
 //!
 //! Paths are relative to the folder of the installed software `web`. In it, the hooks run in `root`, `releases` holds
 //! the stored versions, and `state` holds the agent's own files.
@@ -100,7 +97,7 @@ fn only_the_last_releases_stay_and_an_installed_one_is_only_checked() {
 #[test]
 fn prepare_explains_hooks_that_could_not_run() {
     let host = StepHost::up();
-    // This writes the folder `web-1` with three empty hooks. `pack_update` takes a version and arguments for `tar`.
+    // This writes the folder `web-1` with three empty hooks.
     let hook = host.write_version(1, [""; 3]).join("rollback.sh");
     let refusal = |arguments: &[&str]| host.run_failing_step(&host.pack_update(1, arguments).prepare_step());
 
@@ -156,7 +153,6 @@ fn a_daemon_may_write_without_end_and_ends_with_the_demo() {
 
     let pid = host.wait_for_file("root/pid");
     assert!(is_alive(&pid));
-    // `host.0` is the demo, which runs the server and the host's agent as local processes.
     host.0.run_ok(&["demo", "down"]);
     assert!(!is_alive(&pid));
 }

@@ -1,12 +1,4 @@
-//! Tests steps of an update that are cancelled or killed, or that run out of disk space. The three strings that
-//! `StepHost::build_update` takes are the hooks that install the version, check its health and roll it back.
-//!
-//! `host.0` is the demo (a server and the host h1 as local processes), and `host.0.0` is its temporary folder. The
-//! *component* is the software that is updated. Its state reads as `VERSION STATE REASON`, and is empty if the host
-//! does not have it.
-//!
-//! `host.path`, `host.read` and `host.wait_for_file` take paths below the component's folder. The hooks run in its
-//! subfolder `root`.
+//! Tests steps of an update that are cancelled or killed, or that run out of disk space.
 
 use std::fs;
 
@@ -75,8 +67,8 @@ fn the_agent_undoes_a_killed_step() {
 
     // The agent has begun a restore by itself. A restore from the server waits for it, and then has nothing left to do.
     let restore = host.start_step(&update.restore_step());
-    // Each of the four steps so far was one order (a numbered task) to the host, so this restore is order 5. The file
-    // `command` in an order's folder identifies its process.
+    // Each of the four steps so far was one order to the host, so this restore is order 5. The file `command` in an
+    // order's folder identifies its process.
     until("its start", || host.0.0.path("demo/h1/orders/5/command").exists());
     fs::write(host.path("root/on"), "").unwrap();
     assert_eq!(wait_for_output(restore).code, Some(0));

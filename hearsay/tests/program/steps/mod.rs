@@ -1,7 +1,5 @@
 //! Tests the steps of an update (prepare, install and restore) on one host. The tests run each step as an ordinary
 //! command, so the server does not know of an update and rolls nothing back.
-//!
-//! An update comes as an archive with *hooks*: the scripts that install it, check its health and roll it back.
 
 mod archives;
 mod interruptions;
@@ -23,8 +21,7 @@ use crate::following::{spawn_hearsay, wait_for_output};
 use crate::jobs::Demo;
 use crate::support::CommandOutput;
 
-/// The only host of a demo (a server and its hosts as local processes). The tests install a *component*, a named piece
-/// of software, called `web` on it.
+/// The only host of a demo. The tests install a component called `web` on it.
 ///
 /// `Demo` in turn wraps the sandbox, the test's temporary folder, so `self.0.0` is that sandbox.
 struct StepHost(Demo);

@@ -1,8 +1,5 @@
 //! Tests the variables and requests that the steps of an update pass to Docker. A script stands in for Docker here, and
 //! `checks/updates` tests with real container engines.
-//!
-//! A *step* is one part of an update on a host. `host.0` is a demo (a server and a host as local processes), and
-//! `host.0.0` is its temporary folder.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,10 +1,5 @@
 //! Tests how an agent tracks the health of an installed component between updates, and how it reads the records that it
-//! has stored about updates. The three strings that `StepHost::build_update` takes are the hooks that install the
-//! version, check its health and roll it back.
-//!
-//! A `StepHost` wraps a demo with the single host `h1`. The component is the piece of software that the updates install
-//! there, and `path` and `read` take paths below its folder. `component_state` returns its version, its state and the
-//! reason for that state, joined by spaces.
+//! has stored about updates.
 
 use std::fs;
 

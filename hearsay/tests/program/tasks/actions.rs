@@ -1,8 +1,4 @@
-//! Tests the actions `file` and `reboot`, and commands that read secrets from a file on their host. A stand-in server
-//! sends each action to a real agent as an *order*, a numbered message that tells the host to run it. The agent
-//! starts a process for each order, the *runner*.
-//!
-//! Each test passes `AgentFixture::new` a number of its own, which selects its loopback addresses, 127.0.NUMBER.x.
+//! Tests the actions `file` and `reboot`, and commands that read secrets from a file on their host.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};

@@ -1,8 +1,5 @@
 //! Tests that the action `file` keeps the owner, mode and attributes of the file that it replaces, and that it is safe
 //! in a folder that several hosts share.
-//!
-//! A stand-in server sends each action to a real agent as a numbered *order*. The agent starts a process for it,
-//! the *runner*.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};

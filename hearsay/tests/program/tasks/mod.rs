@@ -1,9 +1,5 @@
-//! Tests how an agent runs the orders of a control server. An *order* is a numbered message that tells a host to run a
-//! task, and a *runner* is the process that the agent starts for it. The agent is real, and the server is a stand-in
-//! from the module `server`.
-//!
-//! Among the submodules, `released` starts an agent on the data folder of an earlier release, and `unreadable` on files
-//! that it cannot read.
+//! Tests how an agent runs the orders of a control server. The agent is real, and the server is a stand-in from the
+//! module `server`.
 //!
 //! Commands such as `sleep 61.61` have odd durations, so that each test can find its own processes by their command
 //! line.

@@ -1,7 +1,4 @@
-//! Tests the options of the action `exec`: user, working directory, environment, standard input and script. A stand-in
-//! server sends each action to a real agent as a numbered order.
-//!
-//! Each test passes `AgentFixture::new` a number of its own, which selects its loopback addresses, 127.0.NUMBER.x.
+//! Tests the options of the action `exec`: user, working directory, environment, standard input and script.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -97,7 +94,7 @@ fn a_script_gets_its_interpreter_arguments_and_input_and_leaves_no_file() {
     let reason = run_action(&mut session, 3, &script("#!/no/perl\n")).result.reason;
     assert!(reason.starts_with("cannot run `/no/perl`: No such file"), "{reason}");
 
-    // The script's file must be private, and must be removed even if the runner (the process for the order) is killed.
+    // The script's file must be private, and must be removed even if the runner is killed.
     let path_file = fixture.sandbox.path("path");
     send_action(
         &session,

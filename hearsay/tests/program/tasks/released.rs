@@ -1,5 +1,5 @@
 //! Tests that an agent continues from a sample data folder that release 0.1.1 (commit 5318529) has stored. The sample
-//! has four *orders*, the numbered tasks that a server sends to a host.
+//! has four orders.
 
 use std::fs;
 use std::process::Command;

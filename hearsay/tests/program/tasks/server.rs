@@ -1,5 +1,5 @@
 //! A stand-in for the control server, which speaks the real gRPC protocol but sends an agent only the messages that a
-//! test chooses. An *order* is the numbered message that tells the agent to run a task.
+//! test chooses.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;

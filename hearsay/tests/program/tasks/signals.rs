@@ -1,7 +1,5 @@
 //! Tests how an agent stops processes: after a timeout or a cancellation on kernels without pidfd, and for the short
 //! form of a job with the command `kill`.
-//!
-//! Each test passes `AgentFixture::new` a number of its own, which selects its loopback addresses, 127.0.NUMBER.x.
 
 use std::fs;
 use std::os::unix::fs::symlink;

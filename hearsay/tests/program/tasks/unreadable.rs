@@ -1,11 +1,9 @@
 //! Tests that the agent of a managed host neither overwrites nor deletes a file that it cannot read, and that it
-//! recovers from the half-written files that a crash leaves. The folder `data/orders` is the agent's *journal*, with a
-//! subfolder for each *order*, a numbered task from the server.
+//! recovers from the half-written files that a crash leaves. The folder `data/orders` is the agent's journal, with a
+//! subfolder for each order.
 //!
 //! The file `data/server` holds the host's credentials, and is called `server.new` until the server has granted them.
 //! `data/machine` identifies the machine, and `data/keyring` has the key of the gossip network.
-//!
-//! Each test passes `AgentFixture::new` a number of its own, which selects its loopback addresses, 127.0.NUMBER.x.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, symlink};

@@ -1,6 +1,5 @@
 //! Tests `hearsay put` of a folder, which merges it into a folder on the host. The hosts are local processes, so the
-//! tests can read the results directly. `Demo::up` starts a server with the given number of such hosts, and `demo.0`
-//! is its temporary folder. A `SharedDemo` gives a test its own folder and host at a server that other tests use too.
+//! tests can read the results directly.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -1,8 +1,5 @@
 //! Tests file transfers during which the server is killed or the file changes, and transfers through a proxy or after
 //! the server has moved. The tests pause the demo's server with SIGSTOP to catch a transfer half-way.
-//!
-//! A *demo* is a server and a given number of hosts as local processes. To *fetch* is to download a file from the
-//! server to a host. The field `.0` of a `Demo` is its temporary folder.
 
 use std::fs;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};

@@ -1,7 +1,5 @@
-//! Tests file transfers: artifacts (files that the server stores by their SHA-256), `put` of any file or folder, and
-//! `get`. The tests run on the hosts of `hearsay demo`, which are local processes and share this machine's file system.
-//!
-//! `Demo::up` takes the number of hosts. A `Demo` wraps the temporary folder that holds its files.
+//! Tests file transfers: artifacts, `put` of any file or folder, and `get`. The tests run on the hosts of
+//! `hearsay demo`, which are local processes and share this machine's file system.
 
 mod folders;
 mod interruptions;

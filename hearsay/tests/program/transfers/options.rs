@@ -1,9 +1,6 @@
 //! Tests the options of `hearsay put` and `hearsay get`: links that lead out of a folder, missing parent folders,
 //! `--exclude` and `--delete`, and fetching folders and patterns. The hosts are local processes, so the tests can read
 //! the results directly.
-//!
-//! A `Demo` is a control server with the hosts `h1`, `h2` and so on, and wraps the temporary folder with their files.
-//! A `SharedDemo` gives a test its own folder and host in a demo that other tests use at the same time.
 
 use std::fs;
 use std::os::unix::fs::symlink;

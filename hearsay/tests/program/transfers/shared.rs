@@ -1,5 +1,4 @@
-//! Lets tests share one demo (a server and its hosts as local processes), if they only copy files between their own
-//! folders.
+//! Lets tests share one demo, if they only copy files between their own folders.
 
 use std::fs;
 use std::ops::Deref;

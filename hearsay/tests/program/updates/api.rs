@@ -1,9 +1,4 @@
-//! Tests updates through the HTTP APIs of the server and of an agent. In the fixture `Fleet`, update 1 has installed
-//! version 1 of the component (a named piece of software) `web` on all hosts of a demo.
-//!
-//! A *demo* is a server and its hosts as local processes, and `demo.0` is its temporary folder. `Fleet::with_hosts`
-//! takes the number of hosts, and `Fleet::versions` lists the version on each. The *tracker* checks the health of
-//! components.
+//! Tests updates through the HTTP APIs of the server and of an agent.
 
 use std::os::unix::net::UnixStream;
 

@@ -1,11 +1,7 @@
 //! Tests what survives when the server is restored from a backup: updates can still be rolled back, and running
 //! commands continue or fail with a clear error.
 //!
-//! A *demo* is a server and its hosts as local processes. A `Fleet` is a demo in which update 1 has installed version 1
-//! of the component `web` on all hosts. An update has the number of its job.
-//!
-//! `Demo::up` takes the number of hosts, and `Fleet::versions` lists the version on each. `demo.0` is the demo's
-//! temporary folder.
+//! An update has the number of its job.
 
 use super::*;
 

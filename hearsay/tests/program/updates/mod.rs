@@ -1,7 +1,4 @@
-//! Tests `hearsay update`, which installs a version of a component on several hosts, and rolls them all back if one
-//! fails. The tests run on a demo (a server and its hosts as local processes), and update a component named `web`.
-//!
-//! A *component* is a named piece of software. `demo.0` is the test's temporary folder.
+//! Tests `hearsay update` with a component named `web`.
 
 mod api;
 pub(crate) mod backup;

@@ -1,8 +1,5 @@
-//! Tests updates from archives that have no hooks (installation scripts), and the releases that the server remembers
-//! for rollbacks and for `update sync`. A sync installs the latest release on hosts that lack it.
-//!
-//! In the fixture `Fleet`, update 1 has installed version 1 of the component (the piece of software) `web` on all
-//! hosts. A `Demo` is a server and its hosts as local processes, and `demo.0` is its temporary folder.
+//! Tests updates from archives that have no hooks, and the releases that the server remembers for rollbacks and for
+//! `update sync`.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -1,7 +1,6 @@
-//! Tests how rollbacks affect `update sync`, which installs the latest release of a component on the hosts that lack
-//! it. In the fixture `Fleet`, update 1 has installed version 1 of `web` on all hosts.
+//! Tests how rollbacks affect `update sync`.
 //!
-//! Every update, sync and rollback takes the next number. `fleet.versions()` lists the version on h1, h2 and so on.
+//! Every update, sync and rollback takes the next number.
 
 use super::*;
 

@@ -1,5 +1,4 @@
-//! Tests a schedule that runs `update sync`, which installs the latest release of a component on the hosts that lack
-//! it. In the fixture `Fleet`, a first update has installed version 1 of the component `web` on all hosts.
+//! Tests a schedule that runs `update sync`.
 
 use hearsay_testing::until;
 

@@ -1,7 +1,5 @@
 //! Implements `--via`, which submits and follows jobs through Kafka instead of the control server's HTTP API, without a
 //! login. The server takes jobs from Kafka topics, and publishes their status and their output in two other topics.
-//!
-//! `track` picks one job's messages from these topics, and `screen` prints its output and failures.
 
 mod screen;
 mod track;

@@ -1,6 +1,4 @@
 //! Parses Ansible inventories in YAML, which includes JSON, for `hearsay host import`.
-//!
-//! A `Diagnostic` is a line number and a message. `Inventory::count_work` fails once the total work exceeds a limit.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -1,8 +1,7 @@
 //! Tests that a busy node manager gets no new containers while it waits to stop, and always gets its capacity back.
 //!
 //! The service `yarn` has its node manager on h2. `hadoop.pages` is a mock of the daemons' web pages, and the file
-//! `rmadmin` has the arguments of each call of that tool. `run_operation` runs `hearsay service`, and checks its exit
-//! code and the beginning of its last line.
+//! `rmadmin` has the arguments of each call of that tool.
 
 use hearsay_testing::until;
 

@@ -1,9 +1,5 @@
 //! Tests the scripts of the Hadoop stacks that decide whether a member is healthy (`check.sh`), and whether it may stop
 //! (`safe.sh`). Each expected result is the script's exit code, followed by its output.
-//!
-//! A *stack* is a folder of scripts that runs some software, and a *member* is one of its roles on one host.
-//! `hadoop.pages` is a mock of the daemons' web pages, and `hadoop.cluster.0.0` is the test's folder. `run_operation`
-//! runs `hearsay service`, and checks its exit code and the beginning of its last line.
 
 use std::fs;
 use std::net::TcpStream;

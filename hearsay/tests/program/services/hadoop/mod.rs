@@ -1,9 +1,5 @@
 //! Tests the built-in stacks `hdfs` and `yarn`. Hadoop itself does not run: a script stands in for its programs, and
 //! the test serves their web pages.
-//!
-//! A *stack* is a folder of scripts that runs some software, and a *member* is one of its roles on one host. A *demo*
-//! is a server and hosts as local processes, and `cluster.0.0` is its temporary folder. `run_operation` runs
-//! `hearsay service`, and checks its exit code and the beginning of its last line.
 
 mod drain;
 mod health;

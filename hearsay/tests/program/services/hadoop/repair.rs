@@ -1,8 +1,7 @@
 //! Tests the repair of an HDFS service whose members have lost their storage.
 //!
 //! The service `fs` has its namenode on h1, and a datanode and the secondary namenode on h2. The tests write the files
-//! that these daemons would have. `run_operation` runs `hearsay service`, and checks its exit code and the beginning of
-//! its last line.
+//! that these daemons would have.
 
 use std::fs::{self, File};
 use std::time::{Duration, SystemTime};

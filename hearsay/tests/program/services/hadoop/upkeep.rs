@@ -1,9 +1,7 @@
 //! Tests what HDFS and YARN need to run for a long time: checkpoints, settings that pass through to Hadoop, and
 //! datanodes that leave.
 //!
-//! A *member* is one role of a service on one host. The service `fs` has its namenode on h1, and a datanode on h2.
-//! `hadoop.pages` is a mock of the daemons' web pages. `run_operation` runs `hearsay service`, and checks its exit code
-//! and the beginning of its last line. The result of `run_check` is a script's exit code, followed by its output.
+//! The service `fs` has its namenode on h1, and a datanode on h2.
 
 use std::fs::{self, File};
 use std::time::{Duration, SystemTime};

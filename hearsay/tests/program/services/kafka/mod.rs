@@ -2,7 +2,6 @@
 //! of its server and its tools, and loses data wherever Kafka could.
 //!
 //! The service is called `k`. Its controllers have the ids 1 to 3, and its brokers 4 to 6, in the order of their hosts.
-//! `run_operation` runs `hearsay service`, and checks its exit code and the beginning of its last line.
 
 use std::fs;
 use std::process::Command;
