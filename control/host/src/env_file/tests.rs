@@ -146,7 +146,7 @@ fn an_error_names_its_line_and_its_cause() {
         (b"A='x' y", 1, TEXT_AFTER_QUOTE),
         (b"A='x';id", 1, TEXT_AFTER_QUOTE),
         (b"A=1\r\nB=\xe9", 2, NOT_UTF_8),
-        (b"A\0=\0\xe9\0", 1, HAS_NUL),
+        (b"A\0=\0e\0", 1, HAS_NUL),
         (b"\xff\xfeA\0=", 1, BAD_UTF_16),
     ] {
         assert_eq!(parse(bytes), Err(Diagnostic { line, text }), "{}", bytes.escape_ascii());
