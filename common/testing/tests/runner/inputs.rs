@@ -88,9 +88,19 @@ fn the_core_makes_all_checks_due_that_link_it() {
 
     let all = due_after(|_| true);
     let due = readers("gossip-core/src/lib.rs");
-    // Two read only manifests, and one tests only the home's core.
+    // Two read only manifests, and the others test only the cores of the control plane and of the home.
     let others: Vec<&str> = all.difference(&due).copied().collect();
-    assert_eq!(others, ["build/licences", "home/dependencies", "home/seeds"]);
+    assert_eq!(
+        others,
+        [
+            "build/licences",
+            "control/seeds",
+            "home/dependencies",
+            "home/seeds",
+            "services/seeds",
+            "updates/seeds"
+        ]
+    );
 }
 
 #[test]
@@ -118,7 +128,7 @@ fn each_file_of_an_area_belongs_to_a_check() {
         if !WHOLE_SUITE.contains(&check) || input == format!("checks/{check}.sh") {
             used.insert(input);
         } else if let Some((folder, _)) = input.strip_prefix("checks/").and_then(|path| path.split_once('/'))
-            && !["runner", "support"].contains(&folder)
+            && !["released", "runner"].contains(&folder)
         {
             in_areas.insert(input);
         }
