@@ -178,6 +178,13 @@ fn a_new_folder_runs_as_it_is_and_is_never_overwritten() {
     assert_eq!(workdir.read("mine/node.py"), "my work");
 }
 
+/// maturin follows no link, and a plan's folder needs the module as a file of its own.
+#[test]
+fn the_wheel_has_the_same_module_as_the_shipped_plans() {
+    let shipped = Workdir::new().run("plans papers/hearsay_lab.py", 0);
+    assert_eq!(shipped, include_str!("../python/hearsay_lab/__init__.py"));
+}
+
 #[test]
 fn a_mistake_is_named_before_anything_runs() {
     let workdir = Workdir::new();
