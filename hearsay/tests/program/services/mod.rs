@@ -195,7 +195,8 @@ impl ServiceCluster {
 fn free_ports(count: u16) -> u16 {
     static TAKEN: AtomicU16 = AtomicU16::new(0);
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let first = 10_000 + u16::try_from(std::process::id() % 100).unwrap() * 200;
+    // Demos draw their ports from 20,000 on.
+    let first = 10_000 + u16::try_from(std::process::id() % 40).unwrap() * 200;
 
     let mut candidates = std::iter::repeat_with(|| first + TAKEN.fetch_add(count, Ordering::Relaxed));
     candidates.find(|&port| (port..port + count).all(is_free)).unwrap()
