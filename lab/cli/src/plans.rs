@@ -38,15 +38,15 @@ impl ShippedPlans {
         Ok(Self::Unpacked(folder))
     }
 
-    /// Returns `plan` if it is a file, or else the shipped plan of that name, or the plan in that folder.
+    /// Returns `plan` if it is a file, or else the plan in that folder, or else the shipped plan of that name.
     pub(crate) fn find(&self, plan: &Path) -> anyhow::Result<PathBuf> {
         let shipped = self.path(plan);
         if plan.is_file() {
             Ok(plan.to_owned())
-        } else if shipped.is_file() {
-            Ok(shipped)
         } else if plan.join(PLAN).is_file() {
             Ok(plan.join(PLAN))
+        } else if shipped.is_file() {
+            Ok(shipped)
         } else {
             bail!(unknown_plan(plan))
         }

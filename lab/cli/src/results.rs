@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use gossip_plan::Backend;
 use gossip_plan::file::read_text;
+use gossip_plan::{Backend, Plan};
 use gossip_records::folder::{PLAN, RECORDS};
 use gossip_records::manifest::Manifest;
 use gossip_records::read::manifest_of;
@@ -15,18 +15,24 @@ pub(crate) struct Results {
     earlier: BTreeSet<PathBuf>,
     /// The text of the run's plan, whose file the user may edit during the run.
     plan_text: Option<String>,
+    /// The seed tells runs of one plan apart that go on at the same time.
+    seed: Option<u64>,
 }
 
 impl Results {
-    pub(crate) fn before_run(folder: &Path, plan: &Path) -> Self {
+    /// `seed` is the one that replaces the plan's, if any.
+    pub(crate) fn before_run(folder: &Path, plan: &Path, seed: Option<u64>) -> Self {
+        let plan_text = read_text(plan).ok();
+        let seed = seed.or_else(|| Some(Plan::unchecked(plan_text.as_ref()?).ok()?.seed));
         Self {
             folder: folder.to_owned(),
             earlier: subfolders(folder),
-            plan_text: read_text(plan).ok(),
+            plan_text,
+            seed,
         }
     }
 
-    /// Returns the result that has appeared since, and is of the run's plan and kind of backend.
+    /// Returns the result that has appeared since, and is of the run's plan, seed and kind of backend.
     pub(crate) fn find_new(&self, is_simulated: bool) -> Option<(PathBuf, Manifest)> {
         let has_plan = |folder: &Path| read_text(&folder.join(PLAN)).ok() == self.plan_text;
 
@@ -35,6 +41,7 @@ impl Results {
             .filter(|folder| !self.earlier.contains(folder));
         new.filter_map(|folder| Some((manifest_of(&folder.join(RECORDS)).ok()?, folder)))
             .filter(|(manifest, _)| (manifest.backend == Backend::Sim) == is_simulated)
+            .filter(|(manifest, _)| self.seed.is_none_or(|seed| seed == manifest.plan.seed))
             .map(|(manifest, folder)| (folder, manifest))
             .find(|(folder, _)| has_plan(folder))
     }
@@ -53,7 +60,6 @@ mod tests {
     use std::fs;
     use std::time::SystemTime;
 
-    use gossip_plan::Plan;
     use gossip_records::circumstances::{Build, describe};
     use gossip_records::write::Writer;
 
@@ -81,7 +87,8 @@ mod tests {
         fs::write(&plan, format!("\u{feff}{OWN}")).unwrap();
 
         leave("0-earlier", Backend::Local, OWN);
-        let results = Results::before_run(out.path(), &plan);
+        let results = Results::before_run(out.path(), &plan, None);
+        let with_other_seed = Results::before_run(out.path(), &plan, Some(99));
         fs::write(&plan, OTHER).unwrap();
         leave("1-other", Backend::Local, OTHER);
         leave("2-simulated", Backend::Sim, OWN);
@@ -90,5 +97,6 @@ mod tests {
         leave("3-own", Backend::Local, OWN);
         leave("4-other", Backend::Local, OTHER);
         assert_eq!(results.find_new(false).unwrap().0, out.path().join("3-own"));
+        assert!(with_other_seed.find_new(false).is_none());
     }
 }

@@ -186,6 +186,13 @@ fn the_wheel_has_the_same_module_as_the_shipped_plans() {
 }
 
 #[test]
+fn a_folder_takes_precedence_over_the_shipped_plan_of_its_name() {
+    let workdir = Workdir::new();
+    workdir.run("new quick", 0);
+    assert_contains(&workdir.run("check quick", 0), "quick/plan.toml is a valid plan");
+}
+
+#[test]
 fn a_mistake_is_named_before_anything_runs() {
     let workdir = Workdir::new();
     for (arguments, message) in [

@@ -24,7 +24,7 @@ pub(crate) struct RunArguments {
     pub(super) out: PathBuf,
     /// Seed that replaces the plan's.
     #[arg(long, value_name = "N")]
-    seed: Option<u64>,
+    pub(super) seed: Option<u64>,
     /// Place of the faults that name none. On real nodes, network needs docker or netns.
     #[arg(long, value_name = "node|network")]
     place: Option<Place>,

@@ -46,7 +46,7 @@ pub(crate) async fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
 
     let out = &arguments.out;
     std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
-    let results = Results::before_run(out, &experiment.plan);
+    let results = Results::before_run(out, &experiment.plan, arguments.seed);
     let log_before = experiment.resumed.as_ref().map(|(folder, _)| log_state(folder));
     let page = match arguments.page {
         true => Some(LivePage::start(arguments).await?),
