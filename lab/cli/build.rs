@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs, io};
 
-/// What the program is built from, relative to the root of the repository.
+/// The program's sources, relative to the root of the repository.
 const SOURCES: [&str; 13] = [
     "Cargo.lock",
     "Cargo.toml",

@@ -43,7 +43,7 @@ pub enum PlotError {
     Raster {
         /// The name of the figure.
         name: String,
-        /// What is wrong with the SVG.
+        /// The defect of the SVG.
         cause: anyhow::Error,
     },
     /// The files could not be written.

@@ -18,7 +18,7 @@ pub(super) struct Handover {
     is_over: bool,
 }
 
-/// What the other members have yet to confirm.
+/// The confirmations that the other members still owe.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Confirmations {
     /// False if this agent is the whole cluster, so that nobody can miss anything.
@@ -32,7 +32,7 @@ pub(super) struct Confirmations {
     pub(super) has_lagging_members: bool,
 }
 
-/// What a leaving agent could not hand over to any member.
+/// The events and state that a leaving agent could not hand over to any member.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct HandoverLoss {
     events: u64,

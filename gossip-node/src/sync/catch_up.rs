@@ -19,7 +19,7 @@ pub(super) const INVENTORY_INTERVAL: Duration = Duration::from_secs(3);
 /// The time for which a cluster without a settled member must keep its size before the wait ends.
 const GROWTH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the machine needs to know of the agent at each step.
+/// The agent's state at one step of the wait.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Situation {
     pub(super) now: Instant,
@@ -29,7 +29,7 @@ pub(super) struct Situation {
     pub(super) live_members: u32,
 }
 
-/// What the driver has to do before it polls again.
+/// The driver's work before its next poll.
 #[derive(Debug)]
 pub(super) enum SyncStep {
     Sleep(Duration),

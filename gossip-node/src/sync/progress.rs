@@ -8,7 +8,7 @@ use gossip_core::Instant;
 /// The time after its own start or join at which an agent counts as settled, so that its inventory alone is enough.
 pub(super) const SETTLED_AFTER: Duration = Duration::from_secs(10);
 
-/// How far this agent has synced.
+/// This agent's progress in syncing.
 #[derive(Debug, Default)]
 pub(crate) struct SyncProgress {
     agent_started_at: Option<Instant>,

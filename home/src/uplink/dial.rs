@@ -17,7 +17,7 @@ use crate::mqtt::connection::{BrokerConnection, BrokerTarget, ConnectionEvent};
 use crate::mqtt::publish_packet;
 use crate::mqtt::url::BrokerUrl;
 
-/// How long the provider may go without acknowledging a live message before the next site is tried.
+/// The time that the provider has to acknowledge a live message, before the next site is tried.
 const ACK_TIMEOUT: Duration = Duration::from_millis(HEARTBEAT_INTERVAL as u64 + 12_000);
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);

@@ -1,4 +1,4 @@
-//! What the engine tells the fleet about its jobs and hosts.
+//! The events by which the engine tells the fleet about its jobs and hosts.
 
 use crate::model::job::{Job, JobId, Task};
 

@@ -1,7 +1,6 @@
 //! Moves a job through its stages: starts them in order, gives their tasks their turns, and ends or cancels the job.
 //!
-//! When a task's turn comes it becomes due, and gets the deadline `start_by`, so a task without that deadline has not
-//! had its turn.
+//! A task becomes due at its turn, and gets the deadline `start_by`. A task without that deadline has not had its turn.
 
 use std::collections::{BTreeMap, BTreeSet};
 

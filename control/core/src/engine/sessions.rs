@@ -1,7 +1,7 @@
 //! Handles the agents' sessions, and the logs and results that arrive over them.
 //!
-//! When a session opens, the engine reconciles its running tasks with the agent's orders. A `Former` is needed because
-//! the engine keeps only open jobs in memory.
+//! At the start of a session, the engine reconciles its running tasks with the agent's orders. A `Former` is needed
+//! because the engine keeps only open jobs in memory.
 
 use std::collections::BTreeSet;
 

@@ -30,7 +30,7 @@ pub(crate) struct Account {
     pub(crate) schedule_artifacts: BTreeSet<Digest>,
 }
 
-/// How much of a job an account may see.
+/// The part of a job that an account may see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Visibility {
     /// The account sees results and output, but no commands. It has only been allowed to run the job's schedule.

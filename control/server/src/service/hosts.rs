@@ -14,11 +14,11 @@ use super::App;
 pub(crate) struct HostView {
     #[serde(flatten)]
     host: Host,
-    /// What the host's agent reports about its machine.
+    /// The facts that the host's agent reports about its machine.
     facts: Value,
     /// True if the host's agent has a session with the server.
     connected: bool,
-    /// Whether the gossip network considers the host alive, or `None` if it does not know the host.
+    /// True if the gossip network considers the host alive. `None` if it does not know the host.
     alive: Option<bool>,
 }
 

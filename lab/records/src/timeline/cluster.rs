@@ -1,4 +1,4 @@
-//! What a timeline asks about the cluster of its run.
+//! A timeline's view of the cluster of its run.
 
 use std::time::Duration;
 

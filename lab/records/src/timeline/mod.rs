@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The most nodes that a message names.
 const LISTED_MAX: usize = 10;
 
-/// What the driver has to do next.
+/// The driver's next task.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Step {
     /// Let time pass, and carry out the faults that fall due.
@@ -61,7 +61,7 @@ pub enum Step {
 pub enum Phase {
     /// This many events are done, or started if the plan starts one per interval.
     Events(u32),
-    /// The run waits for what this text says.
+    /// The run is waiting. The text names the condition.
     Waiting(&'static str),
 }
 

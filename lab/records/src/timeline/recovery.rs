@@ -11,7 +11,7 @@ use super::{ClusterView, DepartureKind, NodeIndex, POLL_INTERVAL, Phase, Stage, 
 /// The least time that the survivors get to declare a crashed node dead.
 const DEATH_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 
-/// What a run waits for, in this order.
+/// The conditions for which a run waits, in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Condition {
     Rejoined,

@@ -1,7 +1,7 @@
 //! Lets the members of a service catch up on a promotion, or on their own removal, that happened while their host was
 //! absent.
 //!
-//! When a member's host connects again, the server starts a job that redirects or removes the member. A member that is
+//! The server starts a job that redirects or removes a member as soon as its host connects again. A member that is
 //! kept down for repairs is not touched before its own `start --on`.
 
 use super::secrets::add_secrets;

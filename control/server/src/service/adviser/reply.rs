@@ -22,7 +22,7 @@ pub(super) fn printable(text: &str) -> String {
     text.replace(is_unsafe, "")
 }
 
-/// Why a proposed job was dropped, as the response states it.
+/// The reason for dropping a proposed job, as the response states it.
 type DropReason = String;
 
 /// A model's advice.
