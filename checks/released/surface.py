@@ -30,10 +30,10 @@ def routes() -> Iterator[str]:
     for file in Path().glob("*/proto/*.proto"):
         for method in re.findall(r"(?m)^ *rpc (\w+)", file.read_text()):
             yield f"rpc {file.parts[0]} {method}"
-    for file in [*Path().glob("*/src/**/openapi.json"), *Path().glob("*/src/**/openapi/*.json")]:
+    for file in [*Path().glob("*/src/**/openapi.json"), *Path().glob("control/*/src/**/openapi.json")]:
         for path, methods in json.loads(file.read_text())["paths"].items():
             for method in methods.keys() - {"parameters"}:
-                yield f"route {file.parts[0]} {method.upper()} {path}"
+                yield f"route {file.parts[file.parts.index('src') - 1]} {method.upper()} {path}"
 
 
 if __name__ == "__main__":

@@ -4,6 +4,8 @@
 
 mod extract;
 mod metrics;
+#[cfg(feature = "openapi")]
+pub mod openapi;
 mod page;
 mod problem;
 

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 /// An error of the API: `application/problem+json` (RFC 9457).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Problem {
     /// The kind of error, in a few words.
