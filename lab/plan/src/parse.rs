@@ -99,7 +99,7 @@ impl Plan {
         let mut plan = document.into_plan().map_err(|violation| violation.message)?;
 
         if let Some(sweep) = sweep {
-            sweep::expand_settings(&mut plan, &sweep)?;
+            sweep::expand_settings(&mut plan, &sweep).map_err(|violation| violation.message)?;
         }
         plan.place = stated_place.unwrap_or_else(|| plan.default_place());
         Ok(plan)
@@ -245,15 +245,9 @@ fn parse_plan(file: &str, text: &str) -> Result<Plan, PlanError> {
     // again afterwards, and those errors point to the sweep.
     check_plan(&plan).map_err(from_violation)?;
     if let Some(sweep) = sweep {
-        apply_sweep(&mut plan, &sweep, folder).map_err(|message| {
-            // The error points to the key that it names, or else to the first.
-            let keys = || sweep.iter().map(|(key, _)| key.as_str());
-            let is_named = |key: &&str| message.starts_with(key) || message.contains(&format!(" {key}:"));
-            let key = keys().find(is_named).or(keys().next()).unwrap_or_default();
-            from_violation(Violation {
-                path: path!["sweep", key],
-                message: format!("sweep: {message}"),
-            })
+        apply_sweep(&mut plan, &sweep, folder).map_err(|Violation { path, message }| {
+            let message = format!("sweep: {message}");
+            from_violation(Violation { path, message })
         })?;
     }
     // The default depends on the faults, and a sweep may have added some.
@@ -266,19 +260,26 @@ fn parse_plan(file: &str, text: &str) -> Result<Plan, PlanError> {
 }
 
 /// Expands the settings of a checked plan with the values of its sweep, and checks the generated settings.
-fn apply_sweep(plan: &mut Plan, sweep: &SweepSection, folder: &Path) -> Result<(), String> {
+fn apply_sweep(plan: &mut Plan, sweep: &SweepSection, folder: &Path) -> Result<(), Violation> {
+    let at = |key: &str, message| Violation { path: path!["sweep", key], message };
+
     sweep::expand_settings(plan, sweep)?;
     if sweep.iter().any(|(key, _)| key == "topology") {
-        load_edge_files(plan, folder).map_err(|violation| violation.message)?;
-        check_all_have_a_network(plan)?;
+        load_edge_files(plan, folder).map_err(|violation| at("topology", violation.message))?;
+        check_all_have_a_network(plan).map_err(|message| at("topology", message))?;
     }
 
-    check_plan(plan).map_err(|Violation { path, message }| match path[..] {
-        // The name of a generated setting has the values that do not work.
-        [_, PathStep::Index(index), ..] if path[0] == "setting".into() && !message.starts_with("setting") => {
-            format!("setting {:?}: {message}", plan.settings[index].name)
+    check_plan(plan).map_err(|Violation { path, message }| {
+        // The error points to the swept key whose value it concerns, or else to the first.
+        let mut keys = sweep.iter().map(|(key, _)| key.as_str());
+        let key = keys.find(|&key| path.contains(&key.into())).unwrap_or(&sweep[0].0);
+        match path[..] {
+            // The name of a generated setting has the values that do not work.
+            [_, PathStep::Index(index), ..] if path[0] == "setting".into() && !message.starts_with("setting") => {
+                at(key, format!("setting {:?}: {message}", plan.settings[index].name))
+            }
+            _ => at(key, message),
         }
-        _ => message,
     })
 }
 

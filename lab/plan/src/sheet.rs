@@ -4,6 +4,9 @@
 
 use unicode_normalization::UnicodeNormalization as _;
 
+/// What may separate cells. In a line with several of them, the first of this list counts.
+pub(crate) const SEPARATORS: [char; 4] = ['\t', ';', '|', ','];
+
 /// A table without its empty rows, its comments and its empty outer columns.
 #[derive(Debug, Clone)]
 pub struct Sheet {
@@ -142,9 +145,9 @@ fn detect_separator(lines: &[&str]) -> u8 {
     };
     let occurring_at_least = |times: usize| {
         lines.iter().find_map(|line| {
-            b"\t;|,"
-                .iter()
-                .copied()
+            SEPARATORS
+                .map(|separator| separator as u8)
+                .into_iter()
                 .find(|&separator| count(line, separator) >= times)
         })
     };

@@ -9,6 +9,7 @@ use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::check::{PathStep, Violation, fail};
 use super::{Action, Crash, Fault, Nodes, Plan, Setting, Topology, default_settings, round_for_display};
 
 /// The maximum number of values of one key.
@@ -57,32 +58,35 @@ pub(super) fn overlay_protocol(base: &Protocol, overrides: &Protocol, has_preset
 }
 
 /// Replaces each setting of a plan with one setting for each value of the sweep, or each pair of values.
-pub(super) fn expand_settings(plan: &mut Plan, section: &SweepSection) -> Result<(), String> {
+pub(super) fn expand_settings(plan: &mut Plan, section: &SweepSection) -> Result<(), Violation> {
     if !(1..=2).contains(&section.len()) {
-        return Err("give one or two keys with their values, such as fanout = [1, 2, 4]".to_owned());
+        return fail(
+            path!["sweep"],
+            "give one or two keys with their values, such as fanout = [1, 2, 4]",
+        );
     }
     for (key, values) in section {
         if !(1..=VALUES_MAX).contains(&values.len()) {
-            return Err(format!("{key} has {} values: give 1 to {VALUES_MAX}", values.len()));
+            let message = format!("{key} has {} values: give 1 to {VALUES_MAX}", values.len());
+            return fail(path!["sweep", key.as_str()], message);
         }
     }
     let pairs: usize = section.iter().map(|(_, values)| values.len()).product();
     if pairs > PAIRS_MAX {
-        return Err(format!(
-            "the two keys make {pairs} pairs of values: give at most {PAIRS_MAX}"
-        ));
+        let message = format!("the two keys make {pairs} pairs of values: give at most {PAIRS_MAX}");
+        return fail(path!["sweep"], message);
     }
 
     // The second key is expanded first, so that each of its values becomes a series of points of the first key.
     if let Some((key, values)) = section.get(1) {
-        expand_key(plan, key, values)?;
+        expand_key(plan, key, values).or_else(|message| fail(path!["sweep", key.as_str()], message))?;
         for setting in &mut plan.settings {
             setting.name_in_file = setting.point.take().map(|point| point.series);
         }
     }
 
     let (key, values) = &section[0];
-    expand_key(plan, key, values)?;
+    expand_key(plan, key, values).or_else(|message| fail(path!["sweep", key.as_str()], message))?;
     plan.swept_key = Some(key.clone());
     Ok(())
 }

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use crate::sheet::SEPARATORS;
+
 /// The arrows, longest first because the short ones are parts of the long ones.
 const ARROWS: [(&str, Arrow); 15] = [
     ("<-->", Arrow::Both),
@@ -23,8 +25,6 @@ const ARROWS: [(&str, Arrow); 15] = [
 
 /// These join two nodes only as the second word of a line, because names have them too.
 const DASHES: [&str; 5] = ["-", "--", "---", "–", "—"];
-
-const SEPARATORS: [char; 4] = [',', ';', '|', '\t'];
 
 /// The direction of an edge, from the first node of its line to the second.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +71,7 @@ fn split_at_arrow(line: &str) -> Option<(&str, Arrow, &str)> {
 fn split_at_dash(line: &str) -> Option<(&str, Arrow, &str)> {
     let (source, rest) = line.trim_start().split_once([' ', '\t'])?;
     let (dash, rest) = rest.trim_start().split_once([' ', '\t'])?;
-    if !DASHES.contains(&dash) || source.contains([',', ';', '|', '"']) {
+    if !DASHES.contains(&dash) || source.contains(SEPARATORS) || source.contains('"') {
         return None;
     }
 

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use super::edge_list::{ListLine, not_an_edge, words};
 use super::{ExtraCells, Graph, adjacency, node_number};
 use crate::network::{DESTINATION_WORDS, Diagnostic, SOURCE_WORDS, has_word, is_numeric};
-use crate::sheet::{Row, Sheet, name_key};
+use crate::sheet::{Row, SEPARATORS, Sheet, name_key};
 
 /// The maximum number of rows before the first edge.
 const LEADING_ROWS_MAX: usize = 10;
@@ -241,7 +241,7 @@ fn split_into_cells(text: &str, lines: &[ListLine<'_>]) -> Result<Vec<Row>, Diag
             return Err((Some(number), "a quote is not closed: add the second one".to_owned()));
         }
         if cells
-            .matches([',', ';', '|', '\t', ' '])
+            .matches(|letter| letter == ' ' || SEPARATORS.contains(&letter))
             .count()
             .saturating_mul(lines.len())
             > CELLS_MAX
@@ -277,7 +277,7 @@ pub(super) fn is_separated_by_spaces(line: &str) -> bool {
     let unquoted = line.split('"').step_by(2).collect::<Vec<_>>().join("x");
     // Rocketfuel writes a plus for each space in a name, as in `San+Jose,+CA`, so such a comma separates no cells.
     let unquoted = unquoted.replace(",+", "+");
-    if unquoted.contains([';', '|']) {
+    if unquoted.matches(SEPARATORS).any(|found| !matches!(found, "," | "\t")) {
         return false;
     }
 

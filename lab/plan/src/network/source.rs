@@ -11,7 +11,7 @@ use super::sites::too_many_sites;
 use super::{Latency, REGIONS_MAX, json, list, matrix, pairs, paths};
 use crate::Plan;
 use crate::graph::{self, GraphFormat};
-use crate::sheet;
+use crate::sheet::{self, SEPARATORS};
 
 /// The maximum length of a file that is no graph. Reading it takes several times as much memory.
 const BYTES_MAX: u64 = 1 << 30;
@@ -165,7 +165,7 @@ fn parse_table(text: &str, options: &FileOptions) -> Result<ParsedLatencies, Dia
     });
     let lines: Vec<(usize, &str)> = lines.filter(|(_, line)| !line.is_empty()).collect();
 
-    let has_cells = |(_, line): &&(usize, &str)| line.contains([',', ';', '\t', '|']) && !is_numeric(line);
+    let has_cells = |(_, line): &&(usize, &str)| line.contains(SEPARATORS) && !is_numeric(line);
     let has_separators = lines.iter().filter(has_cells).nth(1).is_some();
     let last_line = lines.last().map_or("", |(_, line)| line);
     // Detect columns that are separated by spaces. A line such as `1 120` or `1,120` is one number, unless the plan
@@ -191,7 +191,7 @@ fn parse_table(text: &str, options: &FileOptions) -> Result<ParsedLatencies, Dia
 
     // Refuse an oversized matrix before the whole table is parsed.
     let cell_count = |(_, line): &(usize, &str)| {
-        let separator = ['\t', ';', '|', ',']
+        let separator = SEPARATORS
             .into_iter()
             .find(|&candidate| !is_spaced && line.contains(candidate))
             .unwrap_or(' ');
@@ -224,7 +224,7 @@ fn has_spaced_cells(line: &str) -> bool {
     let cells: Vec<&str> = line.split_whitespace().collect();
     let is_time = |cell: &&str| is_numeric(cell) || is_gap(cell);
     cells.len() > 1
-        && !line.contains(['\t', ';', '|'])
+        && line.matches(SEPARATORS).all(|found| found == ",")
         && cells
             .iter()
             .all(|cell| !cell.contains(',') || (is_numeric(cell) && !cell.ends_with(',')))
