@@ -559,7 +559,8 @@ impl Loader {
                 self.experiment.notes.push(format!(
                     "Node {} was started again in run {} although the master had not ended it: its process must have \
                      crashed.",
-                    line.node, line.run
+                    line.node,
+                    line.run + 1
                 ));
             }
         }
