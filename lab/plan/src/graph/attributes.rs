@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::network::{NameOrNumber, is_gap};
-use crate::sheet::Notation;
+use crate::sheet::{Notation, name_key};
 
 /// The maximum number of names in a message.
 const LISTED_NAMES_MAX: usize = 100;
@@ -32,7 +32,7 @@ impl Attributes {
     /// Returns the attribute with this name, which is created if it is new.
     pub(super) fn entry(&mut self, name: &str) -> &mut Attribute {
         self.by_lower_case_name
-            .entry(name.to_lowercase())
+            .entry(name_key(name))
             .or_insert_with(|| Attribute { name: name.to_owned(), ..Attribute::default() })
     }
 
@@ -57,7 +57,7 @@ impl Attributes {
     pub(crate) fn take_chosen(&mut self, choice: &NameOrNumber, key: &str) -> Result<Attribute, String> {
         let is_chosen = |attribute: &Attribute| match choice {
             NameOrNumber::Number(number) => attribute.column == Some(*number),
-            NameOrNumber::Text(name) => attribute.name.to_lowercase() == name.trim().to_lowercase(),
+            NameOrNumber::Text(name) => name_key(&attribute.name) == name_key(name.trim()),
         };
 
         self.take_only(is_chosen, key)?.ok_or_else(|| {

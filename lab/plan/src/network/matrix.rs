@@ -10,7 +10,7 @@ use super::options::FileOptions;
 use super::scale::{TimeUnit, is_gap, is_numeric, split_unit};
 use super::sites::{GAPS_ADVICE, SiteMeasurements};
 use super::source::{Diagnostic, ParsedLatencies};
-use crate::sheet::{Row, Sheet};
+use crate::sheet::{Row, Sheet, name_key};
 
 /// The names of summary rows and columns, which a spreadsheet computes and which are not sites.
 const SUMMARY_NAMES: [&str; 8] = ["total", "sum", "mean", "average", "avg", "median", "min", "max"];
@@ -132,9 +132,9 @@ fn site_label(cell: &str) -> &str {
     }
 }
 
-/// Returns the form in which site names are compared: in lower case and without a unit.
+/// Returns the form in which site names are compared, which has no unit.
 pub(super) fn site_key(cell: &str) -> String {
-    site_label(cell).to_lowercase()
+    name_key(site_label(cell))
 }
 
 /// Maps each name to its index, and fails if a name occurs twice. Each name comes with its line number, and `kind` is

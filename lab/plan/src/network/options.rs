@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::scale::TimeScale;
 use super::source::Diagnostic;
+use crate::sheet::name_key;
 
 /// A file of latencies that a plan names.
 #[derive(Debug, Clone, PartialEq)]
@@ -110,9 +111,7 @@ impl NameOrNumber {
     pub(super) fn column_index(&self, header: &[String], width: usize) -> Result<usize, Diagnostic> {
         let found = match self {
             Self::Number(number) => number.checked_sub(1),
-            Self::Text(name) => header
-                .iter()
-                .position(|cell| cell.to_lowercase() == name.trim().to_lowercase()),
+            Self::Text(name) => header.iter().position(|cell| name_key(cell) == name_key(name.trim())),
         };
         found.filter(|&index| index < width).ok_or_else(|| {
             let names = if header.is_empty() {

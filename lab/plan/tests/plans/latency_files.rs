@@ -66,6 +66,13 @@ fn a_list_takes_its_unit_from_the_key_the_heading_or_the_line() {
 }
 
 #[test]
+fn a_row_finds_its_column_however_an_accent_is_encoded() {
+    let matrix = ",Oslo,Z\u{fc}rich\nOslo,1,12\nZu\u{308}rich,14,1\n";
+    let keys = ", unit = \"ms\", round_trip = false";
+    assert_eq!(one_way_micros(matrix, keys), [1_000, 12_000, 14_000, 1_000]);
+}
+
+#[test]
 fn a_list_without_a_unit_is_refused() {
     let error = load(b"20000\n35000\n", "").unwrap_err();
     assert!(error.contains("times:1: 20000 has no unit"), "{error}");
