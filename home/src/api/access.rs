@@ -10,7 +10,7 @@ use hearsay_home_core::model::energy::overview::{EnergyOverview, OverviewCount};
 use hearsay_home_core::model::history::{History, HistoryQuery};
 use hearsay_home_core::model::rule::PointDescriptions;
 use hearsay_home_core::model::settings::{DevicePatch, Key, Role, Settings};
-use hearsay_home_core::model::status::Inquiry;
+use hearsay_home_core::model::status::{Inquiry, OfflineNotices};
 use hearsay_home_core::model::summary::Sample;
 use hearsay_home_core::model::summary::consumption::{Consumption, ConsumptionQuery};
 use hearsay_home_core::model::view::{DeviceList, DeviceView, Session, StreamUpdate};
@@ -90,7 +90,7 @@ pub(crate) trait LiveAccess: HomeAccess {
     fn inquire(self, inquiry: Inquiry) -> impl Future<Output = Result<Value, Problem>> + Send;
 
     /// Returns the status of the notices that a provider sends when the home's module goes offline.
-    fn offline_notices(self) -> impl Future<Output = Result<Value, Problem>> + Send;
+    fn offline_notices(self) -> impl Future<Output = Result<OfflineNotices, Problem>> + Send;
 }
 
 /// Access to the history of a home. Each method needs the role `member`.

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use axum::routing::{get, post, put};
 use hearsay_home_core::model;
 use hearsay_home_core::model::channel::Channel;
-use hearsay_home_core::model::command::{DEFAULT_LIFETIME, Order};
+use hearsay_home_core::model::command::{Command, DEFAULT_LIFETIME, Order};
 use hearsay_home_core::model::place::Place;
 use hearsay_home_core::model::rule::{PointTarget, Rule, Scene};
 use hearsay_home_core::model::settings::{Role, Settings};
@@ -14,7 +14,7 @@ use hearsay_home_core::model::status::Inquiry;
 use hearsay_home_core::model::{Named, check_id, invalid, named_entries};
 use hearsay_service::secret;
 use hearsay_web::{Body, Segment};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::access::{HomeAccess, LiveAccess};
 use super::web::{DeferredExtraction, RestResult, json_response, no_content_response, put_response};
@@ -25,12 +25,32 @@ use crate::problem::Problem;
 /// and must still fit into 64 characters.
 const RUN_ID_LENGTH_MAX: usize = 48;
 
-/// The body of a request to run a scene.
+/// A request to run a scene.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct SceneRunRequest {
-    /// The deadline of the scene's commands, in Unix milliseconds.
+#[cfg_attr(test, schemars(inline))]
+pub(super) struct SceneRunRequest {
+    /// The deadline of the scene's commands, on the server's clock. By default it is 10 s ahead, and at most 60 s.
     expires_at: Option<i64>,
+}
+
+/// The outcome of a request to run a scene.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct SceneRun {
+    commands: Vec<Command>,
+    /// The values that got no command.
+    failed: Vec<FailedTarget>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(inline))]
+struct FailedTarget {
+    device: String,
+    point: String,
+    reason: String,
 }
 
 /// Returns the routes that read and change settings.
@@ -203,7 +223,7 @@ async fn run_scene<A: LiveAccess>(
                 // A conflict or a server error fails the whole run, as long as no command has been accepted.
                 Err(problem) if commands.is_empty() && matches!(problem.status, 409 | 500..) => return Err(problem),
                 Err(problem) => {
-                    failed.push(serde_json::json!({ "device": device, "point": point, "reason": problem.detail }));
+                    failed.push(FailedTarget { device, point, reason: problem.detail.clone() });
                     first_problem.get_or_insert(problem);
                 }
             }
@@ -212,7 +232,8 @@ async fn run_scene<A: LiveAccess>(
         if let Some(problem) = first_problem.filter(|_| commands.is_empty()) {
             return Err(problem);
         }
-        let response = serde_json::json!({ "commands": commands, "failed": failed });
+        // `json!` sorts the keys of the commands too.
+        let response = serde_json::json!(SceneRun { commands, failed });
         Ok(put_response((response, is_new)))
     });
 

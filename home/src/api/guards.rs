@@ -13,13 +13,18 @@ use serde::Deserialize;
 use super::access::{HomeAccess, LiveAccess};
 use super::automation::require_owner_body;
 use super::web::{DeferredExtraction, RestResult, json_response, no_content_response, put_response};
+#[cfg(test)]
+use hearsay_home_core::model::guard::LIFT_MAX;
 
-/// The body of a request to lift a guard.
+/// A request to lift a guard.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct LiftRequest {
-    /// In milliseconds.
+#[cfg_attr(test, schemars(rename = "Lift"))]
+pub(super) struct LiftRequest {
+    /// The milliseconds for which the guard is lifted. 0 ends the lift.
     #[serde(rename = "for")]
+    #[cfg_attr(test, schemars(range(min = 0, max = LIFT_MAX)))]
     duration: i64,
 }
 

@@ -8,6 +8,8 @@ pub(crate) mod grpc;
 mod guards;
 mod logbook;
 pub(crate) mod metrics;
+#[cfg(test)]
+pub(crate) mod openapi;
 pub(crate) mod routes;
 mod safety;
 mod virtual_points;

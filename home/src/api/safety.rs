@@ -8,7 +8,7 @@ use hearsay_home_core::model::heartbeat::Heartbeat;
 use hearsay_home_core::model::settings::Role;
 use hearsay_home_core::model::status::Inquiry;
 use hearsay_web::Body;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::access::{HomeAccess, LiveAccess};
@@ -16,12 +16,21 @@ use super::automation::require_owner_body;
 use super::web::{DeferredExtraction, RestResult, json_response, no_content_response};
 use crate::problem::Problem;
 
-/// The body of a request to acknowledge an alarm.
+/// The point whose alarm is acknowledged.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct AlarmIds {
+pub(super) struct AlarmIds {
     device: String,
     point: String,
+}
+
+/// The heartbeat, or an empty object if the home has none.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct OptionalHeartbeat {
+    #[serde(flatten)]
+    heartbeat: Option<Heartbeat>,
 }
 
 /// Returns the routes that read and change settings.
@@ -60,10 +69,10 @@ async fn acknowledge_alarm<A: LiveAccess>(caller: A, body: DeferredExtraction<Bo
     json_response(caller.inquire(Inquiry::Acknowledge { device, point, by }).await)
 }
 
-/// Responds with the heartbeat, or with an empty object if the home has none.
 async fn get_heartbeat<A: HomeAccess>(caller: A) -> RestResult {
     let heartbeat = caller.read_settings(Role::Owner, |settings| settings.heartbeat.clone())?;
-    json_response(Ok(heartbeat.map_or_else(|| json!({}), |heartbeat| json!(heartbeat))))
+    // `json!` sorts the keys.
+    json_response(Ok(json!(OptionalHeartbeat { heartbeat })))
 }
 
 async fn put_heartbeat<A: HomeAccess>(caller: A, body: DeferredExtraction<Body<Heartbeat>>) -> RestResult {

@@ -25,6 +25,25 @@ pub(crate) type RestResult = Result<Response, Problem>;
 /// An extracted argument whose error the handler reports only after it has checked the caller's rights.
 pub(crate) type DeferredExtraction<T> = Result<T, hearsay_web::Problem>;
 
+/// The state of a process that works.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(untagged)]
+pub(crate) enum Health {
+    /// At a module.
+    Module {
+        /// True if the module is connected to its broker.
+        connected: bool,
+    },
+    /// At a provider.
+    Provider {
+        /// The roles of this process.
+        #[cfg_attr(test, schemars(extend("items" = super::openapi::provider_role())))]
+        roles: Vec<&'static str>,
+        site: String,
+    },
+}
+
 /// Returns the routes of the web UI and of the API's descriptions.
 pub(crate) fn static_routes() -> Router {
     let document = |text: &'static str| get(async move || ([(header::CONTENT_TYPE, "application/json")], text));

@@ -11,7 +11,7 @@ use super::service::{Caller, HomeHandle};
 use crate::api::access::{Authenticator as _, HomeAccess as _};
 use crate::api::metrics::Metrics;
 use crate::api::routes;
-use crate::api::web::{self, DeferredExtraction, RestResult, json_response, no_content_response, put_response};
+use crate::api::web::{self, DeferredExtraction, Health, RestResult, json_response, no_content_response, put_response};
 use crate::problem::Problem;
 
 pub(super) fn router(home: HomeHandle) -> Router {
@@ -75,7 +75,7 @@ async fn recover_settings(caller: Caller, replaced: DeferredExtraction<Body<Repl
 /// Reports whether the MQTT broker is connected. Fails while the database cannot write.
 async fn health(State(home): State<HomeHandle>) -> RestResult {
     let health = home.health().await;
-    json_response(health.map(|connected| serde_json::json!({ "connected": connected })))
+    json_response(health.map(|connected| Health::Module { connected }))
 }
 
 async fn metrics(State(home): State<HomeHandle>) -> Result<Metrics, Problem> {

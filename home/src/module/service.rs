@@ -13,7 +13,7 @@ use hearsay_home_core::model::history::{History, HistoryQuery};
 use hearsay_home_core::model::rule::PointDescriptions;
 use hearsay_home_core::model::settings::ReplacedSettings;
 use hearsay_home_core::model::settings::{DevicePatch, Key, ListedKey, NewKey, Role, Settings};
-use hearsay_home_core::model::status::Inquiry;
+use hearsay_home_core::model::status::{Inquiry, OfflineNotices};
 use hearsay_home_core::model::summary::Sample;
 use hearsay_home_core::model::summary::consumption::{self, Consumption};
 use hearsay_home_core::model::view::{DeviceList, DeviceView, STREAMS_MAX, Session, StreamUpdate};
@@ -349,7 +349,7 @@ impl LiveAccess for Caller {
             .await
     }
 
-    async fn offline_notices(self) -> Result<serde_json::Value, Problem> {
+    async fn offline_notices(self) -> Result<OfflineNotices, Problem> {
         let detail = "only a provider sends notices about a module that is offline: ask there, with the same key";
         Err(Problem::new(409, "only at the provider", detail))
     }

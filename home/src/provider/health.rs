@@ -17,7 +17,7 @@ use super::bus::{Bus, ProbeRequest, Subject};
 use super::context::ProviderContext;
 use super::gateway::Gateway;
 use super::{Role, activity};
-use crate::api::web::{RestResult, json_response};
+use crate::api::web::{Health, RestResult, json_response};
 use crate::clock;
 use crate::problem::Problem;
 
@@ -177,5 +177,5 @@ fn describe_process(Gateway { context, roles, .. }: &Gateway) -> RestResult {
         return Err(Problem::new(503, "stopping", "this process is draining"));
     }
     let roles: Vec<_> = roles.iter().map(|role| role.name()).collect();
-    json_response(Ok(serde_json::json!({ "site": context.site, "roles": roles })))
+    json_response(Ok(Health::Provider { roles, site: context.site.clone() }))
 }

@@ -72,6 +72,8 @@ use context::ProviderContext;
 use drain::DrainPhase;
 use gateway::Gateway;
 use operator::Operator;
+#[cfg(test)]
+pub(crate) use operator::openapi;
 pub(crate) use options::ProviderOptions;
 pub(crate) use restore::restore;
 pub(crate) use secrets::OPERATOR_KEY_NAME;

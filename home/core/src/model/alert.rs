@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::channel::Alert;
 use super::point::{Description, PointKind, Value};
+#[cfg(feature = "schema")]
+use super::schema;
 use super::settings::Settings;
 use super::virtual_point::virtual_name;
 
@@ -14,9 +16,11 @@ const BATTERY_LOW_PERCENT: f64 = 15.0;
 /// only once a day.
 pub(crate) const SILENCE_MAX: i64 = 25 * 3_600_000;
 
-/// The meaning of a binary point's value `true`, if that is an alarm.
+/// The alarm that a binary point's value `true` signals.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(feature = "schema", schemars(transform = schema::plain_enum))]
 pub(crate) enum AlarmClass {
     Moisture,
     Smoke,

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::place::Calendar;
 use super::point::Value;
+#[cfg(feature = "schema")]
+use super::schema;
 use super::settings::Settings;
 use super::{DAY, Error, check_readable_name, check_repeated_name, invalid};
 
@@ -30,11 +32,14 @@ const STORED_REPEAT_NEVER: i64 = 36_500 * DAY;
 
 /// An address for notifications. It has exactly one of `webhook` and `ntfy`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Channel {
-    /// The channel's name, which a request may repeat from its path. It is not stored.
+    /// The channel's name. In a request it is optional, and must equal the name in the path.
     #[serde(default, skip_serializing)]
+    #[cfg_attr(feature = "schema", schemars(!default, !skip_serializing))]
     pub(crate) name: Option<String>,
+    /// An http or https URL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) webhook: Option<String>,
     /// The URL of an ntfy topic.
@@ -43,12 +48,13 @@ pub struct Channel {
     /// A bearer token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// The kinds of alert that the channel gets. `None` means all kinds.
+    /// The kinds of alert that the channel gets. By default it gets all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alerts: Option<BTreeSet<Alert>>,
-    /// The milliseconds after which an alarm is sent again, for as long as it lasts and nobody has acknowledged it.
-    /// `None` means five minutes, and 0 never.
+    /// The milliseconds after which an alarm is sent again, until it ends or is acknowledged: at least 60000, or 0 for
+    /// never.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = REPEAT_NEVER, max = DAY), extend("default" = REPEAT_DEFAULT)))]
     pub repeat: Option<i64>,
     /// True if the channel is told when an alarm has ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -60,7 +66,9 @@ pub struct Channel {
 
 /// A state that needs attention.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline, transform = schema::plain_enum))]
 pub enum Alert {
     /// A device signals an alarm, or a rule or a guard reports a danger.
     Alarm,

@@ -6,6 +6,8 @@ use super::point::Value;
 use super::rule::PointTarget;
 use super::settings::Key;
 use super::{DAY, Error, invalid};
+#[cfg(feature = "schema")]
+use super::{point::TEXT_BYTES_MAX, schema};
 
 /// Lifetime of a command without `expires_at`, in milliseconds.
 pub const DEFAULT_LIFETIME: i64 = 10_000;
@@ -60,13 +62,19 @@ impl Automation {
     }
 }
 
-/// A request for a command, as the caller sends it.
+/// A request for a command.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Order {
+    /// The id of the device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub device: String,
+    /// The id of the point within its device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub point: String,
     pub value: Value,
+    /// The deadline, on the server's clock. By default it is 10 s ahead, and at most 60 s.
     pub expires_at: Option<i64>,
 }
 
@@ -111,13 +119,15 @@ impl Order {
     }
 }
 
-/// State of a command. `Accepted` and `Unknown` exist only at a provider.
+/// The state of a command. Only a provider has `accepted` and `unknown`. These two and `sent` can still change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline, transform = schema::plain_enum))]
 pub enum CommandState {
     /// The provider has forwarded the command to the module.
     Accepted,
-    /// The command has expired, and the provider has no result yet.
+    /// The command has expired, and the provider has no result yet. The device may have acted.
     Unknown,
     /// The module has issued the command, and awaits the device's report.
     Sent,
@@ -189,9 +199,16 @@ pub struct RemoteCommand {
 
 /// A command and its state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(transform = schema::omit_nulls))]
 pub struct Command {
+    #[cfg_attr(feature = "schema", schemars(with = "schema::Id"))]
     pub id: String,
+    /// The id of the device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub device: String,
+    /// The id of the point within its device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub point: String,
     pub value: Value,
     /// The time at which the command was created.
@@ -203,10 +220,10 @@ pub struct Command {
     pub state: CommandState,
     /// The sender of the command: the name of a key, `rule:NAME`, `guard:NAME` or `thermostat:NAME`.
     pub by: String,
-    /// The title of the automation in `by`, if it has one. It is not stored, but taken from the present settings.
+    /// The present title of the rule, guard or thermostat in `by`, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by_title: Option<String>,
-    /// Explains a state that is neither open nor `Confirmed`.
+    /// Explains a state other than `accepted`, `sent` and `confirmed`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }

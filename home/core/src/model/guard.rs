@@ -12,6 +12,8 @@ use super::settings::{Settings, tidy_title};
 use super::thermostat::heater_value;
 use super::virtual_point::WithVirtualPoints;
 use super::{DAY, Error, Named, check_name, check_text, invalid, named_entries};
+#[cfg(feature = "schema")]
+use super::{point::TEXT_BYTES_MAX, rule::DURATION_MAX, schema};
 
 pub(super) const GUARDS_MAX: usize = 200;
 
@@ -19,33 +21,49 @@ pub(super) const GUARDS_MAX: usize = 200;
 const CONDITIONS_MAX: usize = 20;
 
 /// The longest time for which a guard can be lifted, in milliseconds.
-pub(crate) const LIFT_MAX: i64 = 7 * DAY;
+pub const LIFT_MAX: i64 = 7 * DAY;
 
+/// Keeps a point at its safe value. It needs one of `while`, `longest` and `shortest_pause`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Guard {
-    /// The guard's name, which a request may repeat from its path. It is not stored.
+    /// The guard's name. In a request it is optional, and must equal the name in the path.
     #[serde(default, skip_serializing)]
+    #[cfg_attr(feature = "schema", schemars(!default, !skip_serializing))]
     name: Option<String>,
     /// A name for people, in any language.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<schema::Title>"))]
     pub(crate) title: Option<String>,
+    /// The id of the device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub(crate) device: String,
+    /// The id of the point within its device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub(crate) point: String,
     pub(crate) safe: Value,
     /// The guard holds while any of these does.
     #[serde(rename = "while", default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(length(max = CONDITIONS_MAX)))]
     pub(crate) conditions: Vec<GuardCondition>,
     /// The milliseconds for which the point may have another value than the safe one.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1000, max = DURATION_MAX)))]
     pub(crate) longest: Option<i64>,
     /// The milliseconds for which the point keeps the safe value, each time that it has returned to it.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1000, max = DURATION_MAX)))]
     pub(crate) shortest_pause: Option<i64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(untagged, try_from = "serde_json::Value")]
+#[cfg_attr(
+    feature = "schema",
+    schemars(inline, schema_with = "super::rule::schema::guard_condition")
+)]
 pub(crate) enum GuardCondition {
     Alarm(AnyAlarm),
     Test(Condition),
@@ -53,7 +71,9 @@ pub(crate) enum GuardCondition {
 
 /// A condition that holds while any detector of the home signals this kind of alarm.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub(crate) struct AnyAlarm {
     pub(crate) alarm: AlarmClass,
 }

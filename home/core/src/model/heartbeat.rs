@@ -10,13 +10,17 @@ use super::{DAY, Error, invalid};
 /// The shortest time between two calls, in milliseconds.
 const INTERVAL_MIN: i64 = 10_000;
 
+/// A URL that the module calls regularly while it works.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Heartbeat {
-    /// The address to call. It is a secret, because anyone who knows it can pretend that the module works.
+    /// An http or https URL, which gets a GET. It is a secret, because anyone who knows it can pretend that the module
+    /// works.
     url: String,
     /// The time between two calls, in milliseconds.
     #[serde(default = "default_interval")]
+    #[cfg_attr(feature = "schema", schemars(range(min = INTERVAL_MIN, max = DAY)))]
     pub interval: i64,
 }
 

@@ -4,6 +4,8 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+#[cfg(feature = "schema")]
+use super::point::TEXT_BYTES_MAX;
 use super::point::Value;
 use super::summary::Sample;
 use super::{DAY, Error, invalid};
@@ -16,13 +18,24 @@ const TIME_MAX: i64 = 253_402_300_800_000;
 
 /// A query as the caller sends it.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct HistoryQuery {
+    /// The id of the device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub device: String,
+    /// The id of the point within its device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub point: String,
+    /// The start, which is included. By default it is a day before `to`.
+    #[cfg_attr(feature = "schema", schemars(range(min = 0, max = TIME_MAX)))]
     pub from: Option<i64>,
+    /// The end, which is excluded. By default it is now.
+    #[cfg_attr(feature = "schema", schemars(range(min = 0, max = TIME_MAX)))]
     pub to: Option<i64>,
-    /// The length of a bucket in milliseconds. Without it, the query returns single readings.
+    /// The length of a bucket in milliseconds, for at most 5,000 buckets. From an hour on, buckets outlive their
+    /// readings. Without a step, the query returns single readings.
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub step: Option<i64>,
 }
 
@@ -41,21 +54,27 @@ pub struct DiscardedRun {
     pub(crate) value: f64,
 }
 
-/// The result of a query.
+/// The readings of a point, or their buckets.
+// OpenAPI 3.0 has no tuples, so the description shows them as arrays of a fixed length.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum History {
     Readings {
-        /// The time and value of each reading.
+        /// The time and value of each reading, oldest first. There are at most 5,000.
+        #[cfg_attr(feature = "schema", schemars(with = "Vec<[Value; 2]>"))]
         readings: Vec<(i64, Value)>,
         /// The value of `from` that requests the next page, if there is one.
         next: Option<i64>,
     },
     Buckets {
-        /// Start, minimum, mean and maximum of each bucket that has numbers.
+        /// The start, minimum, mean over time and maximum of each bucket. Empty buckets are left out, bools count as 0
+        /// and 1, and texts are ignored.
+        #[cfg_attr(feature = "schema", schemars(with = "Vec<[f64; 4]>"))]
         buckets: Vec<(i64, f64, f64, f64)>,
         /// The start and the end of each outage.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        #[cfg_attr(feature = "schema", schemars(with = "Vec<[i64; 2]>"))]
         gaps: Vec<(i64, i64)>,
     },
 }

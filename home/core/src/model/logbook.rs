@@ -9,6 +9,8 @@ use super::point::Value;
 use super::settings::Settings;
 use super::status::RunOutcome;
 use super::{Error, check_text};
+#[cfg(feature = "schema")]
+use super::{point::TEXT_BYTES_MAX, schema};
 
 /// The maximum number of entries in an ordinary page.
 const PAGE_ENTRIES_MAX: usize = 100;
@@ -18,9 +20,14 @@ const CROWDED_PAGE_ENTRIES_MAX: usize = 500;
 
 /// A request for a page of the logbook.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct LogQuery {
+    /// Only entries about the devices of this room are wanted.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub(crate) room: Option<String>,
+    /// Only entries about the device with this id are wanted.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub(crate) device: Option<String>,
     /// Only entries before this time are wanted.
     pub before: Option<i64>,
@@ -33,9 +40,15 @@ pub struct LogScope {
     pub subjects: Vec<String>,
 }
 
-/// One thing that has happened. All kinds but commands are stored in this form, as JSON.
+/// One thing that has happened. Later releases may add kinds.
+///
+/// A `change` has `device`, `point` and `value`. An `alarm` has `device`, `point` and a `state`, which is `began`,
+/// `acknowledged` or `ended`. A `run` has `rule` and `result`. A `command` has all fields of a [`Command`].
+// All kinds but commands are stored in this form, as JSON.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(tag = "kind", rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(transform = schema::merge_log_entries))]
 pub enum LogEntry {
     Change(LoggedChange),
     Alarm(LoggedAlarm),
@@ -45,6 +58,8 @@ pub enum LogEntry {
 
 /// A point has taken another state, or has reported an event.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub struct LoggedChange {
     pub(crate) at: i64,
     pub(crate) device: String,
@@ -55,7 +70,10 @@ pub struct LoggedChange {
     pub(crate) at_device: bool,
 }
 
+/// An alarm has begun, been acknowledged, or ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline, transform = schema::omit_nulls))]
 pub struct LoggedAlarm {
     pub(crate) at: i64,
     pub(crate) device: String,
@@ -67,7 +85,9 @@ pub struct LoggedAlarm {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub(crate) enum AlarmStep {
     Began,
     Acknowledged,
@@ -76,22 +96,26 @@ pub(crate) enum AlarmStep {
 
 /// A rule was triggered, whether or not it acted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline, transform = schema::omit_nulls))]
 pub struct LoggedRun {
     pub(crate) at: i64,
     pub(crate) rule: String,
-    /// The rule's title. It is not stored, but taken from the present settings.
+    /// The rule's present title, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) title: Option<String>,
     /// Tells the run from the rule's other runs of the same time.
     #[serde(skip)]
     pub(crate) serial: u64,
     pub(crate) result: RunOutcome,
+    /// Explains the result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) detail: Option<String>,
 }
 
 /// Successive entries, newest first.
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct LogPage {
     pub entries: Vec<LogEntry>,
     /// The value of `before` that requests the next page, if there is one.

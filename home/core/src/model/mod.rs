@@ -16,6 +16,8 @@ pub(crate) mod naming;
 pub mod place;
 pub mod point;
 pub mod rule;
+#[cfg(feature = "schema")]
+pub mod schema;
 pub mod settings;
 pub mod status;
 pub mod summary;

@@ -18,13 +18,17 @@ const SEARCH_DAYS_MAX: usize = 380;
 
 /// The location of a home.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Place {
+    /// An IANA time zone.
     #[serde(skip_serializing_if = "Option::is_none")]
     zone: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = -90, max = 90)))]
     latitude: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = -180, max = 180)))]
     longitude: Option<f64>,
 }
 
@@ -70,9 +74,11 @@ impl Place {
     }
 }
 
-/// A time of day.
+/// A time of day: `HH:MM` or `HH:MM:SS` in the home's zone, `sunrise` or `sunset`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
+#[cfg_attr(feature = "schema", schemars(rename = "Time"))]
 pub(crate) enum TimeOfDay {
     Clock(civil::Time),
     Sunrise,
@@ -120,7 +126,9 @@ impl TimeOfDay {
 
 /// A day of the week.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub(crate) enum Weekday {
     Mon,
     Tue,
@@ -143,6 +151,8 @@ fn falls_on(date: Date, days: &Weekdays) -> bool {
 
 /// A time of day that recurs on certain weekdays.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(schema_with = "super::rule::schema::moment"))]
 pub(crate) struct Moment {
     pub(crate) at: TimeOfDay,
     /// The milliseconds that are added to `at`.
@@ -152,6 +162,8 @@ pub(crate) struct Moment {
 
 /// A period that begins on each of its days, and may end on the next. An absent time is midnight.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(schema_with = "super::rule::schema::window"))]
 pub(crate) struct Window {
     pub(crate) after: Option<TimeOfDay>,
     pub(crate) before: Option<TimeOfDay>,

@@ -4,6 +4,8 @@
 use anyhow::{Result, anyhow, bail};
 use serde::{Deserialize, Serialize, Serializer};
 
+#[cfg(feature = "schema")]
+use super::schema;
 use super::{Error, invalid};
 
 /// The current state of a point, as a module reports it to its provider.
@@ -42,8 +44,10 @@ impl From<PointSample> for SampleArray {
 /// The maximum length of a name, room, unit, option or text value, in bytes.
 pub const TEXT_BYTES_MAX: usize = 255;
 
-/// Value of a point. Numbers are finite.
+/// The value of a point: a boolean for the type `bool`, a finite number for `number`, and a string for `text` and
+/// `action`.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(untagged, expecting = "expected true, false, a number or a text")]
 pub enum Value {
     Bool(bool),
@@ -77,9 +81,11 @@ pub(crate) fn round_number(number: f64) -> f64 {
     if rounded.is_finite() { rounded + 0.0 } else { number }
 }
 
-/// Type of a point.
+/// The type of a point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline, transform = schema::plain_enum))]
 pub enum PointKind {
     Bool,
     Number,
@@ -136,6 +142,7 @@ pub struct Description {
 
 /// The purpose of a point, in the terms of Home Assistant.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PointTraits {
     /// The kind of entity that the point belongs to, such as `light` or `binary_sensor`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -148,13 +155,16 @@ pub struct PointTraits {
     pub category: Option<PointCategory>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub counter: Option<CounterKind>,
-    /// An option that commands may use by a convention, although the device does not list it and may well reject it.
+    /// One of the options, which commands may use by a convention, although the device does not list it and may well
+    /// reject it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unlisted_option: Option<Box<str>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub enum PointCategory {
     Config,
     Diagnostic,
@@ -162,7 +172,9 @@ pub enum PointCategory {
 
 /// The kind of a meter, which is a number that adds up consumption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline, transform = schema::plain_enum))]
 pub enum CounterKind {
     /// The number falls only when the meter is reset.
     Increasing,
@@ -172,6 +184,8 @@ pub enum CounterKind {
 
 /// A physical device whose points have several device ids.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub struct DeviceGroup {
     pub id: String,
     pub name: String,

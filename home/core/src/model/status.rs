@@ -2,11 +2,15 @@
 //!
 //! Only the module has this status, so a provider forwards requests for it to the module.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::command::Automation;
 use super::logbook::LogQuery;
 use super::rule::PointIds;
+#[cfg(feature = "schema")]
+use super::schema;
 use super::settings::Role;
 
 /// A request that only the module can answer, and that a provider therefore forwards to it.
@@ -67,8 +71,11 @@ impl Inquiry {
     }
 }
 
+/// The present state of a rule, and its latest runs.
 #[derive(Debug, Serialize)]
-pub(crate) struct RuleStatus {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(transform = schema::omit_nulls))]
+pub struct RuleStatus {
     pub(crate) state: RuleState,
     /// An explanation of the state, for people.
     pub(crate) detail: String,
@@ -80,7 +87,9 @@ pub(crate) struct RuleStatus {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub(crate) enum RuleState {
     Idle,
     Waiting,
@@ -93,18 +102,24 @@ pub(crate) enum RuleState {
 
 /// An entry in the history of a rule: what happened when the rule was triggered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline, transform = schema::omit_nulls))]
 pub(crate) struct RuleRun {
     pub(crate) at: i64,
     pub(crate) result: RunOutcome,
+    /// Explains the result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) detail: Option<String>,
     /// The number of consecutive triggers that this entry stands for, because they did nothing for the same reason.
     pub(crate) times: u32,
 }
 
-/// The result of a rule's run. The order of the variants matters: a run has the greatest outcome among its actions.
+/// The result of a rule's run.
+// The order of the variants matters: a run has the greatest outcome among its actions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline, transform = schema::plain_enum))]
 pub(crate) enum RunOutcome {
     Running,
     Done,
@@ -118,8 +133,11 @@ pub(crate) enum RunOutcome {
     Stopped,
 }
 
+/// The present state of a guard.
 #[derive(Debug, Serialize)]
-pub(crate) struct GuardStatus {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(transform = schema::omit_nulls))]
+pub struct GuardStatus {
     pub(crate) state: GuardState,
     /// An explanation of the state, for people.
     pub(crate) detail: String,
@@ -129,7 +147,9 @@ pub(crate) struct GuardStatus {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub(crate) enum GuardState {
     Watching,
     Holding,
@@ -139,18 +159,22 @@ pub(crate) enum GuardState {
 
 /// A gap in the protection of a home.
 #[derive(Debug, Serialize)]
-pub(crate) struct SafetyFinding {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct SafetyFinding {
     pub(crate) kind: FindingKind,
     pub(crate) text: String,
     #[serde(flatten)]
     pub(crate) point: Option<PointIds>,
     /// The rule, guard or thermostat that fails.
     #[serde(flatten)]
+    #[cfg_attr(feature = "schema", schemars(schema_with = "schema::automation"))]
     pub(crate) automation: Option<Automation>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline, transform = schema::plain_enum))]
 pub(crate) enum FindingKind {
     /// An automation that protects something does not work.
     Failing,
@@ -164,7 +188,9 @@ pub(crate) enum FindingKind {
 
 /// The delivery status of a notification channel, which is a topic of ntfy or a webhook.
 #[derive(Debug, Serialize)]
-pub(crate) struct ChannelStatus {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(transform = schema::omit_nulls))]
+pub struct ChannelStatus {
     pub(crate) queued: usize,
     pub(crate) dropped: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -174,9 +200,40 @@ pub(crate) struct ChannelStatus {
     pub(crate) error: Option<String>,
 }
 
+/// The notices that a provider sends when the home's module goes offline.
+#[derive(Debug, Default, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(transform = schema::omit_nulls))]
+pub struct OfflineNotices {
+    /// The milliseconds of silence after which a module is offline.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<i64>,
+    /// The channels with the option `offline`, by name.
+    pub channels: BTreeMap<String, OfflineChannelStatus>,
+    /// True if the provider's operator has enabled the notices.
+    pub offered: bool,
+}
+
+/// The delivery status of the notices at one channel.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline, transform = schema::omit_nulls))]
+pub struct OfflineChannelStatus {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delivered_at: Option<i64>,
+    /// The reason for the refusal, or else the error of the last attempt at a delivery.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    pub queued: usize,
+    /// True if the provider finds no address for the channel that it may connect to.
+    pub refused: bool,
+}
+
 /// An alarm that is on.
 #[derive(Debug, Serialize)]
-pub(crate) struct AlarmStatus {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(transform = schema::omit_nulls))]
+pub struct AlarmStatus {
     pub(crate) device: String,
     pub(crate) point: String,
     pub(crate) since: i64,
@@ -188,6 +245,8 @@ pub(crate) struct AlarmStatus {
 
 /// The statement of a person that they know of an alarm.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub(crate) struct Acknowledgement {
     /// The name of the person's key.
     pub(crate) by: String,
@@ -196,7 +255,9 @@ pub(crate) struct Acknowledgement {
 
 /// The outcome of the calls of the heartbeat's URL, since the module started or the heartbeat was changed.
 #[derive(Debug, Clone, Default, Serialize)]
-pub(crate) struct HeartbeatStatus {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(transform = schema::omit_nulls))]
+pub struct HeartbeatStatus {
     /// The time of the last call that succeeded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) delivered_at: Option<i64>,

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::place::{Moment, Place, TimeOfDay, Weekdays};
 use super::point::{Description, PointKind, Value};
 use super::rule::{Condition, PointDescriptions, PointIds, prefix_field};
+#[cfg(feature = "schema")]
+use super::schema;
 use super::settings::Settings;
 use super::view::serialize_number;
 use super::virtual_point::POINT_ID;
@@ -29,30 +31,40 @@ const POINTS_MAX: usize = 20;
 
 const WEEK_ENTRIES_MAX: usize = 50;
 
+/// Makes a device with the points `value` (the dial), `mode`, `temperature` and `action`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Thermostat {
     pub(crate) sensor: PointIds,
+    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = POINTS_MAX)))]
     pub(crate) heaters: Vec<PointIds>,
     /// Contacts, which are `true` while they are open.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(length(max = POINTS_MAX)))]
     pub(crate) windows: Vec<PointIds>,
+    /// The times at which the dial is turned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(length(max = WEEK_ENTRIES_MAX)))]
     pub(crate) week: Vec<WeekEntry>,
     /// The target in the mode `away`.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     away: Option<f64>,
     /// The distance between turning on and turning off. The target lies in the middle.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 0.1, max = 10)))]
     hysteresis: Option<f64>,
 }
 
 /// A time at which the dial is turned.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub(crate) struct WeekEntry {
     at: TimeOfDay,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<schema::Days>"))]
     days: Weekdays,
     pub(crate) target: f64,
 }

@@ -11,23 +11,30 @@ use super::naming::{PointNames, same_function_as};
 use super::point::{Description, DeviceGroup, PointKind, PointTraits, Value};
 use super::settings::PointSettings;
 use super::settings::{Role, Settings};
+#[cfg(feature = "schema")]
+use super::{point::TEXT_BYTES_MAX, schema};
 
 /// The maximum number of open event streams of one home at one server.
 pub const STREAMS_MAX: usize = 32;
 
 /// The name and role of the caller's key, and the state of the home.
 #[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Session {
+    #[cfg_attr(feature = "schema", schemars(with = "schema::Name"))]
     pub name: String,
     pub role: Role,
+    /// The server's time.
     pub now: i64,
     /// True if the module is connected to its broker, and at a provider also to the provider.
+    #[cfg_attr(feature = "schema", schemars(with = "schema::Connected"))]
     pub connected: bool,
     /// True if the module's database can write.
     pub writable: bool,
-    /// The kind of server that responds: `module` or `provider`.
+    /// The kind of server that responds.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["module", "provider"])))]
     pub server: &'static str,
-    /// Whether module and provider are in contact, or `None` for a module without a provider.
+    /// Whether module and provider are in contact. It is null at a module without a provider.
     pub uplink: Option<bool>,
     /// The level of the settings format.
     pub level: u32,
@@ -47,16 +54,22 @@ pub enum StreamUpdate {
 
 /// All devices that a caller may see.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct DeviceList {
+    /// The server's time.
     pub now: i64,
     /// True if the module is connected to its broker, and at a provider also to the provider.
+    #[cfg_attr(feature = "schema", schemars(with = "schema::Connected"))]
     pub connected: bool,
     pub devices: Vec<DeviceView>,
+    /// The descriptions that are not used. The list is empty for a guest, and at a provider.
     pub skipped: Vec<SkippedMessage>,
 }
 
 /// A device's MQTT message that the module has ignored, with the reason.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Skipped"))]
 pub struct SkippedMessage {
     pub(crate) topic: String,
     pub(crate) reason: String,
@@ -64,8 +77,12 @@ pub struct SkippedMessage {
 
 /// A device with its points. A removed device is shown without points.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Device", transform = schema::omit_nulls))]
 pub struct DeviceView {
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub id: String,
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub name: String,
     pub room: Option<String>,
     /// The physical device to which this one belongs, if that has its points under several device ids.
@@ -82,29 +99,39 @@ pub struct DeviceView {
     /// The time that the owner allows the device to confirm a command, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub confirm_within: Option<i64>,
+    /// The points, by id.
     pub points: BTreeMap<String, PointView>,
 }
 
 /// A point with its value.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Point", transform = schema::omit_nulls))]
 pub struct PointView {
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub name: String,
     #[serde(rename = "type")]
     pub kind: PointKind,
+    /// The value is null while it is unknown.
     pub value: Option<Value>,
     /// The time of the last fresh report. A replayed value, such as a retained MQTT message, does not count.
     pub at: Option<i64>,
+    /// An unavailable point keeps its last value.
     pub available: bool,
     pub writable: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub unit: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     pub min: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     pub max: Option<f64>,
+    /// The increment that a control should offer.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     pub step: Option<f64>,
+    /// The values that a text or an action takes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(inner(length(max = TEXT_BYTES_MAX))))]
     pub options: Vec<String>,
     /// The point's purpose, in the terms of Home Assistant.
     #[serde(flatten)]
@@ -112,12 +139,14 @@ pub struct PointView {
     /// The alarm that the value `true` signals, whether or not the point has that value now.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) alarm: Option<AlarmClass>,
+    /// Present while the value needs attention.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["alarm", "battery"])))]
     pub alert: Option<Alert>,
     /// The id of another point of the device with the same function. A user interface shows only that one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) same_as: Option<String>,
-    /// `Some(false)` if the point does not report its value, and so cannot confirm a command. Otherwise `None`.
+    /// False if the point does not report its value, and so cannot confirm a command. Otherwise it is absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reports: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]

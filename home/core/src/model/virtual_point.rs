@@ -13,6 +13,8 @@ use super::rule::prefix_field;
 use super::thermostat::{self, Thermostat};
 use super::view::serialize_number;
 use super::{Error, check_name, check_text, invalid};
+#[cfg(feature = "schema")]
+use super::{point::TEXT_BYTES_MAX, schema};
 pub(crate) use settings::WithVirtualPoints;
 
 /// The start of the device id of every virtual point.
@@ -35,26 +37,35 @@ pub(crate) const POWER_UNIT: &str = "W";
 /// The unit of computed energy.
 const ENERGY_UNIT: &str = "kWh";
 
-/// The owner's definition of a virtual point. It is computed if it has `compute` or `template`, and otherwise stored.
+/// The owner's definition of a virtual point, which appears as the point `value` of the device `virtual:NAME`. It is
+/// computed if it has `compute` or `template`. Otherwise it is stored, and set by commands.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct VirtualPoint {
-    /// The point's name, which a request may repeat from its path. It is not stored.
+    /// The point's name. In a request it is optional, and must equal the name in the path.
     #[serde(default, skip_serializing)]
+    #[cfg_attr(feature = "schema", schemars(!default, !skip_serializing))]
     name: Option<String>,
     /// A name for people, in any language.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<schema::Title>"))]
     pub(crate) title: Option<String>,
+    /// Required for a point that is set. A template gives a number by default.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["bool", "number", "text", null])))]
     kind: Option<PointKind>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub(crate) unit: Option<String>,
     /// The point's function, such as `window` or `humidity`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     class: Option<String>,
 
-    /// The values of a mode.
+    /// The values of a mode, whose type is `text`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(length(max = OPTIONS_MAX), inner(length(max = TEXT_BYTES_MAX))))]
     options: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     min: Option<f64>,
@@ -68,10 +79,12 @@ pub struct VirtualPoint {
 
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) compute: Option<Computation>,
-    /// A Jinja template that prints the value.
+    /// A Jinja template that prints the value. The inputs are `a`, `b`, `c` and so on, and together `values`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(max = 8192)))]
     pub(crate) template: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(length(max = INPUT_NAMES.len())))]
     pub(crate) inputs: Vec<ComputationInput>,
     /// The kind of meter that a sum of meters is. It is derived from the inputs each time that the point is saved.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -84,7 +97,9 @@ pub struct VirtualPoint {
 
 /// A built-in way to compute a value from inputs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline, transform = schema::plain_enum))]
 pub(crate) enum Computation {
     /// The first input minus the second.
     Difference,
@@ -100,13 +115,20 @@ pub(crate) enum Computation {
 
 /// A point from which a virtual point is computed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", schemars(inline))]
 pub(crate) struct ComputationInput {
+    /// The id of the device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub(crate) device: String,
+    /// The id of the point within its device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub(crate) point: String,
     /// The unit in which the computation gets the input's number. It is recorded when the virtual point is saved, so
     /// that a device that later reports in another unit does not silently change the result.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub(crate) unit: Option<String>,
 }
 

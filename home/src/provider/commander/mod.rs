@@ -13,7 +13,7 @@ use hearsay_home_core::model;
 use hearsay_home_core::model::command::{Command, CommandState, OPEN_COMMANDS_MAX, Order, RECENT_COMMANDS_MAX};
 use hearsay_home_core::model::rule::PointDescriptions as _;
 use hearsay_home_core::model::settings::Role;
-use hearsay_home_core::model::status::Inquiry;
+use hearsay_home_core::model::status::{Inquiry, OfflineNotices};
 use hearsay_home_core::model::view::{DeviceList, DeviceView, Session, StreamUpdate};
 use hearsay_home_core::model::{check_id, no_device};
 use hearsay_web::Segment;
@@ -151,7 +151,7 @@ impl LiveAccess for Caller {
         self.context.hub.forward_inquiry(&self, inquiry).await
     }
 
-    async fn offline_notices(self) -> Result<serde_json::Value, Problem> {
+    async fn offline_notices(self) -> Result<OfflineNotices, Problem> {
         notices::status(&self.context.database, &self.home, &self.settings).await
     }
 }

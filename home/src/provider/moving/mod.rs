@@ -31,9 +31,11 @@ const RESUME_INTERVAL: Duration = Duration::from_secs(3);
 /// The maximum number of steps, of different moves, that one process runs at a time.
 const CONCURRENT_STEPS_MAX: usize = 2;
 
-/// The body of the operator's request to move a home.
+/// The operator's request to move a home.
 #[derive(serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, schemars(rename = "Move"))]
 pub(super) struct MoveRequest {
     pub(super) region: String,
     /// If true, only the home's region changes, and no history is copied or deleted.

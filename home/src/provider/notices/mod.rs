@@ -18,9 +18,10 @@ use futures_util::future::join_all;
 use hearsay_home_core::house::DeliveryError;
 use hearsay_home_core::model::channel::Channel;
 use hearsay_home_core::model::settings::Settings;
+use hearsay_home_core::model::status::{OfflineChannelStatus, OfflineNotices};
 use hearsay_home_core::model::{DAY, Now};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -310,11 +311,11 @@ async fn replace_record(
 /// Returns whether the provider offers notices, and how they fare at each channel of a home that asks for them.
 ///
 /// The addresses are looked up now, so that the owner learns of a refused one before the first outage.
-pub(super) async fn status(database: &Database, home: &Home, settings: &Settings) -> Result<Value, Problem> {
+pub(super) async fn status(database: &Database, home: &Home, settings: &Settings) -> Result<OfflineNotices, Problem> {
     let offer = database.secret(OFFER_NOTE).await?;
     let offer = offer.and_then(|json| serde_json::from_str::<NoticeOffer>(&json).ok());
     let Some(offer) = offer.filter(|offer| clock::now().wall - offer.at < 3 * OFFER_INTERVAL) else {
-        return Ok(json!({ "offered": false, "channels": {} }));
+        return Ok(OfflineNotices::default());
     };
 
     let record = parse_record(database.secret(&note_name::<OutageRecord>(home)).await?.as_deref());
@@ -332,25 +333,16 @@ pub(super) async fn status(database: &Database, home: &Home, settings: &Settings
             delivered_at: sent.delivered_at,
             error: refusal.or(sent.error),
         };
-        (name, json!(status))
+        (name, status)
     };
 
     let statuses = join_all(Vec::from_iter(
         settings.offline_channels().into_iter().map(channel_status),
     ))
     .await;
-    Ok(json!({ "offered": true, "after": offer.after, "channels": Value::from_iter(statuses) }))
-}
-
-/// The delivery status of the notices at one channel.
-#[derive(Serialize)]
-struct OfflineChannelStatus {
-    /// True if the provider finds no address for the channel that it may connect to.
-    refused: bool,
-    queued: usize,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    delivered_at: Option<i64>,
-    /// The reason for the refusal, or else the error of the last attempt at a delivery.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
+    Ok(OfflineNotices {
+        after: Some(offer.after),
+        channels: statuses.into_iter().collect(),
+        offered: true,
+    })
 }

@@ -12,6 +12,7 @@ use axum::routing::post;
 use axum::{Json, Router};
 use clap::{Args as _, FromArgMatches as _};
 use parking_lot::Mutex;
+use serde_json::Value;
 use tokio::net::TcpListener;
 
 use super::*;
@@ -138,7 +139,7 @@ impl Scene {
     async fn phone_status(&self) -> Value {
         let settings = self.context.database.settings("a").await.unwrap().unwrap();
         let status = status(&self.context.database, &self.home().await, &settings).await;
-        status.unwrap()["channels"]["phone"].take()
+        json!(status.unwrap())["channels"]["phone"].take()
     }
 }
 

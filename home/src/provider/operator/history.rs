@@ -10,8 +10,7 @@ use axum::routing::{delete, get, post};
 use axum::{Json, Router};
 use hearsay_home_core::model::{check_text, invalid};
 use hearsay_web::{Body, Parameters, Segment};
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
@@ -30,8 +29,11 @@ const MOVE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The query parameters of a request to delete the history of one device.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct EraseDeviceQuery {
+pub(super) struct EraseDeviceQuery {
+    /// The id of the device.
+    #[cfg_attr(test, schemars(length(min = 1)))]
     device: String,
     /// The former stores that are gone and that deletions should stop waiting for, separated by commas.
     retire: Option<String>,
@@ -39,11 +41,21 @@ struct EraseDeviceQuery {
 
 /// The query parameters of an export.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct ExportQuery {
+pub(super) struct ExportQuery {
     /// If true, the export goes ahead even if a former store of the home's region may hold part of the history.
     #[serde(default)]
     partial: bool,
+}
+
+/// The progress of a move that is under way.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct MoveProgress {
+    /// The number of readings that have been copied so far.
+    readings: i64,
+    region: String,
 }
 
 pub(super) fn router() -> Router<Operator> {
@@ -127,7 +139,10 @@ async fn move_home(operator: Operator, Segment(name): Segment, Body(request): Bo
                 return Err(Problem::new(503, "part unavailable", detail));
             }
 
-            let progress = json!({ "region": current.to, "readings": current.position.readings });
+            let progress = MoveProgress {
+                readings: current.position.readings,
+                region: current.to,
+            };
             return Ok((StatusCode::ACCEPTED, Json(progress)).into_response());
         }
         sleep(Duration::from_millis(100)).await;

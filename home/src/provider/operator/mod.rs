@@ -4,6 +4,8 @@
 mod export;
 mod history;
 mod list;
+#[cfg(test)]
+pub(crate) mod openapi;
 
 use std::sync::Arc;
 
@@ -15,8 +17,7 @@ use bytes::Bytes;
 use hearsay_home_core::model::{check_id, invalid};
 use hearsay_service::secret;
 use hearsay_web::{Body, Parameters, Segment};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tracing::info;
 
@@ -31,6 +32,8 @@ use crate::folder::random_hex;
 use crate::problem::Problem;
 use crate::uplink::DownMessage;
 use crate::uplink::token::Token;
+#[cfg(test)]
+use hearsay_home_core::model::schema::Id;
 
 /// The state of the operator's routes. As an argument of a handler, it also checks that the request has the operator's
 /// key.
@@ -45,24 +48,49 @@ pub(super) struct Operator {
     pub(super) move_started: Arc<Notify>,
 }
 
+/// A request to create a home.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 struct NewHome {
+    #[cfg_attr(test, schemars(with = "Id"))]
     name: String,
+    /// Selects the store for the history: `default`, or a region of `--series`.
+    #[cfg_attr(test, schemars(extend("default" = DEFAULT_REGION)))]
     region: Option<String>,
+}
+
+/// A home's token, and the parts that it contains. The token and the password are secrets, and are shown only once.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Credentials {
+    #[cfg_attr(test, schemars(with = "Id"))]
+    name: String,
+    /// The MQTT password in the token. The user is the home's name.
+    password: String,
+    region: String,
+    /// The value for the module's `--provider`.
+    #[cfg_attr(test, schemars(pattern("^home1_")))]
+    token: String,
+    /// The MQTT URLs in the token.
+    uplinks: Vec<String>,
 }
 
 /// The query parameters of a request to delete a home.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct DeleteHomeQuery {
-    /// The sites, stores or caches that are gone and that deletions should stop waiting for, separated by commas.
+    /// The sites, stores or caches that are gone for good, separated by commas, as a response with 503 names them.
+    /// Deletions stop waiting for them.
     retire: Option<String>,
-    /// If true, SQLite's file is rewritten even if it is large, so that no fragments of the home remain.
+    /// If true, SQLite's file is rewritten even above 32 MiB, so that no fragments of the home remain. All writes wait
+    /// meanwhile.
     #[serde(default)]
     rewrite: bool,
     /// Catches the parameters that suggest deleting only a part of a home. Other unknown parameters are ignored, but
     /// these make the request fail.
     #[serde(alias = "point", alias = "from", alias = "to", alias = "dry_run")]
+    #[cfg_attr(test, schemars(skip))]
     device: Option<String>,
 }
 
@@ -107,8 +135,7 @@ impl Operator {
         Err(invalid("region", format!("use one of {known:?}, or add it with --series")).into())
     }
 
-    /// Returns the JSON response with a home's token, and with the parts that the token contains.
-    fn credentials(self, Home { name, region, .. }: Home, password: &str) -> Value {
+    fn credentials(self, Home { name, region, .. }: Home, password: &str) -> Credentials {
         let Self { uplinks, certificate, .. } = self;
         let token = Token {
             home: name,
@@ -116,10 +143,13 @@ impl Operator {
             uplinks,
             certificate,
         };
-        let text = token.to_string();
-        let name = token.home;
-        let uplinks = token.uplinks;
-        json!({ "name": name, "region": region, "token": text, "password": password, "uplinks": uplinks })
+        Credentials {
+            token: token.to_string(),
+            name: token.home,
+            password: token.password,
+            region,
+            uplinks: token.uplinks,
+        }
     }
 
     /// Replaces the hash of a home's password, which disconnects its module. Publishing a notice is enough for that,

@@ -15,6 +15,8 @@ use crate::model::summary::consumption::require_number;
 use crate::model::summary::{Amounts, QUARTER_HOUR, quarter_of};
 use crate::model::view::PointView;
 use crate::model::{DAY, Error, check_text, invalid};
+#[cfg(feature = "schema")]
+use crate::model::{point::TEXT_BYTES_MAX, schema};
 
 /// The most corrections of one home. They share the size limit of the settings.
 const CORRECTIONS_MAX: usize = 200;
@@ -28,16 +30,25 @@ const TIME_MAX: i64 = 253_370_764_800_000;
 /// The largest amount of a period, in any unit.
 const AMOUNT_MAX: f64 = 1e15;
 
-/// A correction as the caller states it: either `discard`, or `from`, `to` and `amount`.
+/// A request for a correction. It has either `discard`, or `from`, `to` and `amount`.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", schemars(rename = "NewCorrection"))]
 pub struct CorrectionRequest {
+    /// The id of the device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub device: String,
+    /// The id of the point within its device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub point: String,
-    /// The time of the reading.
+    /// The time of the reading to discard.
     pub(super) discard: Option<i64>,
+    /// The start of a quarter hour.
     from: Option<i64>,
+    /// The start of a quarter hour, at most 366 days after `from`.
     to: Option<i64>,
+    /// The true consumption of the period up to now, in the point's unit.
     amount: Option<f64>,
 }
 
@@ -88,13 +99,16 @@ pub(super) struct RecountedQuarter {
     pub(super) seen: Option<Amounts>,
 }
 
-/// A correction as the API shows it.
+/// A correction of a meter.
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Correction", transform = schema::omit_nulls))]
 pub struct CorrectionView {
     name: String,
     device: String,
     point: String,
     made_at: i64,
+    /// The start of the period, or of the discarded readings.
     from: i64,
     to: i64,
     /// The value of the discarded readings.
@@ -102,6 +116,7 @@ pub struct CorrectionView {
     discarded: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     amount: Option<f64>,
+    /// The point's unit at `made_at`.
     #[serde(skip_serializing_if = "Option::is_none")]
     unit: Option<String>,
 }

@@ -13,6 +13,8 @@ use super::corrections::{Correction, CorrectionKind, RecountedQuarter};
 use super::two_way::{ReturnedEnergy, TwoWayTotal};
 use crate::model::DAY;
 use crate::model::point::CounterKind;
+#[cfg(feature = "schema")]
+use crate::model::schema;
 use crate::model::summary::checked::EXCURSION_LEVELS_MAX;
 use crate::model::summary::periods::{Period, Periods};
 use crate::model::summary::units::UnitChanges;
@@ -26,7 +28,9 @@ const NET_NEIGHBOURS: usize = 8;
 
 /// A way to turn readings into consumption.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline, transform = schema::plain_enum, extend("default" = "checked")))]
 pub(crate) enum Counting {
     /// Every reading is taken as true.
     Plain,

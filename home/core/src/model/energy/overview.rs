@@ -10,6 +10,8 @@ use super::roles::{AssignedMeter, EnergySetup, HOUSE_UNIT, METERS_MAX, MeterRole
 use super::two_way::ReturnedEnergy;
 use crate::model::Error;
 use crate::model::point::{CounterKind, round_number};
+#[cfg(feature = "schema")]
+use crate::model::schema;
 use crate::model::settings::Settings;
 use crate::model::summary::Summaries;
 use crate::model::summary::periods::{Period, PeriodQuery, Periods};
@@ -36,8 +38,11 @@ pub struct OverviewCount {
 
 /// The energy of a house.
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Energy", transform = schema::omit_nulls))]
 pub struct EnergyOverview {
     zone: String,
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = [HOUSE_UNIT])))]
     unit: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     price: Option<f64>,
@@ -54,13 +59,14 @@ pub struct EnergyOverview {
     meters: Vec<MeterTotal>,
 }
 
-/// The flows of energy in some time. Each is `None` if its meters have no reading in that time.
+/// The flows of energy in some time. Each is null if its meters have no reading in that time.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 struct Balance {
     import: Option<f64>,
     export: Option<f64>,
     solar: Option<f64>,
-    /// The house's consumption: import plus solar, minus export.
+    /// The house's consumption: import plus solar, minus export. It is null if a meter is missing.
     #[serde(rename = "use")]
     used: Option<f64>,
     /// The sum of the meters of consumers.
@@ -69,7 +75,10 @@ struct Balance {
     cost: Option<f64>,
 }
 
+/// The flows of energy in one period. Each is null if its meters have no reading in that time.
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
 struct PeriodBalance {
     #[serde(flatten)]
     period: Period,
@@ -78,6 +87,8 @@ struct PeriodBalance {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline, transform = schema::omit_nulls))]
 struct MeterTotal {
     #[serde(flatten)]
     meter: AssignedMeter,

@@ -16,6 +16,8 @@ use crate::model::summary::units::conversion_factor;
 use crate::model::view::{DeviceView, PointView};
 use crate::model::virtual_point::WithVirtualPoints;
 use crate::model::{Error, check_text, invalid};
+#[cfg(feature = "schema")]
+use crate::model::{point::TEXT_BYTES_MAX, schema};
 
 /// The unit in which the meters of a house are added up.
 pub(super) const HOUSE_UNIT: &str = "kWh";
@@ -28,32 +30,47 @@ const CURRENCY_CHARACTERS_MAX: usize = 8;
 
 /// The owner's choice of meters and prices.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct EnergySetup {
+    /// The chosen meters. Others count as consumers, or are left out.
+    #[cfg_attr(feature = "schema", schemars(length(max = METERS_MAX)))]
     meters: Vec<ChosenMeter>,
     /// The price of a kWh from the grid.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 0, max = PRICE_MAX)))]
     pub(super) price: Option<f64>,
     /// The payment for a kWh that goes into the grid.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 0, max = PRICE_MAX)))]
     pub(super) export_price: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = CURRENCY_CHARACTERS_MAX)))]
     pub(super) currency: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", schemars(inline))]
 struct ChosenMeter {
+    /// The id of the device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     device: String,
+    /// The id of the point within its device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     point: String,
     role: MeterRole,
-    /// The point's unit when it was chosen. With it, the history of a meter still counts after its removal.
+    /// The server sets this to the point's unit. With it, the history of a meter still counts after its removal.
     #[serde(skip_serializing_if = "Option::is_none")]
     unit: Option<String>,
 }
 
+/// The part that a meter has in the balance of the house.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(transform = schema::plain_enum))]
 pub(super) enum MeterRole {
     /// Energy from the grid.
     Import,
@@ -69,6 +86,7 @@ pub(super) enum MeterRole {
 
 /// A meter with its chosen or guessed role.
 #[derive(Debug, Clone, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(super) struct AssignedMeter {
     pub(super) device: String,
     pub(super) point: String,

@@ -10,17 +10,17 @@ use crate::model::settings::Settings;
 use crate::model::{DAY, Error, check_name, check_text, invalid};
 
 /// The maximum number of triggers in a rule's `when`, and also of conditions in its `if`.
-const CONDITIONS_MAX: usize = 10;
+pub(super) const CONDITIONS_MAX: usize = 10;
 /// The maximum number of conditions in one `any`.
-const ALTERNATIVES_MAX: usize = 20;
+pub(super) const ALTERNATIVES_MAX: usize = 20;
 /// The maximum number of actions in a rule's `then`.
-const ACTIONS_MAX: usize = 20;
+pub(super) const ACTIONS_MAX: usize = 20;
 
 /// The maximum number of values in a scene, and also of actions in a rule once its scenes are expanded.
-const TARGETS_MAX: usize = 80;
+pub(super) const TARGETS_MAX: usize = 80;
 
 /// The longest `for`, `linger` and `min_interval`, in milliseconds.
-const DURATION_MAX: i64 = 30 * DAY;
+pub(in crate::model) const DURATION_MAX: i64 = 30 * DAY;
 
 /// Prefixes the field that an error names with `part`, so that `for` becomes `when.for`, for example.
 pub(in crate::model) fn prefix_field(part: &str, error: Error) -> Error {

@@ -11,14 +11,21 @@ use super::{Action, AnyCondition, Comparison, Condition, PointIds, PointTarget, 
 use crate::model::place::{Moment, TimeOfDay, Weekdays, Window};
 use crate::model::point::Value;
 use crate::model::view::serialize_number;
+#[cfg(feature = "schema")]
+use crate::model::{point::TEXT_BYTES_MAX, rule::DURATION_MAX, schema};
 
 /// The JSON form of a `Condition`, with the fields of all its kinds.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, expecting = "a condition")]
 pub(super) struct ConditionFields {
+    /// The id of the device.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     device: Option<String>,
+    /// The id of the point within its device.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     point: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     is: Option<Value>,
@@ -26,18 +33,22 @@ pub(super) struct ConditionFields {
     above: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     below: Option<f64>,
+    /// Tests whether the point is without a current value.
     #[serde(skip_serializing_if = "Option::is_none")]
     lost: Option<bool>,
+    /// True if the rule runs whenever the point reports another value. It is only allowed in `when`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     changes: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(schema_with = "super::schema::alternatives"))]
     any: Option<Vec<Condition>>,
-    /// The milliseconds for which the condition must hold.
+    /// The milliseconds for which the condition must hold. It is only allowed in `when`.
     #[serde(rename = "for", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1000, max = DURATION_MAX)))]
     duration: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     at: Option<TimeOfDay>,
-    /// The milliseconds that are added to `at`.
+    /// The milliseconds that are added to `at`, up to 12 hours either way.
     #[serde(skip_serializing_if = "Option::is_none")]
     offset: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -45,8 +56,11 @@ pub(super) struct ConditionFields {
     #[serde(skip_serializing_if = "Option::is_none")]
     before: Option<TimeOfDay>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<schema::Days>"))]
     days: Weekdays,
+    /// The months in which the window begins, from 1 for January.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(min = 1), inner(range(min = 1, max = 12))))]
     months: Option<BTreeSet<i8>>,
 }
 
@@ -150,25 +164,38 @@ impl From<Condition> for ConditionFields {
 
 /// The JSON form of an `Action`, with the fields of all its kinds.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, expecting = "an action")]
 pub(super) struct ActionFields {
+    /// The id of the device.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     device: Option<String>,
+    /// The id of the point within its device.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     point: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<Value>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = [true])))]
     toggle: bool,
+    /// The amount that is added to a number, within the point's range.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     step: Option<f64>,
+    /// The point whose value is taken.
     #[serde(skip_serializing_if = "Option::is_none")]
     from: Option<PointIds>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<schema::Id>"))]
     scene: Option<String>,
+    /// The text of a notification.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     notify: Option<String>,
+    /// The name of the channel. Without one, the text goes to all.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<schema::Name>"))]
     channel: Option<String>,
 }
 

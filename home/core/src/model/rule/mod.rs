@@ -2,6 +2,8 @@
 
 mod check;
 mod json;
+#[cfg(feature = "schema")]
+pub(super) mod schema;
 
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +11,12 @@ use super::meaning::COVER_STATE_SUFFIXES;
 use super::place::{Moment, Window};
 use super::point::{Description, Value};
 use crate::model::Error;
+#[cfg(feature = "schema")]
+use crate::model::{point::TEXT_BYTES_MAX, schema::Title};
+#[cfg(feature = "schema")]
+pub(super) use check::DURATION_MAX;
+#[cfg(feature = "schema")]
+use check::TARGETS_MAX;
 pub(super) use check::prefix_field;
 
 /// The ends of the ids of the points that light a lamp when they are set, after the id of the lamp.
@@ -16,36 +24,47 @@ const LAMP_SETTINGS: [&str; 4] = [".brightness", ".color", ".color_temp", ".effe
 
 /// An automation that carries out actions when a condition becomes true.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
-    /// The rule's name, accepted so that a client can send a rule back as it received it. The request's path determines
-    /// the name.
+    /// The rule's name. In a request it is optional, and must equal the name in the path.
     #[serde(default, skip_serializing)]
+    #[cfg_attr(feature = "schema", schemars(!default, !skip_serializing))]
     pub(crate) name: Option<String>,
     /// A name for people, in any language.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Title>"))]
     pub(crate) title: Option<String>,
-    /// The triggers. A rule with `keep` has exactly one.
-    #[serde(with = "json::one_or_many")]
+    /// The triggers, each of which runs the rule. A rule with `keep` has exactly one.
+    #[serde(serialize_with = "json::one_or_many::serialize")]
+    #[serde(deserialize_with = "json::one_or_many::deserialize")]
+    #[cfg_attr(feature = "schema", schemars(schema_with = "schema::triggers"))]
     pub(crate) when: Vec<Condition>,
+    /// Further conditions, all of which must hold too.
     #[serde(rename = "if", default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(schema_with = "schema::further_conditions"))]
     pub(crate) only_if: Vec<Condition>,
-    #[serde(with = "json::one_or_many")]
+    #[serde(serialize_with = "json::one_or_many::serialize")]
+    #[serde(deserialize_with = "json::one_or_many::deserialize")]
+    #[cfg_attr(feature = "schema", schemars(schema_with = "schema::actions"))]
     pub(crate) then: Vec<Action>,
     /// True if the rule keeps trying for as long as its conditions hold and its commands are not confirmed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keep: bool,
-    /// True if the points that the rule has set get their earlier values back when its conditions end.
+    /// True if the points that the rule has set get their earlier values back when its conditions end. It needs `keep`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) restore: bool,
-    /// The milliseconds from the end of the conditions until the earlier values are restored.
+    /// The milliseconds from the end of the conditions until the earlier values are restored. It needs `restore`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1000, max = DURATION_MAX)))]
     pub(crate) linger: Option<i64>,
-    /// True if other rules with `keep` must wait with their values until this rule gives its points back.
+    /// True if other rules with `keep` must wait with their values until this rule gives its points back. It needs
+    /// `restore`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) priority: bool,
-    /// The shortest time between two runs in milliseconds, if it is not the default of a second.
+    /// The shortest time between two runs in milliseconds, by default 1000. A rule with `keep` has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 0, max = DURATION_MAX)))]
     pub(crate) min_interval: Option<i64>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) paused: bool,
@@ -54,8 +73,11 @@ pub struct Rule {
     pub(crate) safe: Option<Value>,
 }
 
+/// A condition on points or on the time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(try_from = "json::ConditionFields", into = "json::ConditionFields")]
+#[cfg_attr(feature = "schema", schemars(rename = "Trigger", schema_with = "schema::condition"))]
 pub(crate) enum Condition {
     Point(PointTest),
     /// Holds between two times of day.
@@ -67,6 +89,8 @@ pub(crate) enum Condition {
 
 /// A condition that holds while at least one of its alternatives does.
 #[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "AnyOf", schema_with = "schema::any_of"))]
 pub(crate) struct AnyCondition {
     /// Tests of points and time windows.
     pub(crate) alternatives: Vec<Condition>,
@@ -115,8 +139,10 @@ impl Condition {
     }
 }
 
-/// A condition that compares the value of a point.
+/// A condition that compares the value of a point. It has exactly one of `is`, `above`, `below`, `lost` and `changes`.
 #[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "Test", schema_with = "schema::test"))]
 pub(crate) struct PointTest {
     pub(crate) device: String,
     pub(crate) point: String,
@@ -168,8 +194,11 @@ impl PointTest {
     }
 }
 
+/// One thing that a rule does.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(try_from = "json::ActionFields", into = "json::ActionFields")]
+#[cfg_attr(feature = "schema", schemars(schema_with = "schema::action"))]
 pub(crate) enum Action {
     Set(PointTarget),
     Toggle {
@@ -219,31 +248,46 @@ impl Action {
 
 /// Names a point.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PointIds {
+    /// The id of the device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub(crate) device: String,
+    /// The id of the point within its device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub(crate) point: String,
 }
 
 /// A point, and the value to set it to.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", schemars(rename = "Target"))]
 pub struct PointTarget {
+    /// The id of the device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub device: String,
+    /// The id of the point within its device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub point: String,
     pub value: Value,
 }
 
 /// A set of values for several points, which are set together.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Scene {
-    /// The scene's name, which a request may repeat from its path. It is not stored.
+    /// The scene's name. In a request it is optional, and must equal the name in the path.
     #[serde(default, skip_serializing)]
+    #[cfg_attr(feature = "schema", schemars(!default, !skip_serializing))]
     pub(crate) name: Option<String>,
     /// A name for people, in any language.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Title>"))]
     pub(crate) title: Option<String>,
+    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = TARGETS_MAX)))]
     pub set: Vec<PointTarget>,
 }
 

@@ -54,9 +54,12 @@ pub(super) struct StoredSettings {
     pub(super) level4: Section,
 }
 
-/// The entries of one level. Each level uses only some of the fields.
+/// The entries of one level of the settings format. Each level uses only some of the fields. Devices are listed by id,
+/// and all else by name.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
+#[cfg_attr(feature = "schema", schemars(rename = "SettingsSection"))]
 pub(super) struct Section {
     #[serde(skip_serializing_if = "is_default")]
     origin: Option<i64>,
@@ -81,7 +84,9 @@ pub(super) struct Section {
     place: Place,
     #[serde(skip_serializing_if = "is_default")]
     heartbeat: Option<Heartbeat>,
+    /// The meters, prices and corrections, in a form that only the home reads.
     #[serde(skip_serializing_if = "is_default")]
+    #[cfg_attr(feature = "schema", schemars(with = "serde_json::Map<String, serde_json::Value>"))]
     energy: EnergySettings,
 }
 

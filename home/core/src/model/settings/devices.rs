@@ -6,6 +6,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::Settings;
 use crate::model::alert::AlarmClass;
+#[cfg(feature = "schema")]
+use crate::model::point::TEXT_BYTES_MAX;
 use crate::model::point::{Description, PointKind};
 use crate::model::rule::PointDescriptions;
 use crate::model::virtual_point::virtual_name;
@@ -20,7 +22,9 @@ const SILENCE_LIMIT_MIN: i64 = 10_000;
 /// The longest time that the owner may give a point as its longest silence, in milliseconds.
 const SILENCE_LIMIT_MAX: i64 = 30 * DAY;
 
+/// The owner's settings for a device.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct DeviceSettings {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -33,11 +37,14 @@ pub struct DeviceSettings {
     /// True if the overview shows the device first.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) favourite: bool,
+    /// The settings for its points, by id.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) points: BTreeMap<String, PointSettings>,
 }
 
+/// The owner's settings for a point, which replace what its device says.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct PointSettings {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
@@ -53,20 +60,30 @@ pub(crate) struct PointSettings {
     pub(crate) alarm: Option<AlarmClass>,
 }
 
-/// A request to change [`DeviceSettings`]. A missing field keeps its value, and an empty or null field is cleared.
+/// A change of a device's settings. A missing field keeps its value, and an empty or null field is cleared.
+// The description has no defaults, because a generated client would send their nulls.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", schemars(rename = "Label"))]
 pub struct DevicePatch {
+    /// Null or empty returns to the device's own name.
     #[serde(default, deserialize_with = "null_as_empty")]
+    #[cfg_attr(feature = "schema", schemars(!default, length(max = TEXT_BYTES_MAX)))]
     name: Option<String>,
+    /// Null or empty returns to the room that the device suggests, if any.
     #[serde(default, deserialize_with = "null_as_empty")]
+    #[cfg_attr(feature = "schema", schemars(!default, length(max = TEXT_BYTES_MAX)))]
     room: Option<String>,
     /// The time that the device has to confirm a command, in milliseconds.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<i64>", range(min = 1000, max = CONFIRM_WITHIN_MAX)))]
     confirm_within: FieldPatch<i64>,
     /// True if the overview shall show the device first.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(!default))]
     favourite: Option<bool>,
+    /// The changes for its points, by id.
     #[serde(default)]
     points: BTreeMap<String, PointPatch>,
 }
@@ -76,19 +93,30 @@ fn null_as_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<St
     Option::deserialize(deserializer).map(|text| Some(text.unwrap_or_default()))
 }
 
-/// A change of [`PointSettings`]. A missing field keeps its value, and an empty field is cleared.
+/// A change of a point's settings. A missing field keeps its value, and an empty or null field returns to what the
+/// device says.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", schemars(rename = "Custom"))]
 struct PointPatch {
     #[serde(default, deserialize_with = "null_as_empty")]
+    #[cfg_attr(feature = "schema", schemars(!default, length(max = TEXT_BYTES_MAX)))]
     name: Option<String>,
+    /// Only a read-only number or text can get another type.
     #[serde(rename = "type", default)]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<PointKind>", extend("enum" = ["number", "text", null])))]
     kind: FieldPatch<PointKind>,
     #[serde(default, deserialize_with = "null_as_empty")]
+    #[cfg_attr(feature = "schema", schemars(!default, length(max = TEXT_BYTES_MAX)))]
     unit: Option<String>,
+    /// The milliseconds without a fresh report after which the point is unavailable.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<i64>"))]
+    #[cfg_attr(feature = "schema", schemars(range(min = SILENCE_LIMIT_MIN, max = SILENCE_LIMIT_MAX)))]
     silence_max: FieldPatch<i64>,
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<AlarmClass>"))]
     alarm: FieldPatch<AlarmClass>,
 }
 

@@ -9,6 +9,8 @@ use crate::model::command::Command;
 use crate::model::point::{Description, PointCategory, PointKind, PointTraits};
 use crate::model::view::DeviceView;
 use crate::model::{Error, check_readable_name, check_text, invalid, no_device};
+#[cfg(feature = "schema")]
+use crate::model::{point::TEXT_BYTES_MAX, schema};
 
 /// The name of the key whose secret is in the file `owner-key` in the module's data folder.
 pub(super) const OWNER_KEY_NAME: &str = "owner";
@@ -21,24 +23,29 @@ const REVOKED_MAX: usize = 100;
 
 /// The role of a key. Each role includes the rights of the roles listed before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline, transform = schema::plain_enum))]
 pub enum Role {
-    /// Reads and operates the listed devices.
+    /// Reads and operates the listed devices, but sees neither their `config` points nor the commands of others.
     Guest,
-    /// Reads and operates all devices, and reads history.
+    /// Operates all devices, and reads `config` points, history and the logbook.
     Member,
-    /// Changes the settings, and configures devices.
+    /// Sets `config` points, and changes the settings.
     Owner,
 }
 
 /// The rights of a key's holder.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Key {
+    #[cfg_attr(feature = "schema", schemars(with = "schema::Name"))]
     pub name: String,
     pub role: Role,
-    /// The ids of the devices that a guest may use. Keys of other roles have no list.
+    /// The ids of the devices that a guest may use. The list is required for a guest, and not allowed otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(inner(length(max = TEXT_BYTES_MAX))))]
     pub devices: Option<BTreeSet<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expires_at: Option<i64>,
@@ -46,8 +53,10 @@ pub struct Key {
 
 /// The response to the creation of a key. It includes the secret, of which only a hash is stored.
 #[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(transform = schema::omit_nulls))]
 pub struct NewKey {
-    /// The secret.
+    /// The secret. It is shown only once.
     pub key: String,
     #[serde(flatten)]
     pub rights: Key,
@@ -55,6 +64,8 @@ pub struct NewKey {
 
 /// A key in the owner's list.
 #[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(transform = schema::omit_nulls))]
 pub struct ListedKey {
     #[serde(flatten)]
     rights: Key,

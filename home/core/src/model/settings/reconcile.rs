@@ -19,19 +19,28 @@ use crate::model::{Error, entries_lost_to, invalid, is_default};
 /// The maximum number of replaced settings that a provider keeps for one home, and that a module lists.
 pub const REPLACED_MAX: usize = 20;
 
-/// The entries of replaced settings that their successor lacks or has changed, in the stored format.
+/// The entries of replaced settings that their successor lacks or has changed, in the stored format. Send them back as
+/// they were listed.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
+#[cfg_attr(feature = "schema", schemars(rename = "Replaced"))]
 pub struct ReplacedSettings {
-    /// The version of the replaced settings.
+    /// The time of the last edit of the replaced settings.
     pub(crate) version: i64,
+    /// The names and rooms of devices, by id.
     labels: BTreeMap<String, DeviceSettings>,
+    /// By name.
     rules: BTreeMap<String, Rule>,
+    /// By the SHA-256 of their secrets.
     keys: BTreeMap<String, Key>,
+    /// The settings of level 2.
     #[serde(skip_serializing_if = "is_default")]
     extended: Section,
+    /// The settings of level 3.
     #[serde(skip_serializing_if = "is_default")]
     level3: Section,
+    /// The settings of level 4, which has guards and thermostats.
     #[serde(skip_serializing_if = "is_default")]
     level4: Section,
 }

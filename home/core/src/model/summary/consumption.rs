@@ -3,23 +3,37 @@
 use serde::{Deserialize, Serialize};
 
 use super::Summaries;
+#[cfg(feature = "schema")]
+use super::periods::TIME_MAX;
 use super::periods::{Period, PeriodQuery, PeriodUnit, Periods};
 use crate::model::energy::counting::{Counting, MeterCount};
 use crate::model::energy::two_way::ReturnedEnergy;
+#[cfg(feature = "schema")]
+use crate::model::point::TEXT_BYTES_MAX;
 use crate::model::point::{Description, PointKind, round_number};
 use crate::model::settings::Settings;
 use crate::model::{Error, invalid};
 
 /// A query as the caller states it.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ConsumptionQuery {
+    /// The id of the device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub device: String,
+    /// The id of the point within its device.
+    #[cfg_attr(feature = "schema", schemars(length(max = TEXT_BYTES_MAX)))]
     pub point: String,
     #[serde(default)]
     by: PeriodUnit,
+    /// A time in the first period. By default there are 24 hours, 31 days or 12 months.
+    #[cfg_attr(feature = "schema", schemars(range(min = 0, max = TIME_MAX)))]
     from: Option<i64>,
+    /// The last period starts before this time. By default it is now.
+    #[cfg_attr(feature = "schema", schemars(range(min = 0, max = TIME_MAX)))]
     to: Option<i64>,
+    /// An IANA time zone. By default it is the home's, or else UTC.
     zone: Option<String>,
     #[serde(default)]
     counting: Counting,
@@ -33,18 +47,21 @@ pub struct PreparedConsumption {
     counting: Counting,
 }
 
-/// The result of a query.
+/// The consumption of a counter per period.
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Consumption {
     zone: String,
     periods: Vec<ConsumptionPeriod>,
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline))]
 struct ConsumptionPeriod {
     #[serde(flatten)]
     period: Period,
-    /// The consumption in the point's unit, or `None` if the period has no reading.
+    /// The consumption in the point's unit. It is null if the period has no reading.
     amount: Option<f64>,
     /// True if the other way of counting gives another amount.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

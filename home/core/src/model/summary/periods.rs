@@ -12,22 +12,30 @@ use crate::model::history::PAGE_ITEMS_MAX;
 use crate::model::{Error, invalid};
 
 /// The latest time that a query may name: the start of the year 9999, whose last days not every time zone can express.
-const TIME_MAX: i64 = 253_370_764_800_000;
+pub(super) const TIME_MAX: i64 = 253_370_764_800_000;
 
 /// The periods that a caller asks for.
 #[derive(Debug, Clone, Default, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PeriodQuery {
     #[serde(default)]
     pub(crate) by: PeriodUnit,
+    /// A time in the first period. By default there are 24 hours, 31 days or 12 months.
+    #[cfg_attr(feature = "schema", schemars(range(min = 0, max = TIME_MAX)))]
     pub(crate) from: Option<i64>,
+    /// The last period starts before this time. By default it is now.
+    #[cfg_attr(feature = "schema", schemars(range(min = 0, max = TIME_MAX)))]
     pub(crate) to: Option<i64>,
+    /// An IANA time zone. By default it is the home's, or else UTC.
     pub(crate) zone: Option<String>,
 }
 
 /// The length of each period.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", schemars(inline, extend("default" = "day")))]
 pub(crate) enum PeriodUnit {
     Hour,
     #[default]
@@ -43,8 +51,9 @@ pub(crate) struct Periods {
 }
 
 #[derive(Debug, Clone, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct Period {
-    /// The local start, as far as it identifies the period.
+    /// The local start, such as `2026-12-31T23:00`, `2026-12-31` or `2026-12`.
     date: String,
     pub(crate) from: i64,
     pub(crate) to: i64,

@@ -1,0 +1,10 @@
+//! Compares the served file with the generated description.
+
+use std::path::Path;
+
+#[test]
+fn the_stored_description_is_the_generated_one() {
+    let mut api = super::shared_api();
+    crate::provider::openapi::describe(&mut api);
+    api.assert_is_stored(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/api/openapi.json"));
+}
