@@ -34,6 +34,7 @@ const CREDENTIAL_KEYS: [&str; 4] = ["tls_certificate", "tls_key", "tls_authoriti
 
 /// The result of a reload: the names of the configuration keys whose values have changed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Reloaded {
     /// The keys whose new values are now in use.

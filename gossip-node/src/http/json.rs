@@ -11,13 +11,25 @@ use serde::Serialize;
 use super::Problem;
 use crate::{Event, EventKind, Member, State, Tags};
 
-/// An application's payload in JSON: text if it is valid UTF-8, and Base64 otherwise.
+/// The names of the members' states in the API.
+pub(super) const STATE_LABELS: [&str; 3] = ["alive", "dead", "left"];
+
+/// An application's payload: text if it is valid UTF-8, and Base64 otherwise.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(transform = super::schema::merge_variants))]
 pub(super) enum Payload<'a> {
     #[serde(rename = "payload")]
-    Text(&'a str),
+    Text(
+        /// Text for the application.
+        &'a str,
+    ),
     #[serde(rename = "payload_base64")]
-    Bytes(String),
+    Bytes(
+        /// The same in Base64, for bytes that are no text. Only one of the two is present.
+        #[cfg_attr(test, schemars(extend("format" = "byte")))]
+        String,
+    ),
 }
 
 impl<'a> Payload<'a> {
@@ -58,54 +70,70 @@ pub(super) fn parse_short_timeout(text: &str) -> Result<Duration, Problem> {
     time.ok_or_else(|| Problem::invalid_field("timeout", format!("it must be at most {TIMEOUT_MAX:?}")))
 }
 
-/// An entry ("line") of the agent's history as JSON.
+/// An entry ("line") of the agent's history.
 #[derive(Serialize)]
-struct LineJson<'a> {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "Event"))]
+pub(super) struct LineJson<'a> {
+    /// The next event has a greater id, also after a restart.
     id: u64,
+    /// Milliseconds since 1970.
     at: u64,
+    /// The name or address of the member that it comes from or is about.
     who: &'a str,
+    #[cfg_attr(test, schemars(extend("enum" = super::stream::KINDS[1..])))]
     what: &'static str,
     #[serde(flatten)]
     contents: LineContents<'a>,
     /// The Lamport time of an event or query.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(required))]
     ltime: Option<u64>,
-    /// True if a later event of the same name may replace this one.
+    /// True if Serf's handlers may skip this event for a later one of the same name. Otherwise it is absent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     coalesce: bool,
-    /// True if the query is a request, which goes to one member and may get a long response.
+    /// True if the query is a request, which goes to one member and may get a long response. Otherwise it is absent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     request: bool,
-    /// The sender's address. The field is not called `address`, because released clients recognise a line about a
-    /// member by that name.
+    /// The address of the sender of an event, query or message.
+    // The field is not called `address`, because released clients recognise a line about a member by that name.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(required))]
     from: Option<SocketAddr>,
-    /// The member's generation.
+    /// The generation of the member or the sender.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(required))]
     generation: Option<u32>,
 }
 
 /// The fields of a line that depend on its kind.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged)]
+#[cfg_attr(test, schemars(transform = super::schema::merge_variants))]
 enum LineContents<'a> {
     Member {
+        /// The address of the member that the event is about.
         address: SocketAddr,
         tags: &'a Tags,
     },
     /// An event, a query or a message.
     News {
+        /// The name of an event or query.
         #[serde(skip_serializing_if = "Option::is_none")]
+        #[cfg_attr(test, schemars(required))]
         name: Option<&'a str>,
         #[serde(flatten)]
         payload: Payload<'a>,
         /// The deadline for answering a query, in milliseconds since 1970.
         #[serde(skip_serializing_if = "Option::is_none")]
+        #[cfg_attr(test, schemars(required))]
         ends_at: Option<u64>,
     },
     /// Lines or events are missing here.
     Gap {
-        /// Their number, or `None` if the agent was restarted in the meantime.
+        /// The number of events that a gap stands for. The agent has missed them from `who`, or the reader has if `who`
+        /// is empty. It is null if the agent was restarted.
         missed: Option<u64>,
     },
 }
@@ -139,17 +167,26 @@ pub(super) fn line_json(event: &Event) -> impl Serialize {
     }
 }
 
-/// A member as JSON.
+/// A member of the cluster.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "Member"))]
 pub(super) struct MemberRow {
+    /// Its name, or its address if it has none.
     name: String,
     address: SocketAddr,
+    #[cfg_attr(test, schemars(extend("enum" = STATE_LABELS)))]
     state: &'static str,
     tags: Tags,
+    /// A number that rises when the member restarts.
     generation: u32,
+    /// The round trip time, if it was measured.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(required))]
     rtt_ms: Option<f64>,
+    /// Its release, if `versions` is true and it has responded.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(required))]
     version: Option<String>,
 }
 

@@ -23,8 +23,10 @@ const TAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The query string that names the receiving member.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct SendParameters {
+    /// The member's name or address.
     to: String,
     /// True if the message goes through a third member when no connection can be opened.
     #[serde(default)]

@@ -25,12 +25,16 @@ mod listener;
 #[cfg(feature = "long-messages")]
 mod long; // The routes for long messages, which travel to one member over TCP.
 mod metrics;
+#[cfg(all(test, feature = "long-messages"))]
+mod openapi;
 mod owners;
 mod page;
 mod problem;
 mod queries;
 mod ready;
 mod routes;
+#[cfg(test)]
+mod schema;
 mod state; // The routes for the keys and values that each member publishes.
 mod stream; // The agent's history, as a list or as server-sent events.
 mod token;

@@ -26,13 +26,18 @@ struct OwnerQuestion {
     waits_for_sync: bool,
 }
 
-/// The owners of a key as JSON, the first owner first.
+/// The owners of a key.
 #[derive(Clone, PartialEq, Serialize)]
-struct OwnersResponse {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "Owners"))]
+pub(super) struct OwnersResponse {
+    /// The first owner comes first. The list is empty if no member can own keys.
     owners: Vec<OwnerRow>,
 }
 
 #[derive(Clone, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(inline))]
 struct OwnerRow {
     name: String,
     address: SocketAddr,

@@ -29,26 +29,41 @@ pub(super) const BODY_MAX: usize = 6 * RESPONSE_MAX + 1024;
 const UNSTREAMED_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewQuery {
+    #[cfg_attr(test, schemars(length(min = 1, max = 255)))]
     name: String,
+    /// Text for the application.
     payload: Option<String>,
+    /// The same in Base64, for bytes that are no text. Only one of the two is present.
+    #[cfg_attr(test, schemars(extend("format" = "byte")))]
     payload_base64: Option<String>,
+    /// The names or addresses of the members to ask. If it is empty, all are asked.
     #[serde(default)]
     to: Vec<String>,
+    /// Only members that have all these tags are asked.
     #[serde(default)]
     tags: Tags,
+    /// The longest time to wait for answers, as in `5s`. More than `30s` needs a stream.
+    #[cfg_attr(test, schemars(extend("default" = "5s")))]
     timeout: Option<String>,
-    /// True if it is no failure that some of the members which `to` or `tags` select do not answer.
+    /// If false, a member of `to` or `tags` without an answer makes the status 409. That body has `members` and
+    /// `answers` too. A stream has the status 200 instead.
+    ///
+    /// If false, a member of `to` that is dead or has left makes the status 404, and nobody is asked.
     #[serde(default)]
     partial: bool,
 }
 
 /// The response to a query whose answers are not streamed.
 #[derive(Serialize)]
-struct QueryResponse<'a> {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "Answers"))]
+pub(super) struct QueryResponse<'a> {
     /// The failure, if a selected member has not answered.
     #[serde(flatten)]
+    #[cfg_attr(test, schemars(skip))]
     problem: Option<Problem>,
     #[serde(flatten)]
     started: QueryStarted,
@@ -57,18 +72,23 @@ struct QueryResponse<'a> {
 
 /// What is known of a query at its start. It is the first message of a stream.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct QueryStarted {
     /// The number of members that were asked.
     members: usize,
-    /// The members of `to` that a partial query did not ask, because they are dead or have left.
+    /// The members of `to` that a `partial` query did not ask, because they are dead or have left. The field is absent
+    /// if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     not_alive: Vec<String>,
 }
 
-/// One member's answer as JSON.
+/// One member's answer.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(inline))]
 struct AnswerRow<'a> {
     who: &'a str,
+    /// The member's address.
     from: SocketAddr,
     /// A number that rises with each restart of the member that the cluster notices.
     generation: u32,
@@ -155,17 +175,25 @@ pub(super) async fn start_query(
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewRequest {
+    /// The member's name or address.
     to: String,
+    #[cfg_attr(test, schemars(length(min = 1, max = 255)))]
     name: String,
+    /// Text for the application.
     payload: Option<String>,
+    /// The same in Base64, for bytes that are no text. Only one of the two is present.
+    #[cfg_attr(test, schemars(extend("format" = "byte")))]
     payload_base64: Option<String>,
+    /// The longest time to wait, at most `55s`.
+    #[cfg_attr(test, schemars(extend("default" = "5s")))]
     timeout: Option<String>,
-    /// True if the payload may be longer than a datagram.
+    /// True if the payload may be longer than a datagram, up to 1 MiB.
     #[serde(default)]
     long: bool,
-    /// True if the request waits for its turn while too many are open.
+    /// True if the request waits for its turn while too many are open, instead of failing with 429.
     #[serde(default)]
     wait: bool,
 }
@@ -193,12 +221,18 @@ pub(super) async fn send_request(
     Ok(Json(Payload::new(&response)).into_response())
 }
 
-/// The body of an answer: either a payload or, for a request, an error.
+/// An answer: either a payload or, for a request, an error.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, schemars(rename = "Reply"))]
 pub(super) struct AnswerBody {
+    /// Text for the application.
     payload: Option<String>,
+    /// The same in Base64, for bytes that are no text. Only one of the two is present.
+    #[cfg_attr(test, schemars(extend("format" = "byte")))]
     payload_base64: Option<String>,
+    /// Lets a request fail with this text.
     error: Option<String>,
 }
 

@@ -38,8 +38,12 @@ pub(super) async fn ready(State(app): State<AppState>, RawQuery(query): RawQuery
 
 /// The query string of a route that waits.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct WaitParameters {
+    /// The longest time to wait, at most `55s`. Then the status 409 names the members or what else is lacking. A change
+    /// stays in effect.
+    #[cfg_attr(test, schemars(extend("default" = "30s")))]
     timeout: Option<String>,
 }
 
@@ -61,6 +65,8 @@ pub(super) async fn sync(
 
 /// The response to `POST /api/seen`.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "Seen"))]
 pub(super) struct SeenResponse {
     /// The number of other members that have confirmed.
     members: usize,

@@ -13,8 +13,9 @@ use gossip_core::{Keyring, SEEDS_MAX};
 use hearsay_web::{Body, Parameters, Segment};
 use serde::{Deserialize, Serialize};
 
-use super::json::{MemberRow, decode_payload, state_label};
+use super::json::{MemberRow, STATE_LABELS, decode_payload, state_label};
 use super::{AppState, Problem, metrics, owners, page, queries, ready, state, stream, versions};
+use crate::State::{Alive, Dead, Left};
 use crate::{CommandError, Counters, Driver, Error, LeaveOptions, SendOptions, Tags};
 
 /// The default size limit for a request body. In JSON, a payload of control characters takes six times its length.
@@ -83,20 +84,32 @@ pub(super) fn router(app: AppState, program_routes: Router) -> Router {
     router.layer(DefaultBodyLimit::max(BODY_MAX))
 }
 
-/// This agent as JSON.
+/// This agent.
 #[derive(Serialize)]
-struct SelfResponse {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "Self"))]
+pub(super) struct SelfResponse {
     name: String,
     address: SocketAddr,
     version: &'static str,
     network: String,
     tags: Tags,
-    members: BTreeMap<&'static str, u32>,
+    members: MemberCounts,
     /// Lifeguard's local health score. 0 is healthy.
     health_score: u8,
     key_ids: Vec<u8>,
     /// The URL of the agent's web page, including the token.
     page: Option<String>,
+}
+
+/// The number of members in each state.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(inline))]
+struct MemberCounts {
+    alive: usize,
+    dead: usize,
+    left: usize,
 }
 
 /// Handles `GET /api/self`: describes this agent.
@@ -110,10 +123,12 @@ async fn get_self(State(app): State<AppState>) -> Result<Json<SelfResponse>, Pro
 
     let address = app.agent.address();
     let list = app.agent.members().await?;
-    let mut members = BTreeMap::from([("alive", 0), ("dead", 0), ("left", 0)]);
-    for member in &list {
-        *members.entry(state_label(member.state)).or_default() += 1;
-    }
+    let count = |state| list.iter().filter(|member| member.state == state).count();
+    let members = MemberCounts {
+        alive: count(Alive),
+        dead: count(Dead),
+        left: count(Left),
+    };
 
     let me = list.into_iter().find(|member| member.address == address);
     let (name, tags) = me.map_or_else(|| (address.to_string(), Tags::new()), |me| (me.name, me.tags));
@@ -130,10 +145,13 @@ async fn get_self(State(app): State<AppState>) -> Result<Json<SelfResponse>, Pro
     }))
 }
 
-/// The body of `PATCH /api/self`.
+/// The changes to this agent.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct SelfPatch {
+#[cfg_attr(test, schemars(rename = "Changes"))]
+pub(super) struct SelfPatch {
+    /// The tags to set. Null deletes a tag.
     tags: BTreeMap<String, Option<String>>,
 }
 
@@ -148,11 +166,14 @@ async fn patch_self(
 
 /// The query string of `GET /api/members`.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct MemberListParameters {
-    /// A comma-separated list of the states to include. By default, all members are listed.
+pub(super) struct MemberListParameters {
+    /// The states to include. By default, all members are listed.
+    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
+    #[cfg_attr(test, schemars(extend("items" = { "type": "string", "enum": STATE_LABELS })))]
     state: Option<String>,
-    /// Whether to ask each live member for its release.
+    /// If true, the agent asks each live member for its release, for at most 10 s in all.
     #[serde(default)]
     versions: bool,
 }
@@ -167,10 +188,7 @@ async fn list_members(
         .flat_map(|state| state.split(','))
         .filter(|state| !state.is_empty())
         .collect();
-    if let Some(unknown) = wanted_states
-        .iter()
-        .find(|state| !["alive", "dead", "left"].contains(state))
-    {
+    if let Some(unknown) = wanted_states.iter().find(|state| !STATE_LABELS.contains(state)) {
         return Err(Problem::invalid_field(
             "state",
             format!("{unknown:?} is none of alive, dead, left"),
@@ -184,7 +202,7 @@ async fn list_members(
 
     let mut known_versions = BTreeMap::new();
     if wants_versions {
-        let alive = members.iter().filter(|(member, _)| member.state == crate::State::Alive);
+        let alive = members.iter().filter(|(member, _)| member.state == Alive);
         known_versions = versions::fetch_versions(&app.agent, alive.map(|(member, _)| member.address).collect()).await;
     }
 
@@ -197,19 +215,27 @@ async fn list_members(
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct NewEvent {
+pub(super) struct NewEvent {
+    #[cfg_attr(test, schemars(length(min = 1, max = 255)))]
     name: String,
+    /// Text for the application.
     payload: Option<String>,
+    /// The same in Base64, for bytes that are no text. Only one of the two is present.
+    #[cfg_attr(test, schemars(extend("format" = "byte")))]
     payload_base64: Option<String>,
-    /// True if a later event of the same name may replace this one.
+    /// True if Serf's handlers may skip this event for a later one of the same name.
     #[serde(default)]
     coalesce: bool,
 }
 
-/// The response to a new event, with the id of its entry in the agent's history.
+/// The response to a new event.
 #[derive(Serialize)]
-struct EventResponse {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "Started"))]
+pub(super) struct EventResponse {
+    /// The event's number in the agent's history.
     id: u64,
 }
 
@@ -221,12 +247,19 @@ async fn start_event(State(app): State<AppState>, Body(event): Body<NewEvent>) -
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct NewMessage {
+#[cfg_attr(test, schemars(rename = "Message"))]
+pub(super) struct NewMessage {
+    /// The member's name or address.
     to: String,
+    /// Text for the application.
     payload: Option<String>,
+    /// The same in Base64, for bytes that are no text. Only one of the two is present.
+    #[cfg_attr(test, schemars(extend("format" = "byte")))]
     payload_base64: Option<String>,
-    /// If false, the message is one datagram that nobody confirms.
+    /// If false, the message is one datagram on the direct link, which nobody confirms and which may be lost.
+    #[cfg_attr(test, schemars(extend("default" = true)))]
     relay: Option<bool>,
 }
 
@@ -247,15 +280,20 @@ async fn remove_member(State(app): State<AppState>, Segment(member): Segment) ->
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct JoinRequest {
-    /// The members to join through.
+#[cfg_attr(test, schemars(rename = "Seeds"))]
+pub(super) struct JoinRequest {
+    /// The members to join through, each as HOST, HOST:PORT or dnssrv+NAME.
+    #[cfg_attr(test, schemars(length(min = 1, max = SEEDS_MAX)))]
     seeds: Vec<String>,
 }
 
 #[derive(Serialize)]
-struct JoinResponse {
-    /// The cause of the failure for each seed that did not respond as a member.
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "Joined"))]
+pub(super) struct JoinResponse {
+    /// The cause and the remedy for each seed that did not respond as a member.
     not_joined: Vec<String>,
 }
 
@@ -292,8 +330,9 @@ async fn join(
 
 /// The query string of `POST /api/leave`.
 #[derive(Deserialize)]
-struct LeaveParameters {
-    /// True if the leave counts as a success even though no member has confirmed this agent's last key-value state.
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct LeaveParameters {
+    /// If true, a last state that no member has confirmed does not cause the status 409.
     #[serde(default)]
     allow_unconfirmed_state: bool,
 }

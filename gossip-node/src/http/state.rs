@@ -21,8 +21,11 @@ use crate::{Driver, Error, StateList};
 /// The size limit for a request body. It fits the largest allowed state even if JSON escapes every byte as six.
 pub(super) const BODY_MAX: usize = 6 * crate::state::OWN_STATE_BYTES_MAX + 1024;
 
-/// One entry of a member's state as JSON. In a stream, a row without a value stands for a deletion.
+/// One entry of a member's state. It has `value` if that is UTF-8, and `value_base64` otherwise. In a stream, an entry
+/// with neither stands for a deletion.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "StateEntry"))]
 struct StateRow<'a> {
     /// The name of the member that owns the entry.
     who: &'a str,
@@ -30,18 +33,32 @@ struct StateRow<'a> {
     key: &'a str,
     #[serde(flatten)]
     value: StateValue,
-    /// True if the entry's owner is dead or has left.
+    /// In a list, true if the entry's owner is dead or has left. Otherwise it is absent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     departed: bool,
 }
 
-/// A value in JSON: text if it is valid UTF-8, and Base64 otherwise.
+/// The entries of the members' state.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "StateList"))]
+pub(super) struct ListResponse<'a> {
+    entries: Vec<StateRow<'a>>,
+    /// The members whose entries are left out, because `state_memory` has no room for them.
+    missing: &'a [String],
+}
+
+/// A value, in exactly one of two forms.
 #[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct StateValue {
+    /// The value as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
+    /// The value in Base64, for bytes that are no text.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(extend("format" = "byte")))]
     value_base64: Option<String>,
 }
 
@@ -67,21 +84,28 @@ impl StateValue {
 
 /// The query string of `GET /api/state`.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ListParameters {
+    /// The name or address of one member. By default, all are read.
     member: Option<String>,
+    /// The beginning of the keys.
     #[serde(default)]
     prefix: String,
-    /// If false, the read does not wait until the agent has caught up with its cluster.
+    /// If false, the read does not wait until a new agent has caught up with its cluster.
+    #[cfg_attr(test, schemars(extend("default" = true)))]
     sync: Option<bool>,
 }
 
 /// The query string that restricts a lookup to one member's state.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct GetParameters {
+    /// The name or address of one member. By default, all are read.
     member: Option<String>,
-    /// If false, the read does not wait until the agent has caught up with its cluster.
+    /// If false, the read does not wait until a new agent has caught up with its cluster.
+    #[cfg_attr(test, schemars(extend("default" = true)))]
     sync: Option<bool>,
 }
 
@@ -197,12 +221,6 @@ async fn is_this_agent(app: &AppState, member: Option<String>) -> Result<bool, E
 
 /// Renders a list of entries as JSON, with the names of the members whose state is missing.
 fn list_response(list: &StateList) -> Response {
-    #[derive(Serialize)]
-    struct List<'a> {
-        entries: Vec<StateRow<'a>>,
-        missing: &'a [String],
-    }
-
     let rows = list.entries.iter().map(|entry| StateRow {
         who: &entry.who,
         address: entry.address,
@@ -210,5 +228,5 @@ fn list_response(list: &StateList) -> Response {
         value: StateValue::new(&entry.value),
         departed: entry.departed,
     });
-    Json(List { entries: rows.collect(), missing: &list.missing }).into_response()
+    Json(ListResponse { entries: rows.collect(), missing: &list.missing }).into_response()
 }

@@ -27,14 +27,35 @@ const LIST_LINES_MAX: usize = 1000;
 /// The interval between the keep-alive comments of a quiet stream.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
+/// The kinds of line that a filter can name. The first stands for all kinds that begin with it.
+pub(super) const KINDS: [&str; 11] = [
+    "member",
+    "member.alive",
+    "member.dead",
+    "member.left",
+    "member.forgotten",
+    "member.restarted",
+    "member.tags",
+    "event",
+    "query",
+    "message",
+    "gap",
+];
+
 /// The query string of `GET /api/events`.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct EventsParameters {
-    /// The kinds of line to include, in the syntax of `LineFilter::parse`.
+    /// The kinds to include, such as `member,event:deploy`. `member` means all kinds that begin with it. By default,
+    /// all are included.
     what: Option<String>,
-    /// The number of the line after which to begin.
+    /// The number of the event after which to begin, or 0 for the oldest that is kept. By default, a list has the
+    /// newest events, and a stream those from now on.
+    #[cfg_attr(test, schemars(with = "Option<u64>"))]
     after: Option<String>,
+    /// The length of the longest list, by default 1000. A stream has no limit.
+    #[cfg_attr(test, schemars(with = "Option<u64>", range(min = 1, max = LIST_LINES_MAX)))]
     limit: Option<String>,
 }
 
@@ -167,20 +188,6 @@ struct LinePattern {
 impl LineFilter {
     /// Parses a list such as `member,event:deploy`.
     fn parse(text: Option<&str>) -> Result<Self, Problem> {
-        const KINDS: [&str; 11] = [
-            "member",
-            "member.alive",
-            "member.dead",
-            "member.left",
-            "member.forgotten",
-            "member.restarted",
-            "member.tags",
-            "event",
-            "query",
-            "message",
-            "gap",
-        ];
-
         let parse_pattern = |part: &str| {
             let (kind, name) = part
                 .split_once(':')
