@@ -30,6 +30,11 @@ use url::{PostgresHost, PostgresUrl};
 #[error("{0:#}")]
 pub struct PostgresError(anyhow::Error);
 
+/// The reason why TLS could not be started with a server, or with one of several.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct TlsFailure(String);
+
 type Result<T> = std::result::Result<T, PostgresError>;
 
 impl From<tokio_postgres::Error> for PostgresError {
@@ -113,7 +118,7 @@ impl PostgresTarget {
 
     /// Adds the remedy to a failure of TLS that the URL has not asked for.
     fn explain_default_tls(&self, reason: PostgresError) -> PostgresError {
-        if !self.url.tls.is_verified_by_default || !reason.to_string().contains("TLS") {
+        if !self.url.tls.is_verified_by_default || !reason.0.is::<TlsFailure>() {
             return reason;
         }
         PostgresError(anyhow!(
@@ -176,6 +181,7 @@ async fn race_attempts<T>(
     let mut running = FuturesUnordered::new();
     let mut fallback = None;
     let mut reasons = Vec::new();
+    let mut has_tls_failed = false;
 
     loop {
         if let Some((name, attempt)) = waiting.next() {
@@ -187,20 +193,33 @@ async fn race_attempts<T>(
             Ok(Some((_, Ok(found @ (_, ServerFit::Best))))) => return Ok(found),
             Ok(Some((_, Ok(found)))) => fallback = fallback.or(Some(found)),
             Ok(Some((name, Err(reason)))) => {
+                has_tls_failed |= reason.0.is::<TlsFailure>();
                 reasons.push(if is_only_attempt {
                     reason.to_string()
                 } else {
                     format!("{name}: {reason}")
                 });
             }
-            Ok(None) => return fallback.ok_or_else(|| PostgresError(anyhow!(reasons.join("; ")))),
+            Ok(None) => break,
             Err(_) => {}
         }
     }
+
+    let reasons = reasons.join("; ");
+    fallback.ok_or_else(|| {
+        PostgresError(if has_tls_failed {
+            TlsFailure(reasons).into()
+        } else {
+            anyhow!(reasons)
+        })
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
     use super::*;
 
     #[test]
@@ -223,6 +242,29 @@ mod tests {
                     .location(),
                 location
             );
+        }
+    }
+
+    /// Returns the error for a server that gives this answer to the request for TLS, and then closes the connection.
+    async fn error_after(answer: &'static [u8]) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("postgresql://u@{}/d?sslmode=require", listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            socket.read_exact(&mut [0; 8]).await.unwrap();
+            socket.write_all(answer).await.unwrap();
+        });
+
+        let mut target = PostgresTarget::parse(&url).unwrap();
+        target.url.tls.is_verified_by_default = true;
+        target.connect().await.unwrap_err().to_string()
+    }
+
+    #[tokio::test]
+    async fn only_a_failure_of_tls_gets_the_remedy_for_tls() {
+        for (answer, has_remedy) in [(&b"N"[..], true), (b"S", true), (b"", false)] {
+            let error = error_after(answer).await;
+            assert_eq!(error.contains("must prove its name"), has_remedy, "{error}");
         }
     }
 

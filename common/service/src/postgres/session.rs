@@ -14,7 +14,7 @@ use super::role::{ServerFit, TargetSessionAttrs};
 use super::security::TlsMode;
 use super::tls::{EncryptedStream, PostgresTlsConnector};
 use super::url::{PostgresHost, PostgresUrl, find_password};
-use super::{HANDSHAKE_TIMEOUT, PostgresError, Result, cancel};
+use super::{HANDSHAKE_TIMEOUT, PostgresError, Result, TlsFailure, cancel};
 
 /// The time that a connection gets to end by itself. Without this limit, the driver would wait for a silent server for
 /// ever.
@@ -204,6 +204,10 @@ async fn negotiate_tls(
         TlsMode::Allow if error.as_db_error().is_some() => (SslMode::Require, "with"),
         // `was_used` is true if the server agreed to TLS. Otherwise the first attempt was already without it.
         TlsMode::Prefer if connector.was_used() => (SslMode::Disable, "without"),
+        _ if first_mode == SslMode::Require && connector.is_tls_failure(&error) => {
+            let reason = PostgresError::from(error).to_string();
+            return Err(PostgresError(TlsFailure(reason).into()));
+        }
         _ => return Err(error.into()),
     };
     let both_failed = |second_error| {

@@ -1,6 +1,7 @@
 //! Adapts rustls as the TLS transport of the PostgreSQL driver, `tokio-postgres`. The crate `tokio-postgres-rustls`
 //! does the same, but would add a second version of `const-oid` to the dependencies.
 
+use std::error::Error as _;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -30,6 +31,11 @@ pub(super) struct PostgresTlsConnector {
 
 /// An encrypted connection.
 pub(super) struct EncryptedStream(client::TlsStream<Socket>);
+
+/// A failed handshake. Its type tells it from the driver's other errors of IO.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub(super) struct HandshakeError(#[from] io::Error);
 
 impl PostgresTlsConnector {
     pub(super) fn new(config: ClientConfig) -> Self {
@@ -64,6 +70,16 @@ impl PostgresTlsConnector {
     pub(super) fn was_used(&self) -> bool {
         self.was_used.load(Ordering::Relaxed)
     }
+
+    /// Returns true if a connection that requires TLS has failed for lack of it. The driver keeps the kinds of its
+    /// errors private, so this looks at their causes.
+    pub(super) fn is_tls_failure(&self, error: &tokio_postgres::Error) -> bool {
+        error.source().is_some_and(|cause| {
+            // Before the handshake, the only failure other than one of IO is that the server declines TLS.
+            let is_declined = !self.was_used() && !cause.is::<io::Error>();
+            is_declined || cause.is::<HandshakeError>()
+        })
+    }
 }
 
 impl MakeTlsConnect<Socket> for PostgresTlsConnector {
@@ -78,12 +94,12 @@ impl MakeTlsConnect<Socket> for PostgresTlsConnector {
 
 impl TlsConnect<Socket> for PostgresTlsConnector {
     type Stream = EncryptedStream;
-    type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<EncryptedStream>>;
+    type Error = HandshakeError;
+    type Future = BoxFuture<'static, Result<EncryptedStream, HandshakeError>>;
 
     fn connect(self, socket: Socket) -> Self::Future {
         self.was_used.store(true, Ordering::Relaxed);
-        Box::pin(async move { self.encrypt(socket).await.map(EncryptedStream) })
+        Box::pin(async move { Ok(EncryptedStream(self.encrypt(socket).await?)) })
     }
 }
 

@@ -63,9 +63,59 @@ fn redis_failure(error: RedisError) -> anyhow::Error {
     anyhow::Error::msg(error)
 }
 
+/// Returns true if the server has refused a query because the connection has not logged in.
+pub(super) fn is_login_missing(reason: &anyhow::Error) -> bool {
+    // A pipeline has an error for each of its commands.
+    let errors = reason
+        .downcast_ref::<RedisError>()
+        .cloned()
+        .and_then(RedisError::into_server_errors);
+    errors.is_some_and(|errors| errors.iter().any(|(_, error)| error.code() == "NOAUTH"))
+}
+
 /// Runs `work`, and fails if it takes longer than `RESPONSE_TIMEOUT`.
 pub(super) async fn with_timeout<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     timeout(RESPONSE_TIMEOUT, work)
         .await
         .unwrap_or_else(|_| Err(anyhow!("no response within {} s", RESPONSE_TIMEOUT.as_secs())))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Returns the error of a query at a server that gives every command this response.
+    async fn error_after(response: &'static str) -> anyhow::Error {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = listener.local_addr().unwrap().to_string();
+        tokio::spawn(async move {
+            let (reader, mut writer) = listener.accept().await.unwrap().0.into_split();
+            let mut lines = BufReader::new(reader).lines();
+            while let Ok(Some(line)) = lines.next_line().await {
+                // A command begins with the length of its array.
+                if line.starts_with('*') {
+                    writer.write_all(response.as_bytes()).await.unwrap();
+                }
+            }
+        });
+
+        let dialler = ValkeyDialler { tls: None, login: None, database: 0 };
+        let mut link = dialler.dial(&server).await.unwrap();
+        link.query::<()>(redis::pipe().cmd("PING").cmd("PING"))
+            .await
+            .unwrap_err()
+    }
+
+    #[tokio::test]
+    async fn a_missing_login_is_recognised_by_its_code() {
+        assert!(is_login_missing(
+            &error_after("-NOAUTH Authentication required.\r\n").await
+        ));
+        assert!(!is_login_missing(
+            &error_after("-ERR no such service: NOAUTH\r\n").await
+        ));
+    }
 }

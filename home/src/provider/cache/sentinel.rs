@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::link::{ValkeyDialler, ValkeyLink, with_timeout};
+use super::link::{ValkeyDialler, ValkeyLink, is_login_missing, with_timeout};
 
 /// The pause between two polls of a Sentinel.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -138,7 +138,7 @@ impl PrimaryQuery {
         }
 
         match self.query_primary(self.dialler.dial(server).await?).await {
-            Err(reason) if format!("{reason:#}").contains("NOAUTH") && self.fallback_login.is_some() => {
+            Err(reason) if is_login_missing(&reason) && self.fallback_login.is_some() => {
                 let dialler = ValkeyDialler {
                     login: self.fallback_login.clone(),
                     ..self.dialler.clone()
