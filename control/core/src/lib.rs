@@ -14,6 +14,8 @@ pub mod host;
 pub mod installer;
 pub mod model;
 pub mod schedules;
+#[cfg(feature = "schema")]
+pub mod schema;
 pub mod services;
 pub mod session;
 pub mod template;

@@ -27,12 +27,15 @@ pub(crate) struct SourceHealth {
 
 /// The time and description of a failure or a loss of messages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 pub(crate) struct Incident {
     at: Time,
+    /// The description. For a source, it is null without a role in all clusters.
     pub(crate) detail: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum HealthState {
     Starting,
@@ -40,13 +43,17 @@ pub(crate) enum HealthState {
     Failing,
 }
 
+/// The health of a source of jobs.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Source"))]
 pub(crate) struct HealthReport {
+    /// `drop`, `kafka` or `redis`.
     pub(crate) name: String,
+    /// `starting` lasts until the first success or failure.
     pub(crate) state: HealthState,
-    /// The failure that has lasted longest.
+    /// While it is failing: the failure that has lasted longest, and when it began.
     pub(crate) problem: Option<Incident>,
-    /// The most recent time that messages disappeared before the server had read them.
+    /// The last time since the server's start that it found messages gone which it had not read.
     pub(crate) loss: Option<Incident>,
 }
 

@@ -249,6 +249,7 @@ pub enum Answer {
 
 /// The hosts on which a job would run, and what it would wait for, if it were submitted now.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Plan {
     /// The hosts of each stage.
     pub hosts: Vec<Vec<String>>,

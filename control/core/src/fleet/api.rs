@@ -89,8 +89,9 @@ pub enum FleetChange {
     Batch(super::batches::BatchChange),
 }
 
-/// A component on a host: one row of the table `component`.
+/// A component on a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Component"))]
 pub struct HostComponent {
     /// The host.
     pub host: String,

@@ -21,6 +21,7 @@ use crate::model::version::is_newer;
 
 /// The latest release among some hosts, and how the version of each host compares with it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Plan {
     /// The update that introduced the release. If that update was rolled back, this is the update that repeated it.
     pub source: JobId,

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+#[cfg(feature = "schema")]
+use crate::schema::plain_enum;
 use serde::{Deserialize, Serialize};
 
 /// The name that stands for all clusters.
@@ -9,6 +11,7 @@ pub const ALL: &str = "*";
 
 /// What an account may do in a cluster. Each role includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     /// Sees hosts, jobs and their output, and history.
@@ -31,8 +34,9 @@ impl Role {
     }
 }
 
-/// An account's roles, by cluster. The role for [`ALL`] applies in every cluster.
+/// An account's roles, by cluster. The role for `*` applies in every cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(transparent)]
 pub struct Roles(pub BTreeMap<String, Role>);
 

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::step::{MemberRules, Step};
 use super::text;
+#[cfg(feature = "schema")]
+use crate::schema::{FILE_PATTERN, Object, omit_none, plain_enum};
 
 /// Something that a task does. Its JSON is in the API, in the database and in the orders that the server sends to
 /// hosts:
@@ -46,21 +48,25 @@ pub struct Exec {
 
 /// A file to write on each host, replacing any existing file at that path.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = omit_none))]
 #[serde(deny_unknown_fields)]
 pub struct File {
     /// The file's path on the host.
+    #[cfg_attr(feature = "schema", schemars(pattern(FILE_PATTERN)))]
     pub to: String,
     /// Its content. The API leaves it out when it shows a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<String>,
     /// In a job file: the local file with the content. The command line reads it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(skip))]
     pub from: Option<String>,
     /// The file's mode as octal digits. Without a value, the file keeps the mode of the old file, or gets 644 if it is
     /// new.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(pattern("^[0-7]{1,4}$"), example = &"640"))]
     pub mode: Option<String>,
-    /// Set if the content is not meant for every user. It matters only without a `mode`.
+    /// Set if not every user may read the content's origin. Without `mode`, the copy gets no more readers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<PrivateSource>,
     /// A shell command that runs once the file is in place. If the command fails, the old file is restored.
@@ -73,6 +79,7 @@ pub struct File {
 
 /// The origin of a file's content, if not every user may read that origin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "lowercase")]
 pub enum PrivateSource {
     /// A file that only its owner may read.
@@ -130,13 +137,15 @@ impl PrivateSource {
 
 /// A restart of the machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(deny_unknown_fields)]
 pub struct Reboot {
     /// True if the hosts reboot without regard to the services that have members there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ignore_services: bool,
-    /// The rules for those members. The server fills them in when it accepts the job.
+    /// The rules for those members. The server fills them in, and ignores those of a request.
     #[serde(default, skip_serializing_if = "MemberRules::is_default")]
+    #[cfg_attr(feature = "schema", schemars(with = "Object"))]
     pub members: MemberRules,
 }
 

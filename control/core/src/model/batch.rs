@@ -18,6 +18,8 @@ use super::options::{HostOptions, is_default};
 use super::select::Select;
 use super::text;
 use super::time::Time;
+#[cfg(feature = "schema")]
+use crate::schema::{DurationText, omit_none};
 use template::Replacement;
 pub use template::Template;
 
@@ -65,28 +67,34 @@ const SHELLS: [&str; 12] = [
     "ash", "bash", "csh", "dash", "fish", "flock", "ksh", "runuser", "sh", "su", "tcsh", "zsh",
 ];
 
-/// A user's request for a batch. It has exactly one of `count`, `items` and `artifact`.
+/// A request for a batch. It has exactly one of `count`, `items` and `artifact`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewBatch {
-    /// The hosts.
+    /// The hosts, as for a stage.
     pub on: Select,
-    /// Program and arguments.
+    /// Program and arguments. `{}` in an argument stands for the item, which is also in `HEARSAY_ITEM`.
+    #[cfg_attr(feature = "schema", schemars(length(min = 1), example = ["factor", "{}"]))]
     pub command: Vec<String>,
     /// The number of items, if the items are the numbers from 0 to `count - 1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = ITEMS_MAX), example = 1000))]
     pub count: Option<u32>,
     /// The items.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(min = 1), inner(length(max = ITEM_BYTES_MAX))))]
     pub items: Option<Vec<String>>,
-    /// A file, stored at the server, with one item on each line.
+    /// An uploaded file of UTF-8 text, with an item on each line that is not blank.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact: Option<Digest>,
     /// Number of further attempts for an item that failed or was lost.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(range(max = RETRIES_MAX)))]
     pub retries: u32,
-    /// Time that one attempt may take. Without a value: [`NewStage::TIMEOUT`].
+    /// Time that one attempt may take.
     #[serde(default, with = "super::duration::option", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "1h")))]
     pub timeout: Option<Duration>,
     /// The options of each item's command. The values of variables, standard input and the script are secret.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -94,14 +102,17 @@ pub struct NewBatch {
     /// A file on each host with environment variables for the command.
     #[serde(default, skip_serializing_if = "is_default")]
     pub env_file: Option<String>,
-    /// The text that stands for the item, in place of [`PLACEHOLDER`].
+    /// The text that stands for the item.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = PLACEHOLDER_BYTES_MAX)))]
+    #[cfg_attr(feature = "schema", schemars(extend("default" = PLACEHOLDER)))]
     pub placeholder: Option<String>,
-    /// True if GNU parallel's other replacement strings, such as `{.}`, are replaced too.
+    /// Also replaces GNU parallel's `{.}`, `{/}`, `{//}`, `{/.}`, `{#}` and `{%}`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expand: bool,
     /// The number of failed items at which the waiting items are cancelled.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub max_failures: Option<u32>,
 }
 
@@ -173,12 +184,14 @@ pub struct Progress {
 
 /// An item that has started at least once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "BatchItem", transform = omit_none))]
 pub struct Item {
     /// The item's position in the batch, from 0.
     pub number: u32,
     /// The text that replaces the placeholder in the command.
     pub item: String,
-    /// State. See [`Progress::state_of`].
+    /// State.
+    // A stored row may be behind: see `Progress::state_of`.
     pub state: State,
     /// The reason why the item's last attempt did not succeed.
     pub reason: Option<String>,
@@ -190,6 +203,7 @@ pub struct Item {
     pub earlier_hosts: Vec<String>,
     /// The value that replaced `{%}`, GNU parallel's job slot, in the item's last attempt, if the command has `{%}`.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub slot: Option<u32>,
 }
 

@@ -7,6 +7,8 @@ use serde::Deserialize;
 use super::action::{Action, Exec, File, Reboot};
 use super::job::{NewJob, NewStage};
 use super::select::Select;
+#[cfg(feature = "schema")]
+use crate::schema::merge_variants;
 
 /// A shell script that upgrades the packages named in its arguments. It asks no questions, and keeps configuration
 /// files that were changed.
@@ -52,6 +54,8 @@ done
 
 /// A command for some hosts. Each command becomes a job with one stage.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(transform = merge_variants, extend("additionalProperties" = false)))]
 #[serde(tag = "command", rename_all = "lowercase", deny_unknown_fields)]
 pub enum Command {
     /// Starts a systemd service.

@@ -9,12 +9,15 @@ use serde::{Deserialize, Serialize};
 use super::patch::Pending;
 use super::report::Report;
 use super::step::Ticket;
+#[cfg(feature = "schema")]
+use crate::schema::plain_enum;
 
 /// The maximum number of components on a host. It is limited because the host's facts must fit into one message.
 pub const COMPONENTS_MAX: usize = 100;
 
 /// Health of a component on a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
     /// At least one of the last two checks passed.
@@ -43,6 +46,7 @@ impl Health {
 
 /// A component of a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Component {
     /// Name.
     pub name: String,

@@ -10,6 +10,15 @@ use super::text;
 
 /// The SHA-256 of a file, as 64 hexadecimal digits in lower case. It is safe as a file name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(
+        rename = "Sha256",
+        description = "The name of an artifact: the SHA-256 of its content."
+    )
+)]
+#[cfg_attr(feature = "schema", schemars(extend("pattern" = "^[0-9a-fA-F]{64}$")))]
 #[serde(try_from = "String")]
 pub struct Digest(String);
 

@@ -5,8 +5,9 @@ use serde::{Deserialize, Serialize};
 use super::job::JobId;
 use super::time::Time;
 
-/// One line of history: one row of the table `event`.
+/// One line of the history.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Event {
     /// The event's number. Later events have higher numbers.
     pub id: u64,
@@ -14,7 +15,8 @@ pub struct Event {
     pub at: Time,
     /// The account or host that caused the event, or `server`, or `membership` for the gossip protocol.
     pub who: String,
-    /// The kind, such as [`JOB_ENDED`] or `update.started`.
+    /// The kind, such as `job.ended` or `update.started`.
+    #[cfg_attr(feature = "schema", schemars(example = &"job.ended"))]
     pub what: String,
     /// Job or update to which it belongs.
     pub job: Option<JobId>,

@@ -11,6 +11,7 @@ pub const LABELS_MAX: usize = 64;
 
 /// A machine with an agent: one row of the table `host`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Host {
     /// Name, which identifies it.
     pub name: String,
@@ -43,6 +44,7 @@ pub struct Host {
 
 /// The IP addresses of two machines that have used one host's key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct ClonedKey {
     /// The machine that was the host first. Only it gets a session.
     pub kept: String,

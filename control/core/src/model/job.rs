@@ -14,6 +14,8 @@ use super::select::Select;
 use super::spec::{JobFields, Parallel, StageFields};
 use super::text;
 use super::time::Time;
+#[cfg(feature = "schema")]
+use crate::schema::{DurationText, Object, plain_enum};
 
 /// Number of a job.
 pub type JobId = u64;
@@ -23,6 +25,7 @@ const STAGE_NAME_BYTES_MAX: usize = 256;
 
 /// State of a job, stage or task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "UPPERCASE")]
 pub enum State {
     /// It has not started.
@@ -62,6 +65,11 @@ impl State {
 /// A [`Command`](super::command::Command) also deserialises to this type. The module [`spec`](super::spec) has its
 /// keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(with = "JobFields", description = "A job with its stages.")
+)]
 #[serde(try_from = "JobFields")]
 pub struct NewJob {
     /// Name for people. May be empty.
@@ -77,6 +85,14 @@ pub struct NewJob {
 
 /// One action on some hosts, as a user writes it.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(
+        with = "StageFields",
+        description = "One action on some hosts. It needs one of `exec`, `file`, `get` and `reboot`."
+    )
+)]
 #[serde(try_from = "StageFields")]
 pub struct NewStage {
     /// Name for people.
@@ -174,6 +190,7 @@ impl NewStage {
 
 /// A job: one row of the table `job`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Job {
     /// The job's number. Later jobs have higher numbers.
     pub id: JobId,
@@ -206,6 +223,7 @@ pub struct Job {
 
 /// A stage of a job. Its JSON is for the API, and leaves out the options, which may be secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Stage {
     /// Its job.
     pub job: JobId,
@@ -213,17 +231,20 @@ pub struct Stage {
     pub number: u32,
     /// State.
     pub state: State,
-    /// The action.
+    /// The action without its options, such as `{"exec":{"command":["true"]}}`.
+    #[cfg_attr(feature = "schema", schemars(with = "Object"))]
     pub action: Action,
     /// The maximum number of tasks that may be due or running at once. 0 means all.
     pub parallel: u32,
     /// The number of tasks that may fail without failing the stage.
     pub tolerate: u32,
-    /// Time that a due task waits for its host. See [`NewStage::wait`].
+    /// Time that a due task waits for its host, if the request has given one.
     #[serde(with = "super::duration::option")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>"))]
     pub wait: Option<Duration>,
     /// Time that the action may take.
     #[serde(with = "super::duration")]
+    #[cfg_attr(feature = "schema", schemars(with = "DurationText"))]
     pub timeout: Duration,
     /// Name for people.
     pub name: Option<String>,
@@ -257,6 +278,7 @@ impl Stage {
 
 /// The action of a stage on one host, run at most once: one row of the table `task`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Task {
     /// Its job.
     pub job: JobId,

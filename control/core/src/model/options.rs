@@ -8,6 +8,8 @@ use serde_json::{Map, Value};
 
 use super::action::Action;
 use super::{secret, text};
+#[cfg(feature = "schema")]
+use crate::schema::retain_fields;
 
 /// The maximum length of a user or an owner, in bytes.
 const NAME_BYTES_MAX: usize = 256;
@@ -19,6 +21,7 @@ const PATH_BYTES_MAX: usize = 4096;
 ///
 /// The description of each field begins with the action to which the field applies.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = omit_file_options))]
 #[serde(default, deny_unknown_fields)]
 pub struct HostOptions {
     /// `exec`: name or number of the user that runs the command.
@@ -39,6 +42,7 @@ pub struct HostOptions {
     pub secrets: BTreeMap<String, String>,
     /// `exec`: standard input, which is secret.
     #[serde(rename = "stdin_base64", with = "base64_option", skip_serializing_if = "is_default")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<String>", extend("format" = "byte")))]
     pub stdin: Option<Vec<u8>>,
     /// `exec`: text of a script, which is secret. The command then is the script's name and its arguments.
     #[serde(skip_serializing_if = "is_default")]
@@ -65,6 +69,12 @@ pub struct Work {
 
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+/// The API takes these options only for a batch, whose action is `exec`.
+#[cfg(feature = "schema")]
+fn omit_file_options(schema: &mut schemars::Schema) {
+    retain_fields(schema, |name| !matches!(name, "owner" | "parents"));
 }
 
 impl HostOptions {

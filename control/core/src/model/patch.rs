@@ -17,6 +17,8 @@ use super::select::{Select, fits};
 use super::spec::Parallel;
 use super::time::Time;
 use super::update::NewUpdate;
+#[cfg(feature = "schema")]
+use crate::schema::{DurationText, omit_none, plain_enum};
 
 /// The component name under which hosts and the server store patches. No real component can have this name.
 pub const NAME: &str = "_patches";
@@ -36,6 +38,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// The packages that a patch upgrades, and the units that it restarts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = omit_none))]
 #[serde(default)]
 pub struct Choice {
     /// Names, patterns with `*`, or `NAME=VERSION`. Without any, all packages are chosen.
@@ -61,14 +64,16 @@ pub struct Choice {
     pub like: Option<Like>,
     /// The versions that those patches have installed. The server fills this in when the patch starts.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schema::TestedVersions"))]
     pub tested: TestedVersions,
 }
 
 /// The version of each package by the package's name, for each operating system, such as `debian 12`.
 pub type TestedVersions = BTreeMap<String, BTreeMap<String, String>>;
 
-/// The hosts that a patch reboots.
+/// The hosts that a patch reboots. It then waits for their units and members of services.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(transform = plain_enum))]
 #[serde(rename_all = "lowercase")]
 pub enum RebootRule {
     /// Those that need a reboot after the installation.
@@ -79,6 +84,7 @@ pub enum RebootRule {
 
 /// The earlier patches that have tested the versions which a patch installs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Like {
     /// The successful patch with this number.
@@ -89,6 +95,7 @@ pub enum Like {
 
 /// A package manager, for hosts that have both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "lowercase")]
 pub enum Manager {
     /// apt.
@@ -179,13 +186,14 @@ impl Choice {
 
 /// A change of one package.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Upgrade {
     /// Name of the package.
     pub name: String,
     /// Its architecture.
     pub architecture: String,
-    /// The installed version, or `None` if the package is newly added.
+    /// The installed version, unless the package is newly added.
     pub old: Option<String>,
     /// The version that is to be installed.
     pub new: String,
@@ -249,24 +257,29 @@ impl Scan {
     pub const TIMEOUT: Duration = Duration::from_secs(600);
 }
 
-/// A patch that a user asks for. The fields are those of [`Choice`] and of [`NewUpdate`].
-// `canary` is the number of hosts that install first. A host must be healthy within `ready`, and stay so for `soak`.
-// `check` is a shell command that succeeds on a healthy host. `previous` holds the files of the installed packages,
-// for a rollback. With `skip_absent`, hosts that are not connected are left out instead of preventing the patch.
+/// A request for a patch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewPatch {
+    /// The hosts, as in a job.
     on: Select,
+    /// Names, patterns with `*`, or `NAME=VERSION`. Default: all.
     #[serde(default)]
     packages: Vec<String>,
+    /// Only packages with a security update.
     #[serde(default)]
     security: bool,
+    /// Names or patterns of packages that must not change.
     #[serde(default)]
     exclude: Vec<String>,
+    /// Units that are restarted where they run.
     #[serde(default)]
     restart: Vec<String>,
+    /// Restart the units that use replaced files. The default is true, unless `no_needrestart` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restart_stale: Option<bool>,
+    /// Use the package lists as they are.
     #[serde(default)]
     no_refresh: bool,
     manager: Option<Manager>,
@@ -274,27 +287,44 @@ pub struct NewPatch {
     reboot: Option<RebootRule>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     like: Option<Like>,
+    /// The files of installed packages that hosts cannot get any more.
     #[serde(default)]
     previous: Vec<Digest>,
+    /// With apt: rebuild such files from the hosts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     repack: bool,
+    /// Keep needrestart from restarting daemons.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     no_needrestart: bool,
+    /// Number of hosts that must succeed before the others.
+    #[cfg_attr(feature = "schema", schemars(extend("default" = 1)))]
     canary: Option<u32>,
+    /// Hosts that change at once: a number, 0 for all, or a percentage. Default: a tenth, rounded up.
     parallel: Option<Parallel>,
+    /// Shell command that succeeds on a healthy host.
     check: Option<String>,
+    /// Time within which the health check must pass.
     #[serde(default, with = "duration::option")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "1m")))]
     ready: Option<Duration>,
+    /// Time for which it must then pass every second.
     #[serde(default, with = "duration::option")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "10s")))]
     soak: Option<Duration>,
+    /// For each of preparing, installing and restoring.
     #[serde(default, with = "duration::option")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "30m")))]
     timeout: Option<Duration>,
+    /// Leave out hosts that are not connected.
     #[serde(default)]
     skip_absent: bool,
+    /// Change hosts without regard to the services that have members there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     ignore_services: bool,
+    /// A failure leaves every host as it is.
     #[serde(default)]
     no_rollback: bool,
+    /// Patch an inconsistent host.
     #[serde(default)]
     force: bool,
 }

@@ -11,9 +11,11 @@ use super::digest::Digest;
 use super::patch::{self, Choice, RebootRule};
 use super::version::is_newer;
 use super::{duration, text};
+#[cfg(feature = "schema")]
+use crate::schema::{DurationText, omit_none, plain_enum};
 
 /// The maximum length of a version, in bytes.
-const VERSION_BYTES_MAX: usize = 128;
+pub(super) const VERSION_BYTES_MAX: usize = 128;
 
 /// The maximum length of the name of a systemd unit or a container image, in bytes.
 const UNIT_BYTES_MAX: usize = 255;
@@ -41,6 +43,7 @@ const DURATION_MAX: Duration = Duration::from_secs(86_400);
 
 /// The way in which a component is installed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
     /// An archive.
@@ -77,10 +80,14 @@ impl Kind {
 /// A field whose description begins with kinds, such as "Archives:", applies only to those kinds. "Packages" stands for
 /// apt and dnf.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(transform = omit_none))]
 pub struct Release {
     /// Name of the component, which is also that of its package or container.
+    #[cfg_attr(feature = "schema", schemars(example = &"web", length(max = text::NAME_MAX)))]
     pub name: String,
-    /// The version. For a package, this is the package's own version.
+    /// The version. For a package, this is the package's own version. A patch has a word for its choice: `all`,
+    /// `security` or `selected`.
+    #[cfg_attr(feature = "schema", schemars(length(max = VERSION_BYTES_MAX), example = &"2.0"))]
     pub version: String,
     /// Kind.
     pub kind: Kind,
@@ -157,15 +164,19 @@ pub struct Release {
     pub check: Option<String>,
     /// Time after the installation within which the health check must pass.
     #[serde(with = "duration")]
+    #[cfg_attr(feature = "schema", schemars(with = "DurationText"))]
     pub ready: Duration,
     /// Time for which the health check must then keep passing. It runs every second.
     #[serde(with = "duration")]
+    #[cfg_attr(feature = "schema", schemars(with = "DurationText"))]
     pub soak: Duration,
     /// The interval at which the agent checks the component's health after the update.
     #[serde(with = "duration")]
+    #[cfg_attr(feature = "schema", schemars(with = "DurationText"))]
     pub every: Duration,
     /// Time limit for each of preparing, installing and restoring.
     #[serde(with = "duration")]
+    #[cfg_attr(feature = "schema", schemars(with = "DurationText"))]
     pub timeout: Duration,
     /// True if nothing is rolled back after a failure.
     pub no_rollback: bool,

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::patch::{PACKAGES_MAX, Upgrade};
 use super::step::Ticket;
 use super::text;
+#[cfg(feature = "schema")]
+use crate::schema::{omit_none, plain_enum};
 
 /// The maximum number of lines in each list of a report.
 pub const LINES_MAX: usize = 40;
@@ -33,6 +35,7 @@ pub struct Report {
 
 /// The warnings and findings about a host that users should know after an update.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(transform = omit_none))]
 #[serde(default)]
 pub struct Notes {
     /// Effects that the author may not expect.
@@ -81,6 +84,7 @@ pub struct Notes {
 
 /// An upgrade that a patch has chosen, and does not install.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct LeftOut {
     /// Name of the package.
     pub name: String,
@@ -94,6 +98,7 @@ pub struct LeftOut {
 
 /// The reason why a patch leaves an upgrade out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "snake_case")]
 pub enum Omission {
     /// The package is held, or its upgrade needs a held package or removes another.
@@ -139,6 +144,7 @@ impl LeftOut {
 
 /// A file that a restore has left different from its state before the update.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct DifferentFile {
     /// The absolute path.
     pub path: String,
@@ -156,6 +162,7 @@ impl DifferentFile {
 
 /// Software that has been replaced on the disk, and still runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(transform = omit_none))]
 #[serde(default)]
 pub struct Staleness {
     /// The units, and the processes outside of units, that use a deleted library or program.

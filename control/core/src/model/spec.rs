@@ -19,96 +19,150 @@ use super::options::{HostOptions, base64_option};
 use super::select::Select;
 use super::step::Step;
 use super::step::transfer::{Get, Put};
+#[cfg(feature = "schema")]
+use crate::schema::{AnyOf, DurationText, FILE_PATTERN, omit_none};
 
 /// The keys of a job. Any other keys are collected in `others`, because they may form a `Command`, the short form of a
 /// job.
 #[derive(Deserialize)]
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(inline, deny_unknown_fields)
+)]
 pub(super) struct JobFields {
+    /// Name for people.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(length(max = 256)))]
     name: String,
-    /// True if the job waits for earlier exclusive jobs with which it shares a host.
+    /// It waits for earlier exclusive jobs that share a host. Default: the actions decide.
     exclusive: Option<bool>,
-    /// True if a failure stops only its own host.
+    /// A host that fails skips the later stages. The others go on, and the job fails at its end.
     #[serde(default)]
     keep_going: bool,
+    /// Stages in order. Each one starts when the one before has succeeded.
+    #[cfg_attr(feature = "schema", schemars(required, length(min = 1)))]
     stage: Option<Vec<NewStage>>,
     #[serde(flatten)]
+    #[cfg_attr(feature = "schema", schemars(skip))]
     others: Map<String, Value>,
 }
 
 /// The keys of a stage. Each action has a field of its own, because serde cannot refuse unknown keys beside a flattened
 /// enum.
 #[derive(Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = omit_none))]
 #[serde(deny_unknown_fields)]
 pub(super) struct StageFields {
+    /// Name for people.
+    #[cfg_attr(feature = "schema", schemars(length(max = 256)))]
     name: Option<String>,
+    /// Terms joined by commas: `all`, `web-*`, `h[1-3]`, `label=value`. `&TERM` restricts, `!TERM` excludes.
+    #[cfg_attr(feature = "schema", schemars(with = "AnyOf<String, Vec<String>>"))]
     on: Select,
+    /// Hosts that may be at work at once, or a percentage. 0: all.
     #[serde(default)]
     parallel: Parallel,
     /// The number of tasks that may fail without failing the stage.
     #[serde(default)]
     tolerate: u32,
-    /// The time for which a due task waits for its host.
+    /// Time to wait for a host that is not connected. Default: 30s.
     #[serde(default, with = "super::duration::option")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>"))]
     wait: Option<Duration>,
+    /// Time that the action may take. Default: 1h.
     #[serde(default, with = "super::duration::option")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>"))]
     timeout: Option<Duration>,
     exec: Option<ExecFields>,
     file: Option<FileFields>,
+    /// Restarts the machine. The hosts of a service take turns, and each waits until the service can spare it.
     reboot: Option<Reboot>,
+    /// Sends a file to the server, for `GET /api/jobs/{id}/file`.
     get: Option<Get>,
 }
 
-/// The keys of the action `exec`, including its options.
+/// The action `exec` with its options. It needs one of `command`, `shell` and `script`.
 #[derive(Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Exec", transform = omit_none))]
 #[serde(deny_unknown_fields)]
 struct ExecFields {
+    /// Program and arguments. No shell reads them.
     #[serde(default, deserialize_with = "words")]
+    #[cfg_attr(feature = "schema", schemars(length(min = 1)))]
     command: Option<Vec<String>>,
+    /// A line for `sh -c`.
     shell: Option<String>,
+    /// Text of a script. Only operators see it.
     script: Option<String>,
+    /// Name under which the script is shown.
     script_name: Option<String>,
+    /// Arguments of the script.
     args: Option<Vec<String>>,
+    /// File at the host with secrets for the environment.
+    #[cfg_attr(feature = "schema", schemars(pattern(FILE_PATTERN)))]
     env_file: Option<String>,
+    /// Environment variables. Their values are never shown.
     #[serde(default, deserialize_with = "super::options::variables")]
     env: BTreeMap<String, String>,
+    /// Like `env`, and the values are replaced by `***` in the output.
     #[serde(default, deserialize_with = "super::options::variables")]
     secret_env: BTreeMap<String, String>,
+    /// Environment variables, each with the name of the stored secret that is its value. The values are replaced by
+    /// `***` in the output.
     #[serde(default, deserialize_with = "super::options::variables")]
     secrets: BTreeMap<String, String>,
+    /// Name or number of the user that runs it.
     user: Option<String>,
+    /// Working directory.
+    #[cfg_attr(feature = "schema", schemars(pattern("^/")))]
     cwd: Option<String>,
+    /// Standard input. It is never shown.
     stdin: Option<String>,
+    /// The same for any bytes.
     #[serde(default, with = "base64_option")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<String>", extend("format" = "byte")))]
     stdin_base64: Option<Vec<u8>>,
 }
 
-/// The keys of the action `file`, including its options.
+/// The action `file` with its options. It has either `content` or `artifact`.
 #[derive(Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "File", transform = omit_none))]
 #[serde(deny_unknown_fields)]
 struct FileFields {
+    /// Its path at the host.
+    #[cfg_attr(feature = "schema", schemars(pattern(FILE_PATTERN)))]
     to: String,
+    /// Text of up to 128 KiB.
     content: Option<String>,
+    #[cfg_attr(feature = "schema", schemars(skip))]
     from: Option<String>,
     artifact: Option<Digest>,
+    /// The artifact is a tar archive, whose entries go into the folder `to`.
     #[serde(default)]
     folder: bool,
     #[serde(default, deserialize_with = "mode")]
+    #[cfg_attr(feature = "schema", schemars(pattern("^[0-7]{1,4}$"), example = &"640"))]
     mode: Option<String>,
+    /// Set if not every user may read the content's origin. Without `mode`, the copy gets no more readers.
     source: Option<PrivateSource>,
+    /// USER, USER:GROUP or :GROUP.
     owner: Option<String>,
-    /// A command that runs once the file is in place. If it fails, the old file is restored.
+    /// Command for a shell. If it fails, the old file comes back.
     check: Option<String>,
+    /// The host only prints the difference to the old file.
     #[serde(default)]
     dry_run: bool,
+    /// Creates the missing folders above `to`.
     #[serde(default)]
     parents: bool,
-    /// True if the symbolic links of a folder may point outside it.
+    /// With `folder`: its links may lead anywhere.
     #[serde(default)]
     outside_links: bool,
-    /// True if the entries of the host's folder that the sent folder lacks are deleted.
+    /// With `folder`: deletes what the archive lacks.
     #[serde(default)]
     delete: bool,
+    /// With `folder`: patterns to skip.
     #[serde(default)]
     exclude: Vec<String>,
 }

@@ -18,9 +18,16 @@ use super::select::Select;
 use super::spec::Parallel;
 use super::step::Ticket;
 use super::time::Time;
+#[cfg(feature = "schema")]
+use crate::schema::{Base, DurationText, extend_base, omit_none, plain_enum};
 
 /// An update that a user asks for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(with = "RequestFields", description = "A request for an update.")
+)]
 #[serde(from = "RequestFields")]
 pub struct NewUpdate {
     /// The release.
@@ -40,64 +47,110 @@ pub struct NewUpdate {
 }
 
 /// The keys of a request for an update. They repeat the release's fields, because serde cannot refuse unknown keys
-/// beside a flattened struct. [`Release`] and [`NewUpdate`] describe each key.
+/// beside a flattened struct.
 #[derive(Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(deny_unknown_fields)]
 struct RequestFields {
+    /// Of the component, and of its package or container.
+    #[cfg_attr(feature = "schema", schemars(example = &"web", length(max = super::text::NAME_MAX)))]
     name: String,
+    /// For a package: its exact version.
+    #[cfg_attr(feature = "schema", schemars(length(max = super::release::VERSION_BYTES_MAX), example = &"2.0"))]
     version: String,
+    /// The way in which the component is installed.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["archive", "apt", "dnf", "container", "driver"])))]
     kind: Kind,
+    /// The hosts, as in a job.
     on: Select,
+    /// The archive, module, package file or saved image.
     artifact: Option<Digest>,
+    /// Packages: the file of the installed version.
     previous: Option<Digest>,
+    /// Packages: the files of further installed packages.
     #[serde(default)]
     more_previous: Vec<Digest>,
+    /// apt: rebuild the file of an installed package from the host, if it is found nowhere.
     #[serde(default)]
     repack: bool,
+    /// apt: keep needrestart from restarting daemons.
     #[serde(default)]
     no_needrestart: bool,
+    /// Archives without hooks: the folder with `releases` and `current`.
     into: Option<String>,
+    /// With `into`: keep a folder that contains all of the archive.
     #[serde(default)]
     keep_top: bool,
+    /// With `into`: paths within the release that last across versions.
     #[serde(default)]
     shared: Vec<String>,
+    /// With `into`: true insists on the owners that the archive names, and false gives all files to the agent's user.
+    /// By default the owners are kept, except for one unknown owner of public files.
     keep_owners: Option<bool>,
+    /// Archives: start the new version without the files that programs have written into the old release.
     #[serde(default)]
     leave_files: bool,
+    /// Archives: accept symbolic links that lead anywhere.
     #[serde(default)]
     outside_links: bool,
+    /// Containers: remove the old images that no rollback needs.
     #[serde(default)]
     prune: bool,
+    /// Containers: use the image that each host has.
     #[serde(default)]
     no_pull: bool,
+    /// Keep each host's services, check and shared paths, and the options of its container. The default of a request is
+    /// true.
     inherit: Option<bool>,
+    /// Fail before any change if a host has a newer version.
     #[serde(default)]
     no_downgrade: bool,
+    /// With `no_downgrade`: skip such a host instead.
     #[serde(default)]
     skip_newer: bool,
+    /// Containers: the image.
     image: Option<String>,
+    /// Containers: options of `docker run`, then `--` and a command.
     #[serde(default)]
     arguments: Vec<String>,
+    /// Drivers and DKMS packages: the kernel module.
     module: Option<String>,
+    /// Number of hosts that must succeed before the others.
+    #[cfg_attr(feature = "schema", schemars(extend("default" = 1)))]
     canary: Option<u32>,
+    /// Hosts that change at once: a number, 0 for all, or a percentage. Default: a tenth, rounded up.
     parallel: Option<Parallel>,
+    /// Units that are stopped for the installation, and must be active after it.
     #[serde(default)]
     services: Vec<String>,
+    /// Shell command that succeeds on a healthy host.
     check: Option<String>,
+    /// Time within which the health check must pass.
     #[serde(default, with = "duration::option")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "1m")))]
     ready: Option<Duration>,
+    /// Time for which it must then pass every second.
     #[serde(default, with = "duration::option")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "10s")))]
     soak: Option<Duration>,
+    /// Interval of the health tracker.
     #[serde(default, with = "duration::option")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "1m")))]
     every: Option<Duration>,
+    /// For each of preparing, installing and restoring.
     #[serde(default, with = "duration::option")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>", extend("default" = "10m")))]
     timeout: Option<Duration>,
+    /// Leave out hosts that are not connected.
     #[serde(default)]
     skip_absent: bool,
+    /// Change hosts without regard to the services that have members there.
     #[serde(default)]
     ignore_services: bool,
+    /// A failure leaves every host as it is.
     #[serde(default)]
     no_rollback: bool,
+    /// Install over an inconsistent component.
     #[serde(default)]
     force: bool,
 }
@@ -175,6 +228,7 @@ impl From<RequestFields> for NewUpdate {
 
 /// State of an update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum State {
     /// Its job has not ended.
@@ -232,6 +286,7 @@ impl State {
 
 /// State of a host in an update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "lowercase")]
 pub enum HostState {
     /// The host was not told to install.
@@ -271,17 +326,20 @@ impl HostState {
 
 /// An update: one row of the table `rollout`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(transform = omit_none))]
 pub struct Update {
     /// Number of the update and of its job.
     pub id: JobId,
     /// The release that it installs.
     #[serde(flatten)]
+    #[cfg_attr(feature = "schema", schemars(with = "Base<Release>"))]
     pub release: Release,
     /// State.
     pub state: State,
     /// Cause of its failure or rollback.
     pub reason: Option<String>,
     /// The random name that identifies the update on the hosts.
+    #[cfg_attr(feature = "schema", schemars(with = "String"))]
     pub ticket: Ticket,
     /// Account that started it.
     pub author: String,
@@ -312,6 +370,7 @@ pub struct Update {
     pub inherited: Option<Inherited>,
     /// For a patch: the package changes of all hosts that have prepared.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(skip))]
     pub packages: Vec<Planned>,
     /// Time at which it was accepted.
     pub created_at: Time,
@@ -323,6 +382,7 @@ pub struct Update {
 
 /// The options that earlier updates have given the hosts of an update. `update sync` gives them to new hosts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(default)]
 pub struct Inherited {
     /// The systemd units that the earlier updates named.
@@ -334,13 +394,14 @@ pub struct Inherited {
     pub shared: Vec<String>,
     /// The most recent options of the container.
     pub arguments: Vec<String>,
-    /// False if the containers have further options that the server does not know. `None` if there was no earlier
-    /// update.
+    /// False if the containers have further options that the server does not know. It has no value if there was no
+    /// earlier update.
     pub is_complete: Option<bool>,
 }
 
-/// A host in an update: one row of the table `rollout_host`.
+/// A host in an update.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(transform = omit_none))]
 pub struct UpdateHost {
     /// Name of the host.
     pub host: String,
@@ -366,6 +427,7 @@ pub struct UpdateHost {
     pub jobs: Vec<JobId>,
     /// For a patch: the positions of the host's changes in [`Update::packages`], once the host has prepared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(skip))]
     pub packages: Option<Vec<usize>>,
     /// The services that had a member on the host when the update was accepted, if the update respects them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -408,6 +470,7 @@ impl UpdateHost {
 
 /// An update together with the rows of all its hosts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SavedUpdate {
     /// The update.
     #[serde(flatten)]
@@ -443,9 +506,11 @@ impl SavedUpdate {
 
 /// The plan of an update, if it were started now.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(transform = extend_base))]
 pub struct Preview {
     /// The release that it installs.
     #[serde(flatten)]
+    #[cfg_attr(feature = "schema", schemars(with = "Base<Release>"))]
     pub release: Release,
     /// The maximum number of hosts that are changed at once.
     pub parallel: u32,

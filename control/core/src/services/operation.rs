@@ -11,9 +11,12 @@ use crate::model::step::Ticket;
 use crate::model::step::service::{Manner, Pass, ServiceStep, Verb};
 use crate::model::time::Time;
 use crate::model::update::State;
+#[cfg(feature = "schema")]
+use crate::schema::plain_enum;
 
 /// The kind of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
     /// Installs, initialises and starts a new service.
@@ -140,6 +143,7 @@ pub(crate) struct Switch {
 
 /// A member that must be restored if its operation fails.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct Debt {
     /// The member's host.
     pub host: String,

@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::host::Host;
 use crate::model::text;
+#[cfg(feature = "schema")]
+use crate::schema::plain_enum;
 
 /// The largest number of members on one host. There is a limit because their reports must fit into the host's facts.
 pub const MEMBERS_PER_HOST_MAX: usize = 32;
@@ -13,6 +15,7 @@ pub(super) const DETAIL_BYTES_MAX: usize = 200;
 
 /// State of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "lowercase")]
 pub enum State {
     /// The member is running, and at least one of its last two checks passed.

@@ -1,10 +1,13 @@
 //! The optional scripts that a role may have in a stack. Each runs only from a certain `format` of the stack's
 //! `stack.toml`.
 
+#[cfg(feature = "schema")]
+use crate::schema::plain_enum;
 use serde::{Deserialize, Serialize};
 
 /// An optional script of a role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "lowercase")]
 pub enum Script {
     /// Succeeds if the member should change after all other members.

@@ -12,9 +12,12 @@ use crate::model::digest::Digest;
 use crate::model::job::JobId;
 use crate::model::text;
 use crate::model::time::Time;
+#[cfg(feature = "schema")]
+use crate::schema::plain_enum;
 
 /// The state that users last requested for a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "lowercase")]
 pub enum Wanted {
     /// The members should be running.

@@ -1,9 +1,12 @@
 //! The signals with which a stack may have its processes stopped.
 
+#[cfg(feature = "schema")]
+use crate::schema::plain_enum;
 use serde::{Deserialize, Serialize};
 
 /// The signal that asks the main process of a role to exit. It is the value of `stop_signal` in `stack.toml`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 pub enum StopSignal {
     /// `SIGTERM`.
     #[serde(rename = "SIGTERM")]

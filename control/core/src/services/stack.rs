@@ -16,6 +16,8 @@ use crate::model::digest::Digest;
 use crate::model::step::service::check_role;
 use crate::model::text::{self, check_identifier};
 use crate::model::{duration, select};
+#[cfg(feature = "schema")]
+use crate::schema::{DurationText, ServiceSettings, no_default, omit_none, plain_enum};
 
 /// The largest number of roles in a stack.
 const ROLES_MAX: usize = 16;
@@ -46,15 +48,17 @@ pub type Settings = BTreeMap<String, Value>;
 
 /// The content of `stack.toml`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(!deny_unknown_fields, transform = omit_none))]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
     /// Name of the stack.
     pub name: String,
     /// The version of the stack. Any change to the stack's content needs a new version.
     pub version: String,
-    /// The format of this file. The roles' optional [`Script`]s run only from format 2, and [`SHARED_SCRIPTS`] counts
-    /// only from format 3, because older stacks may use the same file names for other purposes.
+    /// The format of `stack.toml`. The roles' optional scripts run only from format 2, and the shared folder `scripts`
+    /// counts only from format 3, because older stacks may use the same file names for other purposes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub format: Option<u32>,
     /// A description for users, in one line.
     #[serde(default)]
@@ -70,6 +74,7 @@ pub struct Manifest {
     pub untested: bool,
     /// The defaults, which fix the names and types of settings.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(with = "ServiceSettings", transform = no_default))]
     pub settings: Settings,
     /// Present if the templates pass settings named `conf.NAME` to the software.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -87,6 +92,7 @@ pub struct Manifest {
 
 /// A condition under which a service may lose or expose data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, !deny_unknown_fields))]
 #[serde(deny_unknown_fields)]
 pub struct Hazard {
     /// The condition, as an expression of the template language.
@@ -97,6 +103,7 @@ pub struct Hazard {
 
 /// The effect on the other members if one starts with empty storage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 #[serde(rename_all = "lowercase")]
 pub enum WhenEmpty {
     /// It copies their data.
@@ -109,6 +116,7 @@ pub enum WhenEmpty {
 
 /// The restrictions on pass-through settings, whose names begin with `conf.`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, !deny_unknown_fields))]
 #[serde(deny_unknown_fields)]
 pub struct Conf {
     /// The names that users cannot set, because the stack sets them itself. Letter case is ignored, and `*` stands for
@@ -119,6 +127,8 @@ pub struct Conf {
 
 /// A kind of member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(inline, transform = omit_none, !deny_unknown_fields))]
 #[serde(deny_unknown_fields)]
 pub struct Role {
     /// Name of the role and of its folder.
@@ -147,7 +157,8 @@ pub struct Role {
     /// The role whose members can be promoted to this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<String>,
-    /// The effect of an empty member on the others. [`Manifest::when_empty`] has the default.
+    /// The effect of an empty member on the others.
+    // `Manifest::when_empty` has the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub when_empty: Option<WhenEmpty>,
     /// The other role whose `rescue.sh` provides the data if this role's storage is lost.
@@ -155,6 +166,7 @@ pub struct Role {
     pub rescue_by: Option<String>,
     /// Time limit for `check.sh`.
     #[serde(default, with = "duration::option", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<DurationText>"))]
     pub check_timeout: Option<Duration>,
     /// The signal that stops a member, which only its main process gets. Without one, all its processes get SIGTERM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -165,7 +177,7 @@ pub struct Role {
     /// The role's optional scripts, including the shared ones. The server fills this in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scripts: Vec<Script>,
-    /// True if the stack has files in [`SHARED_SCRIPTS`] for this role. The server fills this in.
+    /// True if the stack has files for this role in its folder `scripts`. The server fills this in.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared_scripts: bool,
 }

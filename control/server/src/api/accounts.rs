@@ -11,6 +11,8 @@ use axum::{Extension, Json};
 use hearsay_control::model::account::{ALL, Role, Roles};
 use hearsay_control::model::duration;
 use hearsay_control::model::text;
+#[cfg(test)]
+use hearsay_control::schema::{DurationText, Name, no_default};
 use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
@@ -101,9 +103,12 @@ pub(super) fn check_clusters<'a>(mut clusters: impl Iterator<Item = &'a String>)
 
 /// The query parameters that select a page of accounts.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct AccountListQuery {
+    /// Name of the last account of the page before.
     after: Option<String>,
+    /// Longest list. Default: all.
     limit: Option<u64>,
 }
 
@@ -123,11 +128,17 @@ pub(super) async fn list(
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewAccount {
+    #[cfg_attr(test, schemars(with = "Name"))]
     name: String,
+    /// Without one the account has tokens only.
+    #[cfg_attr(test, schemars(length(min = PASSWORD_BYTES_MIN, max = PASSWORD_BYTES_MAX)))]
     password: Option<String>,
+    /// Role by cluster. `*` means all clusters.
     #[serde(default)]
+    #[cfg_attr(test, schemars(transform = no_default))]
     roles: Roles,
 }
 
@@ -159,15 +170,18 @@ pub(super) async fn add(
 
 /// The body of a request that changes an account.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct AccountChanges {
+    #[cfg_attr(test, schemars(length(min = PASSWORD_BYTES_MIN, max = PASSWORD_BYTES_MAX)))]
     password: Option<String>,
-    /// The caller's present password, when the caller changes it.
+    /// Your present password. A new one needs it, unless you are an admin of all clusters.
     old_password: Option<String>,
     /// True if a new password leaves the account's tokens for programs valid.
     #[serde(default)]
     keep_tokens: bool,
-    /// The new role in each cluster. `null` removes the role, and clusters that are not named stay as they are.
+    /// Role by cluster. null takes one away, and the others stay. It is refused if a role that it does not name would
+    /// keep a right that it takes away.
     #[serde(default)]
     roles: BTreeMap<String, Option<Role>>,
 }
@@ -251,9 +265,12 @@ pub(super) async fn confirm(
 
 /// The query parameters that select a page of tokens.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct TokenListQuery {
+    /// Number of the last token of the page before.
     after: Option<u64>,
+    /// Longest list: 1000 at most. Default: 100.
     limit: Option<u64>,
 }
 
@@ -280,14 +297,17 @@ pub(super) async fn list_tokens(
 
 /// The body of a request for a program's token.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TokenWish"))]
 #[serde(deny_unknown_fields)]
 pub(super) struct TokenRequest {
     /// The time for which the token is valid.
     #[serde(with = "duration")]
+    #[cfg_attr(test, schemars(with = "DurationText"))]
     valid: Duration,
     /// The account that will own the token. The default is the caller's account.
     account: Option<String>,
-    /// A name for people, such as that of the program.
+    /// One line for people, such as the name of the program.
+    #[cfg_attr(test, schemars(length(min = 1, max = TOKEN_NAME_BYTES_MAX)))]
     name: Option<String>,
 }
 
@@ -322,8 +342,10 @@ fn check_token_name(name: String) -> Result<String, Problem> {
 
 /// The sender of a request, as the server knows it.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Caller"))]
 pub(super) struct CallerView {
     name: String,
+    /// Role by cluster. `*` means all clusters.
     roles: Roles,
     token: TokenRow,
     /// True if the server has a language model for `hearsay ask`.

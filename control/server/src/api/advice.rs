@@ -6,17 +6,19 @@ use axum::{Extension, Json};
 use hearsay_control::model::job::JobId;
 use hearsay_web::{Body, Parameters, Problem};
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::jobs::DryRunQuery;
 use super::{AppState, Routes};
 use crate::service::access::Account;
+use crate::service::advice::AdviceResponse;
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct AdviceRequest {
+pub(super) struct Question {
+    #[cfg_attr(test, schemars(length(min = 1, max = 2000)))]
     question: String,
-    /// The job that the question is about, if any.
+    /// The model also gets this job and the ends of its output.
     job: Option<JobId>,
 }
 
@@ -32,8 +34,8 @@ async fn ask(
     State(app): AppState,
     Extension(account): Extension<Account>,
     Parameters(DryRunQuery { dry_run }): Parameters<DryRunQuery>,
-    Body(AdviceRequest { question, job }): Body<AdviceRequest>,
-) -> Result<Json<Value>, Problem> {
+    Body(Question { question, job }): Body<Question>,
+) -> Result<Json<AdviceResponse>, Problem> {
     #[cfg(feature = "advice")]
     if let Some(adviser) = &app.adviser {
         return adviser.ask(&app, &account, &question, job, dry_run).await.map(Json);

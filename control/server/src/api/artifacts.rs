@@ -24,16 +24,22 @@ use crate::store::readers::ReadKind;
 
 /// The state of an upload. The artifact can be used once `received` equals `size`.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Upload"))]
 pub(super) struct UploadStatus {
     pub(super) sha256: Digest,
     pub(super) size: u64,
+    /// It equals `size` only if the artifact can be used.
     pub(super) received: u64,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ArtifactListQuery {
+    /// The last name of the page before.
+    #[cfg_attr(test, schemars(with = "Digest", default))]
     after: Option<Digest>,
+    /// Default: 100. At most 1000 are returned.
     limit: Option<u64>,
 }
 

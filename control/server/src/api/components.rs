@@ -13,9 +13,12 @@ use crate::service::components::choose_visible_hosts;
 use crate::store::readers::ReadKind;
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ComponentListQuery {
+    /// Only these hosts.
     on: Option<Select>,
+    /// Only this component.
     name: Option<String>,
 }
 

@@ -7,12 +7,13 @@ use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use hearsay_web::Problem;
+use serde_json::Value;
 
-use super::openapi;
+use super::OPENAPI_DOCUMENT;
 
 /// The method and path of each route that has the parameter `dry_run`, according to the OpenAPI document.
 static DRY_RUN_ROUTES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
-    let document = openapi::document();
+    let document: Value = serde_json::from_str(OPENAPI_DOCUMENT).expect("a test generates this file");
     let mut routes = Vec::new();
     for (path, methods) in document["paths"].as_object().into_iter().flatten() {
         for (method, operation) in methods.as_object().into_iter().flatten() {

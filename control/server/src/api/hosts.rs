@@ -13,6 +13,8 @@ use hearsay_control::model::duration;
 use hearsay_control::model::host::Host;
 use hearsay_control::model::select::Select;
 use hearsay_control::model::text;
+#[cfg(test)]
+use hearsay_control::schema::{DurationText, Name, omit_none};
 use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::Deserialize;
 
@@ -28,11 +30,15 @@ use crate::store::accounts::AccessChange;
 use crate::store::{self, Store, Token, TokenPurpose};
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct HostListQuery {
+    /// Choice of hosts: `all`, names such as `web-*`, or `label=value`, joined by commas.
     on: Option<Select>,
     cluster: Option<String>,
+    /// Name of the last host of the page before.
     after: Option<String>,
+    /// Longest list. Default: all.
     limit: Option<usize>,
 }
 
@@ -68,12 +74,14 @@ pub(super) async fn show(
     ))
 }
 
+/// It needs either `labels` or `merge`.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Labels", transform = omit_none))]
 #[serde(deny_unknown_fields)]
 pub(super) struct LabelsRequest {
     /// Replaces all labels.
     labels: Option<BTreeMap<String, String>>,
-    /// Sets or removes some labels.
+    /// Labels to set. null removes one, and the others stay.
     merge: Option<BTreeMap<String, Option<String>>>,
 }
 
@@ -104,6 +112,7 @@ pub(super) async fn set_labels(
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(deny_unknown_fields)]
 pub(super) struct MoveRequest {
     cluster: String,
@@ -173,17 +182,21 @@ pub(super) async fn remove(
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "JoinTokenWish"))]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct NewJoinToken {
     /// The cluster that new hosts join. The default is the cluster of the host that the token replaces, or else
     /// `default`.
+    #[cfg_attr(test, schemars(with = "Option<Name>"))]
     cluster: Option<String>,
     /// The number of machines that may enrol with the token.
     uses: u64,
     /// The time for which the token is valid.
     #[serde(with = "duration")]
+    #[cfg_attr(test, schemars(with = "DurationText"))]
     valid: Duration,
     /// The only host name for which the token works. An existing host of this name is replaced.
+    #[cfg_attr(test, schemars(with = "Option<Name>"))]
     host: Option<String>,
 }
 

@@ -7,33 +7,19 @@ use axum::{Extension, Json};
 use hearsay_control::model::account::Role;
 use hearsay_control::model::job::{self, Job, JobId};
 use hearsay_web::{Parameters, Problem, Segment};
-use serde::Serialize;
 
 use super::AppState;
 use crate::schedules::Schedule;
 use crate::service::access::Account;
 use crate::service::job_search::SearchWords;
-use crate::service::job_view::JobView;
+use crate::service::job_view::{JobListRow, JobView};
 use crate::service::jobs::parse_job_id;
 use crate::service::{App, list_limit};
 use crate::store::readers::ReadKind;
-use crate::store::schedules::RunOrigin;
 use crate::store::{self, JobFilter, Store};
 
 /// The number of candidates that a search checks against the other filters with one query.
 const CANDIDATES_PER_QUERY: u64 = 100;
-
-/// A job in a list.
-#[derive(Serialize)]
-pub(super) struct JobListRow {
-    #[serde(flatten)]
-    job: Job,
-    /// The state of one host's part of the job, if the list is filtered by that host.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    host_state: Option<job::State>,
-    #[serde(flatten)]
-    origin: Option<RunOrigin>,
-}
 
 /// `GET /api/jobs`
 pub(super) async fn list(

@@ -33,8 +33,10 @@ async fn accepted_response(app: &Arc<App>, answer: Answer, asked: JobId) -> JobR
 
 /// The query parameters of a route that supports a dry run.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct DryRunQuery {
+    /// The response tells what the request would do, and nothing changes.
     #[serde(default)]
     pub(super) dry_run: bool,
 }

@@ -22,6 +22,7 @@ use crate::store::{Token, TokenPurpose};
 const LOGIN_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Login"))]
 #[serde(deny_unknown_fields)]
 pub(super) struct LoginRequest {
     name: String,
@@ -30,8 +31,12 @@ pub(super) struct LoginRequest {
 
 /// A new token as its owner gets it. The secret is shown only this once.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct NewToken {
+    /// It is shown only once.
     pub(super) token: String,
+    /// Milliseconds since 1970.
+    #[cfg_attr(test, schemars(with = "hearsay_control::model::time::Time"))]
     pub(super) expires_at: u64,
 }
 

@@ -14,6 +14,7 @@ pub(crate) mod hosts;
 mod job_reads;
 pub(crate) mod jobs;
 mod login;
+#[cfg(test)]
 mod openapi;
 mod output;
 mod patches;
@@ -32,13 +33,18 @@ mod webhooks;
 use std::sync::Arc;
 
 use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, patch, post};
-use axum::{Router, middleware};
+use axum::{Json, Router, middleware};
 use hearsay_web::Problem;
+use serde::Serialize;
 
 use super::service::App;
 use crate::page;
 pub(crate) use streams::stream_permits;
+
+/// The description of this API, which the test in `openapi` generates.
+const OPENAPI_DOCUMENT: &str = include_str!("openapi.json");
 
 /// The extractor with which a handler gets the shared `App`.
 type AppState = axum::extract::State<Arc<App>>;
@@ -46,9 +52,18 @@ type AppState = axum::extract::State<Arc<App>>;
 /// Paths with their handlers.
 type Routes = Vec<(&'static str, MethodRouter<Arc<App>>)>;
 
+/// A response of JSON whose objects have their keys in alphabetical order, whatever the order of the fields.
+struct SortedJson<T>(T);
+
+impl<T: Serialize> IntoResponse for SortedJson<T> {
+    fn into_response(self) -> Response {
+        Json(serde_json::json!(self.0)).into_response()
+    }
+}
+
 /// Returns the routes that need a token.
 fn authenticated_routes() -> Routes {
-    let document = async || ([(CONTENT_TYPE, "application/json")], openapi::document().to_string());
+    let document = async || ([(CONTENT_TYPE, "application/json")], OPENAPI_DOCUMENT);
     let routes = [
         ("/api/accounts", get(accounts::list).post(accounts::add)),
         ("/api/accounts/{name}", patch(accounts::change).delete(accounts::remove)),
@@ -128,7 +143,7 @@ pub(crate) fn router(app: Arc<App>) -> Router {
 }
 
 /// A middleware that reads the whole body of a request before its handler runs, except for the upload of an artifact.
-async fn read_body(request: axum::extract::Request, next: middleware::Next) -> axum::response::Response {
+async fn read_body(request: axum::extract::Request, next: middleware::Next) -> Response {
     if request.method() == axum::http::Method::PUT && request.uri().path().starts_with("/api/artifacts/") {
         // An artifact is streamed instead, and only after the request's token has been checked.
         return next.run(request).await;
@@ -142,7 +157,7 @@ mod tests {
 
     #[test]
     fn the_document_describes_all_routes() {
-        let document = openapi::document();
+        let document: serde_json::Value = serde_json::from_str(OPENAPI_DOCUMENT).unwrap();
         let described = document["paths"].as_object().unwrap().keys().map(String::as_str);
         let mut routes: Vec<&str> = authenticated_routes()
             .iter()

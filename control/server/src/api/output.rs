@@ -35,27 +35,35 @@ use crate::store::unknown_job;
 const LOG_OFFSET_HEADER: HeaderName = HeaderName::from_static("log-offset");
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct JobStreamQuery {
+    /// Only this host.
     host: Option<String>,
+    /// Only this stage.
     stage: Option<u32>,
-    /// The first stage to send, for a client that resumes.
+    /// First stage, for a client that resumes.
     #[serde(default)]
     from_stage: u32,
-    /// The largest number of bytes to send of each task's output.
+    /// Most bytes of each task's output. 0: only states.
     max_bytes: Option<u64>,
+    /// The response ends with the job, or with the tasks that `host` and `stage` choose.
     #[serde(default)]
     follow: bool,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct TaskLogQuery {
+    /// It may be left out if the job has only one.
     host: Option<String>,
+    /// Default: the last one that has started there.
     stage: Option<u32>,
-    /// The offset of the first byte to send. A negative number counts from the end.
+    /// Number of bytes to pass over. A negative one counts from the end.
     #[serde(default)]
     offset: i64,
+    /// The answer ends with the task.
     #[serde(default)]
     follow: bool,
 }

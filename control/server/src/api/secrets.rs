@@ -30,10 +30,16 @@ use crate::store::secrets::{SecretChange, SecretRow};
 const CLUSTERS_MAX: usize = 100;
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "SecretValue"))]
 #[serde(deny_unknown_fields)]
-struct NewSecretValue {
-    /// Any JSON is accepted at first, because serde's error for a value of another type would quote it.
+pub(super) struct NewSecretValue {
+    /// Up to 64 KiB, without NUL, and not only blanks. It is stored as it is.
+    // Any JSON is accepted at first, because serde's error for a value of another type would quote it.
+    #[cfg_attr(test, schemars(with = "String", length(min = 1, max = secret::VALUE_BYTES_MAX)))]
     value: Value,
+    /// `*` means all. Default: as before, or all for a new secret.
+    #[cfg_attr(test, schemars(length(min = 1, max = CLUSTERS_MAX), inner(length(max = text::NAME_MAX))))]
+    #[cfg_attr(test, schemars(inner(pattern(r"^(\*|[A-Za-z0-9][A-Za-z0-9_.-]*)$"))))]
     clusters: Option<BTreeSet<String>>,
 }
 

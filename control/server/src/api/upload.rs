@@ -33,11 +33,12 @@ const DRAINED_BYTES_MAX: u64 = 32 << 20;
 
 /// The query parameters of a request that sends only a section of the file.
 #[derive(Clone, Copy, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct UploadSection {
-    /// The position in the file at which the body begins.
+    /// It needs `size`, and must equal `received`. Without it the upload starts anew.
     offset: Option<u64>,
-    /// The size of the whole file.
+    /// Size of the whole file. Default: that of the body.
     size: Option<u64>,
 }
 

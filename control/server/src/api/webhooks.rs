@@ -10,14 +10,15 @@ use axum::http::StatusCode;
 use axum::routing::{delete, get, post};
 use axum::{Extension, Json};
 use hearsay_control::model::account::{ALL, Role};
+use hearsay_control::model::time::Time;
 use hearsay_web::{Body, Parameters, Problem, Segment, gauge};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
-use super::{AppState, Routes};
+use super::{AppState, Routes, SortedJson};
 use crate::clock::wall_time;
 use crate::health;
 use crate::service::access::Account;
+use crate::service::webhooks::WebhookView;
 use crate::service::{App, list_limit, refusal_to_problem};
 use crate::store::Store;
 use crate::store::webhooks::{SetAsideOutcome, WebhookChangeRequest, unknown_message};
@@ -40,7 +41,10 @@ fn invalid(detail: impl std::fmt::Display) -> Problem {
 }
 
 /// `GET /api/webhooks`
-async fn list(State(app): AppState, Extension(account): Extension<Account>) -> Result<Json<Vec<Value>>, Problem> {
+async fn list(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+) -> Result<SortedJson<Vec<WebhookView>>, Problem> {
     account.require_role(Role::Admin, ALL)?;
 
     let mut views = Vec::new();
@@ -50,10 +54,10 @@ async fn list(State(app): AppState, Extension(account): Extension<Account>) -> R
         } else {
             // The key that encrypts this webhook's row is missing, so only its name and health are known.
             let health::HealthReport { state, problem, .. } = app.webhook_health.report(&name);
-            json!({ "name": name, "state": state, "problem": problem })
+            WebhookView { name, state, problem, secret: None, details: None }
         });
     }
-    Ok(Json(views))
+    Ok(SortedJson(views))
 }
 
 /// `POST /api/webhooks`
@@ -61,17 +65,17 @@ async fn add(
     State(app): AppState,
     Extension(account): Extension<Account>,
     Body(settings): Body<WebhookEdit>,
-) -> Result<(StatusCode, Json<Value>), Problem> {
+) -> Result<(StatusCode, SortedJson<WebhookView>), Problem> {
     account.require_role(Role::Admin, ALL)?;
 
     let webhook = Webhook::new(account.name.clone(), wall_time(), settings);
     let webhook = Box::new(webhook.map_err(invalid)?);
 
     let mut view = app.webhook_view(&webhook, &account).await?;
-    view["secret"] = webhook.secret.as_str().into();
+    view.secret = Some(webhook.secret.clone());
 
     app.change_webhook(&account, WebhookChangeRequest::Add(webhook)).await?;
-    Ok((StatusCode::CREATED, Json(view)))
+    Ok((StatusCode::CREATED, SortedJson(view)))
 }
 
 /// `GET /api/webhooks/{name}`
@@ -79,9 +83,9 @@ async fn show(
     State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
-) -> Result<Json<Value>, Problem> {
+) -> Result<SortedJson<WebhookView>, Problem> {
     account.require_role(Role::Admin, ALL)?;
-    app.read_webhook_view(name, &account).await.map(Json)
+    app.read_webhook_view(name, &account).await.map(SortedJson)
 }
 
 /// `PATCH /api/webhooks/{name}`
@@ -90,7 +94,7 @@ async fn edit(
     Extension(account): Extension<Account>,
     Segment(name): Segment,
     Body(mut settings): Body<WebhookEdit>,
-) -> Result<Json<Value>, Problem> {
+) -> Result<SortedJson<WebhookView>, Problem> {
     account.require_role(Role::Admin, ALL)?;
     // Reading the webhook first gives a specific error if the key that encrypts its row is missing.
     app.read_webhook(name.clone()).await?;
@@ -100,10 +104,8 @@ async fn edit(
     app.change_webhook(&account, request).await?;
 
     let mut view = app.read_webhook_view(name, &account).await?;
-    if let Some(secret) = drawn_secret {
-        view["secret"] = secret.into();
-    }
-    Ok(Json(view))
+    view.secret = drawn_secret;
+    Ok(SortedJson(view))
 }
 
 /// `POST /api/webhooks/{name}/resume`
@@ -111,14 +113,14 @@ async fn resume(
     State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
-) -> Result<Json<Value>, Problem> {
+) -> Result<SortedJson<WebhookView>, Problem> {
     account.require_role(Role::Admin, ALL)?;
     // Reading the webhook first gives a specific error if the key that encrypts its row is missing.
     app.read_webhook(name.clone()).await?;
 
     app.change_webhook(&account, WebhookChangeRequest::Resume(name.clone()))
         .await?;
-    app.read_webhook_view(name, &account).await.map(Json)
+    app.read_webhook_view(name, &account).await.map(SortedJson)
 }
 
 /// `DELETE /api/webhooks/{name}`
@@ -137,7 +139,7 @@ async fn test(
     State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
-) -> Result<Json<Value>, Problem> {
+) -> Result<Json<Delivery>, Problem> {
     account.require_role(Role::Admin, ALL)?;
     let webhook = app.read_webhook(name).await?;
 
@@ -155,16 +157,27 @@ async fn send_once(webhook: &Webhook, id: &str, notice: &WebhookNotice) -> Resul
     sent.map_err(|failure| anyhow!(failure.detail))
 }
 
-fn outcome_view(sent: &Result<()>) -> Json<Value> {
+/// The outcome of one attempt to send a message.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "WebhookDelivery"))]
+pub(super) struct Delivery {
+    delivered: bool,
+    /// The reason why it was not delivered.
+    detail: Option<String>,
+}
+
+fn outcome_view(sent: &Result<()>) -> Json<Delivery> {
     let detail = sent.as_ref().err().map(|error| format!("{error:#}"));
-    Json(json!({ "delivered": sent.is_ok(), "detail": detail }))
+    Json(Delivery { delivered: sent.is_ok(), detail })
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct SetAsideQuery {
-    /// The number of the event after which the list begins.
+pub(super) struct SetAsideQuery {
+    /// `event` of the last message of the page before.
     after: Option<u64>,
+    /// Longest list: 1000 at most. Default: 100.
     limit: Option<u64>,
 }
 
@@ -174,22 +187,43 @@ async fn list_set_aside(
     Extension(account): Extension<Account>,
     Segment(name): Segment,
     Parameters(SetAsideQuery { after, limit }): Parameters<SetAsideQuery>,
-) -> Result<Json<Vec<Value>>, Problem> {
+) -> Result<Json<Vec<SetAsideView>>, Problem> {
     account.require_role(Role::Admin, ALL)?;
     let name = app.read_webhook(name).await?.name;
 
     let read = move |store: &Store| store.set_aside_messages(&name, after.unwrap_or(0), list_limit(limit));
-    Ok(Json(app.read(read).await?.iter().map(message_view).collect()))
+    Ok(Json(
+        app.read(read).await?.into_iter().map(SetAsideView::from).collect(),
+    ))
 }
 
-fn message_view(message: &SetAsideMessage) -> Value {
-    json!({
-        "event": message.notice.event,
-        "type": message.notice.kind,
-        "text": message.notice.text,
-        "at": message.refused_at,
-        "detail": message.refusal,
-    })
+/// A message that its receiver has refused.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "SetAsideMessage"))]
+pub(super) struct SetAsideView {
+    /// The time at which it was refused.
+    at: Time,
+    /// The receiver's refusal.
+    detail: String,
+    /// Number of its event in the history.
+    event: u64,
+    /// Its summary.
+    text: String,
+    #[serde(rename = "type")]
+    #[cfg_attr(test, schemars(example = &"job.failed"))]
+    kind: String,
+}
+
+impl From<SetAsideMessage> for SetAsideView {
+    fn from(message: SetAsideMessage) -> Self {
+        Self {
+            at: message.refused_at,
+            detail: message.refusal,
+            event: message.notice.event,
+            text: message.notice.text,
+            kind: message.notice.kind,
+        }
+    }
 }
 
 /// The name of a webhook and the number of an event, or the reason why a path does not have them.
@@ -200,7 +234,7 @@ async fn resend(
     State(app): AppState,
     Extension(account): Extension<Account>,
     path: MessagePath,
-) -> Result<Json<Value>, Problem> {
+) -> Result<Json<Delivery>, Problem> {
     account.require_role(Role::Admin, ALL)?;
     let Path((name, event)) = path.map_err(|error| invalid(error.body_text()))?;
 

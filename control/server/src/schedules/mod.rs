@@ -9,7 +9,9 @@ mod simulation;
 mod work;
 
 pub(crate) use calendar::CronCalendar;
-pub(crate) use saved::{SavedWork, WorkFields, template_problem};
+pub(crate) use saved::{ExportedWork, SavedWork, WorkFields, template_problem};
+#[cfg(test)]
+pub(crate) use work::RequestedJob;
 pub(crate) use work::{ScheduledWork, SyncOptions, WorkKind};
 
 use std::collections::BTreeSet;

@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result, anyhow};
 use hearsay_control::model::digest::Digest;
 use hearsay_control::model::job::NewJob;
+#[cfg(test)]
+use hearsay_control::schema::{AnyOf, Withheld};
 use hearsay_control::template::withheld::{self, Fingerprint, Withhold};
 use hearsay_control::template::{self, JobTemplate, TemplateError, Values, job_file};
 use hearsay_web::Problem;
@@ -66,6 +68,24 @@ pub(crate) struct WorkFields {
     pub(crate) sync: Option<Value>,
     /// The saved values of the job's parameters.
     pub(crate) values: Values,
+}
+
+/// The work as an export shows it.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct ExportedWork {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "JobTemplate"))]
+    job: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "hearsay_control::model::patch::NewPatch"))]
+    patch: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "super::SyncOptions"))]
+    sync: Option<Value>,
+    /// The saved values of the job's parameters.
+    #[cfg_attr(test, schemars(with = "std::collections::BTreeMap<String, AnyOf<String, Withheld>>"))]
+    values: Value,
 }
 
 impl WorkFields {
@@ -227,21 +247,18 @@ impl SavedWork {
         fields
     }
 
-    /// Returns an object with the work and its `values`, in which those of `scope` are withheld.
-    pub(crate) fn export(&self, scope: Withhold, fingerprint: Fingerprint<'_>) -> Value {
+    /// Returns the work and its saved values, in which those of `scope` are withheld.
+    pub(crate) fn export(&self, scope: Withhold, fingerprint: Fingerprint<'_>) -> ExportedWork {
         let template = self.template();
-        let mut export = match self.to_fields().job {
-            Some(mut job) => {
-                withheld::withhold(&mut job, template.map(|(template, _)| template), scope, fingerprint);
-                json!({ "job": job })
-            }
-            None => json!(self),
-        };
+        let WorkFields { mut job, patch, sync, .. } = self.to_fields();
+        if let Some(job) = &mut job {
+            withheld::withhold(job, template.map(|(template, _)| template), scope, fingerprint);
+        }
 
-        export["values"] = match template {
+        let values = match template {
             Some((template, values)) => withheld::withhold_values(template, values, scope),
             None => json!({}),
         };
-        export
+        ExportedWork { job, patch, sync, values }
     }
 }

@@ -9,6 +9,8 @@ use hearsay_control::model::select::Select;
 use hearsay_control::model::spec::Parallel;
 use hearsay_control::model::step::Step;
 use hearsay_control::model::update::NewUpdate;
+#[cfg(test)]
+use hearsay_control::schema::AnyOf;
 use serde::{Deserialize, Serialize};
 
 /// The body of the request that each run submits. Its JSON is a stored format.
@@ -20,8 +22,14 @@ pub(crate) enum ScheduledWork {
     Sync(SyncOptions),
 }
 
-/// The variant of a `ScheduledWork`, without its content.
+/// The forms of a job in a request that saves a schedule.
+#[cfg(test)]
+pub(crate) type RequestedJob =
+    AnyOf<NewJob, AnyOf<hearsay_control::model::command::Command, hearsay_control::template::JobTemplate>>;
+
+/// The kind of work that a schedule runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum WorkKind {
     Job,
@@ -31,16 +39,23 @@ pub(crate) enum WorkKind {
 
 /// The options of `hearsay update sync`, which installs a component's latest release on new and lagging hosts.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ScheduledSync"))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SyncOptions {
     pub(crate) component: String,
+    /// The hosts, as in a job.
     pub(crate) on: Select,
+    /// Default: as in the release's update.
     pub(crate) canary: Option<u32>,
+    /// Default: as in the release's update.
     pub(crate) parallel: Option<Parallel>,
+    /// Leave out hosts that are not connected.
     #[serde(default)]
     pub(crate) skip_absent: bool,
+    /// Skip hosts that turn out to have a newer version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) skip_newer: bool,
+    /// Change hosts without regard to the services that have members there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) ignore_services: bool,
 }

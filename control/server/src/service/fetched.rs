@@ -16,10 +16,14 @@ use crate::store::Store;
 
 /// The query parameters that select a task of the job, and the byte at which a download begins.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct FetchedFileQuery {
+    /// It may be left out if the job has only one.
     host: Option<String>,
+    /// Default: the last one that has started there.
     stage: Option<u32>,
+    /// Number of bytes to pass over.
     #[serde(default)]
     pub(crate) offset: u64,
 }

@@ -3,22 +3,26 @@
 use std::sync::{Arc, PoisonError};
 
 use hearsay_control::model::host::Host;
+#[cfg(test)]
+use hearsay_control::schema::Object;
 use hearsay_control::session::token::JoinToken;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::App;
 
-/// A host as the API shows it.
+/// A machine with an agent.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Host"))]
 pub(crate) struct HostView {
     #[serde(flatten)]
     host: Host,
-    /// The facts that the host's agent reports about its machine.
+    /// The facts that the host's agent reports about its machine: its system, sizes and load.
+    #[cfg_attr(test, schemars(with = "Option<Object>"))]
     facts: Value,
     /// True if the host's agent has a session with the server.
     connected: bool,
-    /// True if the gossip network considers the host alive. `None` if it does not know the host.
+    /// True if the gossip network considers the host alive. It is null if the network does not know the host.
     alive: Option<bool>,
 }
 

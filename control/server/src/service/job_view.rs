@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 
 use hearsay_control::engine::SavedJob;
 use hearsay_control::model::action::{Action, Exec};
-use hearsay_control::model::job::{Job, JobId, Stage, Task};
+use hearsay_control::model::job::{Job, JobId, Stage, State, Task};
 use hearsay_control::model::options::HostOptions;
 use hearsay_control::model::update::Update;
+#[cfg(test)]
+use hearsay_control::schema::{Base, extend_base, omit_none};
 use serde::Serialize;
 
 use super::access::Visibility;
@@ -16,10 +18,26 @@ use crate::store::schedules::RunOrigin;
 /// The description that stands for the command of a stage, if the account may not see commands.
 const HIDDEN_STEP: &str = "saved job";
 
-/// A job as the API shows it.
+/// A job without its stages.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Job", transform = omit_none))]
+pub(crate) struct JobListRow {
+    #[serde(flatten)]
+    pub(crate) job: Job,
+    /// The state of one host's part of the job, if the list is filtered by that host.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) host_state: Option<State>,
+    #[serde(flatten)]
+    pub(crate) origin: Option<RunOrigin>,
+}
+
+/// A job with its stages and tasks.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "JobWithStages", transform = omit_none, transform = extend_base))]
 pub(crate) struct JobView {
     #[serde(flatten)]
+    #[cfg_attr(test, schemars(with = "Base<JobListRow>"))]
     job: Job,
     /// True if a failure stops only its own host, and the other hosts go on.
     keep_going: bool,
@@ -33,18 +51,23 @@ pub(crate) struct JobView {
     pub(crate) replayed: bool,
     /// The schedule that started the job, if any, and on whose request.
     #[serde(flatten)]
+    #[cfg_attr(test, schemars(skip))]
     origin: Option<RunOrigin>,
     stages: Vec<StageWithTasks>,
 }
 
+/// One action on some hosts.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Stage"))]
 struct StageWithTasks {
     #[serde(flatten)]
     stage: StageView,
     tasks: Vec<TaskView>,
 }
 
+/// The action of a stage on one host, run at most once.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Task", transform = omit_none))]
 pub(crate) struct TaskView {
     #[serde(flatten)]
     task: Task,
@@ -53,16 +76,19 @@ pub(crate) struct TaskView {
     skipped: bool,
     /// The task's reason without the host's name, by which clients can group hosts.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(example = &"the host is dead"))]
     common_reason: Option<String>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(transform = omit_none))]
 pub(crate) struct StageView {
     #[serde(flatten)]
     stage: Stage,
     /// A description such as `install web 2.0`, if the stage runs the agent's own program. Clients show it in place of
     /// the command.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(example = &"put /srv/app.bin"))]
     step: Option<String>,
     /// The action's options. They stand apart from the action, which clients parse strictly.
     options: OptionsView,
@@ -73,6 +99,7 @@ pub(crate) struct StageView {
 /// The options of an action. Variables appear only by name and standard input only by size, and only operators get the
 /// script.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline, transform = omit_none))]
 pub(crate) struct OptionsView {
     #[serde(skip_serializing_if = "Option::is_none")]
     user: Option<String>,
@@ -89,6 +116,7 @@ pub(crate) struct OptionsView {
     stdin_bytes: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     script_bytes: Option<usize>,
+    /// For operators only.
     #[serde(skip_serializing_if = "Option::is_none")]
     script: Option<String>,
     /// True if the log of a successful command has only its standard output.

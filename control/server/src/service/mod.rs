@@ -5,6 +5,7 @@
 
 pub(crate) mod access;
 mod accounts;
+pub(crate) mod advice;
 #[cfg(feature = "advice")]
 pub(crate) mod adviser;
 pub(crate) mod artifacts;
@@ -24,7 +25,7 @@ pub(crate) mod stacks;
 pub(crate) mod sync;
 mod tested;
 pub(crate) mod updates;
-mod webhooks;
+pub(crate) mod webhooks;
 
 use std::collections::HashMap;
 use std::path::PathBuf;

@@ -19,16 +19,22 @@ use crate::driver::secrets::SecretRequest;
 use crate::secret;
 use crate::store::secrets::{SecretChange, SecretRow};
 
+/// An operation on a service.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServiceOperation"))]
 pub(crate) struct OperationView {
     id: JobId,
     cluster: String,
     service: String,
+    /// The kind of the operation. This list may grow, so accept unknown values.
     kind: Kind,
+    /// The state. An operation is never `INCOMPLETE` or `ROLLBACK_INCOMPLETE`.
     state: update::State,
     reason: Option<String>,
     author: String,
     settings_version: u32,
+    /// The old and the new value by name.
+    #[cfg_attr(test, schemars(with = "hearsay_control::schema::ChangeTable"))]
     changes: Changes,
     /// The operation's time limits and options.
     #[serde(flatten)]
@@ -41,8 +47,9 @@ pub(crate) struct OperationView {
     /// The hosts that were left out because their members are kept down.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     kept_down: Vec<String>,
+    /// Remarks for its user, such as the writes that a promotion may have lost.
     notes: Vec<String>,
-    /// The members that have not been rolled back. A `Debt` is a member that must be restored if its operation fails.
+    /// The members that must be restored if the operation fails, and have not been.
     unrestored: Vec<Debt>,
     /// True if the rollback cannot be expected to end soon.
     deferred: bool,

@@ -16,8 +16,9 @@ use crate::stacks::folder::StackFolder;
 use crate::stacks::render::Templates;
 use crate::store::Store;
 
-/// A stack as the API shows it.
+/// One version of a stack.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Stack"))]
 pub(crate) struct StackView {
     #[serde(flatten)]
     pub(crate) manifest: Manifest,

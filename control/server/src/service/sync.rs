@@ -11,6 +11,8 @@ use hearsay_control::model::release::Release;
 use hearsay_control::model::select::Select;
 use hearsay_control::model::spec::Parallel;
 use hearsay_control::model::update::{Inherited, NewUpdate, SavedUpdate, Update};
+#[cfg(test)]
+use hearsay_control::schema::Object;
 use hearsay_web::Problem;
 use serde::{Deserialize, Serialize};
 
@@ -24,33 +26,42 @@ use crate::store::{self, Store};
 
 /// The request body of a sync.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SyncRequest {
+    /// The hosts, as in a job.
     pub(crate) on: Select,
+    /// Default: as in the release's update.
     pub(crate) canary: Option<u32>,
+    /// Default: as in the release's update.
     pub(crate) parallel: Option<Parallel>,
+    /// Leave out hosts that are not connected.
     #[serde(default)]
     pub(crate) skip_absent: bool,
-    /// True if a host that turns out to have a newer version is skipped. It is left out of the hash of a request unless
-    /// it is set, so that the idempotency keys of earlier releases stay valid.
+    /// True if a host that turns out to have a newer version is skipped.
+    // It is left out of the hash of a request unless it is set, so that stored idempotency keys stay valid.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) skip_newer: bool,
+    /// Change hosts without regard to the services that have members there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) ignore_services: bool,
 }
 
-/// The response to a sync.
+/// The response to a sync. That to a repeated key has only `update`.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Synced"))]
 pub(crate) struct SyncResponse {
     /// The plan of the sync. It is `None` if the request repeated an idempotency key.
     #[serde(flatten)]
     plan: Option<Plan>,
-    /// The update that the sync started or previewed. It is `None` if no host is lagging.
+    /// An `Update`, or with `dry_run` a `Preview`. There is none if no host is lagging.
+    #[cfg_attr(test, schemars(with = "Option<Object>"))]
     pub(crate) update: Option<StartedUpdate>,
 }
 
 /// The hosts that still have a release after its rollback, because a sync installed it on them.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 pub(super) struct SyncedCopy {
     /// The update that the sync started.
     update: JobId,

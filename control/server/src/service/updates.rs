@@ -9,6 +9,8 @@ use hearsay_control::model::job::JobId;
 use hearsay_control::model::patch;
 use hearsay_control::model::step::Ticket;
 use hearsay_control::model::update::{NewUpdate, Preview, SavedUpdate};
+#[cfg(test)]
+use hearsay_control::schema::extend_base;
 use hearsay_web::Problem;
 use serde::{Deserialize, Serialize};
 
@@ -24,8 +26,9 @@ use crate::store::updates::UpdateFilter;
 /// The maximum number of updates in one response. It is low because each update lists all its hosts.
 const LISTED_UPDATES_MAX: u64 = 100;
 
-/// An update as the API shows it.
+/// An update with its hosts.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Update", transform = extend_base))]
 pub(crate) struct UpdateView {
     #[serde(flatten)]
     pub(crate) saved: SavedUpdate,
@@ -61,6 +64,7 @@ impl StartedUpdate {
 
 /// The query of a request for a rollback. Other parameters are ignored, as they were in earlier releases.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct RollbackQuery {
     /// True if hosts are restored without regard to the services that have members there.
     #[serde(default)]

@@ -1,11 +1,12 @@
 //! Reads and changes webhooks, and reports their health.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::Result;
 use hearsay_control::model::time::Time;
 use hearsay_web::Problem;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::access::Account;
 use super::{App, refusal_to_problem};
@@ -15,7 +16,50 @@ use crate::health;
 use crate::notices::count_waiting;
 use crate::store::Store;
 use crate::store::webhooks::{WEBHOOK_SOURCE, WebhookChangeRequest, unknown_webhook};
-use crate::webhooks::{LAST_MESSAGE_PART, Webhook};
+use crate::webhooks::{Backoff, LAST_MESSAGE_PART, Webhook, WebhookEventKind};
+
+/// A webhook. One whose encryption key is missing has only the required fields.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Webhook"))]
+pub(crate) struct WebhookView {
+    pub(crate) name: String,
+    /// `starting` lasts until the first attempt since the server's start or the webhook's last change.
+    pub(crate) state: health::HealthState,
+    /// While it is failing: since when, and the last failure.
+    pub(crate) problem: Option<health::Incident>,
+    /// Only in the response that adds it, and in that to `new_secret`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub(crate) secret: Option<String>,
+    #[serde(flatten)]
+    pub(crate) details: Option<WebhookDetails>,
+}
+
+/// The part of a webhook's view that needs the key which encrypts its row.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct WebhookDetails {
+    /// Scheme and server of its URL. The rest is never shown.
+    origin: String,
+    #[cfg_attr(test, schemars(with = "crate::webhooks::WebhookEvents"))]
+    events: BTreeSet<WebhookEventKind>,
+    #[cfg_attr(test, schemars(with = "crate::webhooks::WebhookSchedules"))]
+    schedules: BTreeSet<String>,
+    text_only: bool,
+    backoff: Backoff,
+    set_aside: bool,
+    /// Messages that it has set aside.
+    set_aside_count: u64,
+    /// A lower bound of the messages that a failing webhook has yet to send.
+    waiting_count: usize,
+    last_delivered_at: Option<Time>,
+    /// The time until which a replaced secret also signs.
+    old_secret_until: Option<Time>,
+    author: String,
+    created_at: Time,
+    /// It sends nothing until it is resumed or gets another URL. `problem` says why.
+    disabled: bool,
+}
 
 impl App {
     pub(crate) async fn read_webhook(self: &Arc<Self>, name: String) -> Result<Webhook, Problem> {
@@ -51,7 +95,11 @@ impl App {
 
     /// Returns a webhook without its secrets, and with only the origin of its URL. `viewer` is an admin of all
     /// clusters.
-    pub(crate) async fn webhook_view(self: &Arc<Self>, webhook: &Webhook, viewer: &Account) -> Result<Value, Problem> {
+    pub(crate) async fn webhook_view(
+        self: &Arc<Self>,
+        webhook: &Webhook,
+        viewer: &Account,
+    ) -> Result<WebhookView, Problem> {
         let health = self.health_of_webhook(&webhook.name).await?;
         let is_failing = health.problem.is_some();
         let stored = webhook.clone();
@@ -69,27 +117,35 @@ impl App {
         };
         let (set_aside_count, waiting_count, delivered_at) = self.read(read).await?;
 
-        Ok(json!({
-            "name": webhook.name,
-            "origin": webhook.origin(),
-            "events": webhook.events,
-            "schedules": webhook.schedules,
-            "text_only": webhook.text_only,
-            "backoff": webhook.backoff,
-            "set_aside": webhook.set_aside,
-            "set_aside_count": set_aside_count,
-            "waiting_count": waiting_count,
-            "last_delivered_at": delivered_at.and_then(|millis| millis.parse().ok()).map(Time),
-            "old_secret_until": webhook.old_secret_until(wall_time()),
-            "author": webhook.author,
-            "created_at": webhook.created_at,
-            "disabled": webhook.disabled.is_some(),
-            "state": health.state,
-            "problem": health.problem,
-        }))
+        let details = WebhookDetails {
+            origin: webhook.origin(),
+            events: webhook.events.clone(),
+            schedules: webhook.schedules.clone(),
+            text_only: webhook.text_only,
+            backoff: webhook.backoff,
+            set_aside: webhook.set_aside,
+            set_aside_count,
+            waiting_count,
+            last_delivered_at: delivered_at.and_then(|millis| millis.parse().ok()).map(Time),
+            old_secret_until: webhook.old_secret_until(wall_time()),
+            author: webhook.author.clone(),
+            created_at: webhook.created_at,
+            disabled: webhook.disabled.is_some(),
+        };
+        Ok(WebhookView {
+            name: webhook.name.clone(),
+            state: health.state,
+            problem: health.problem,
+            secret: None,
+            details: Some(details),
+        })
     }
 
-    pub(crate) async fn read_webhook_view(self: &Arc<Self>, name: String, viewer: &Account) -> Result<Value, Problem> {
+    pub(crate) async fn read_webhook_view(
+        self: &Arc<Self>,
+        name: String,
+        viewer: &Account,
+    ) -> Result<WebhookView, Problem> {
         self.webhook_view(&self.read_webhook(name).await?, viewer).await
     }
 }

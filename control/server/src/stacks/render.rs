@@ -28,6 +28,7 @@ const BUNDLE_BYTES_MAX: usize = 64 << 20;
 
 /// A change of one file, with the hosts whose members of that role get exactly this change.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 pub(crate) struct FileDiff {
     role: String,
     file: String,

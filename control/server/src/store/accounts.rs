@@ -55,10 +55,12 @@ pub(crate) enum AccessChange {
     ConfirmToken(u64),
 }
 
-/// An account as the API shows it.
+/// An account.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Account"))]
 pub(crate) struct AccountRow {
     pub(crate) name: String,
+    /// Role by cluster. `*` means all clusters.
     pub(crate) roles: Roles,
     pub(crate) has_password: bool,
     pub(crate) created_at: Time,
@@ -66,10 +68,12 @@ pub(crate) struct AccountRow {
     pub(crate) held: bool,
 }
 
-/// A token as the API shows it.
+/// A token, without its secret.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Token"))]
 pub(crate) struct TokenRow {
     pub(crate) id: u64,
+    #[cfg_attr(test, schemars(extend("enum" = ["login", "api", "join"])))]
     purpose: String,
     pub(crate) account: Option<String>,
     cluster: Option<String>,

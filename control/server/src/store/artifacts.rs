@@ -7,6 +7,8 @@ use hearsay_control::model::job::{JobId, Stage, State, Task};
 use hearsay_control::model::step::Step;
 use hearsay_control::model::step::service::Verb;
 use hearsay_control::model::time::Time;
+#[cfg(test)]
+use hearsay_control::schema::omit_none;
 use hearsay_control::services::repair::Findings;
 use serde::Serialize;
 
@@ -37,6 +39,7 @@ pub(crate) enum ArtifactChange {
 
 /// An artifact whose upload is complete.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(transform = omit_none))]
 pub(crate) struct Artifact {
     pub(crate) sha256: Digest,
     pub(crate) size: u64,

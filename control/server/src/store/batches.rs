@@ -41,13 +41,16 @@ pub(crate) struct ListChunk {
 
 /// The query parameters that select items of a batch.
 #[derive(Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ItemFilter {
     #[serde(default, deserialize_with = "super::jobs::state_in_any_case")]
+    #[cfg_attr(test, schemars(with = "State"))]
     pub(crate) state: Option<State>,
-    /// The lowest item number to return.
+    /// Lowest number.
     #[serde(default)]
     pub(crate) from: u32,
+    /// Longest list: 1000 at most. Default: 100.
     pub(crate) limit: Option<u64>,
 }
 

@@ -17,29 +17,40 @@ pub(crate) const HOST_LOST: &str = "host.lost";
 
 /// The query parameters that select events.
 #[derive(Debug, Clone, Default, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct EventFilter {
+    /// Only lines of this job.
     pub(crate) job: Option<JobId>,
+    /// Only lines of this host.
     pub(crate) host: Option<String>,
+    /// Only what this account or host did.
     pub(crate) who: Option<String>,
+    /// Number of the line after which to begin. Default: a list has the newest lines.
     pub(crate) after: Option<u64>,
+    /// Only lines with a lower number.
     pub(crate) before: Option<u64>,
+    /// Only lines from this time on: milliseconds since 1970, or a duration such as `2h`.
     #[serde(default, deserialize_with = "time_or_duration")]
+    #[cfg_attr(test, schemars(with = "String", example = &"2h"))]
     pub(crate) since: Option<Time>,
+    /// Longest list: 1000 at most. Default: 100.
     pub(crate) limit: Option<u64>,
-    /// True if the response is a stream that goes on with new events.
+    /// The answer goes on with what happens, one JSON object a line.
     #[serde(default)]
     pub(crate) follow: bool,
-    /// True if a stream sends empty lines while it is idle, to keep proxies from closing it.
+    /// With `follow`: an empty line after 10 s of silence.
     #[serde(default)]
     pub(crate) heartbeat: bool,
-    /// It has no effect, because every list has all kinds. Clients of release 0.1.4 send it.
+    /// It has no effect: the list always has all kinds. Accept kinds that you do not know.
     #[serde(rename = "kinds")]
+    #[cfg_attr(test, schemars(with = "EventKinds", default))]
     pub(crate) _kinds: Option<EventKinds>,
 }
 
 /// The value of the parameter `kinds`.
 #[derive(Debug, Clone, Copy, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum EventKinds {
     All,

@@ -15,22 +15,26 @@ use super::{Store, accounts, job_options};
 const FITS_FILTER: &str = "is_removed = 0 AND (?2 IS NULL OR state = ?2) AND (?3 IS NULL OR author = ?3)
     AND (?4 IS NULL OR EXISTS (SELECT 1 FROM task WHERE task.host = ?4 AND task.job_id = job.id))";
 
-/// The query parameters that select jobs.
+/// The query parameters that select jobs. The queries of this module leave `search` and `schedule` to their caller.
 #[derive(Debug, Default, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct JobFilter {
     #[serde(default, deserialize_with = "state_in_any_case")]
+    #[cfg_attr(test, schemars(with = "State"))]
     pub(crate) state: Option<State>,
+    /// Host that has a task of the job.
     pub(crate) host: Option<String>,
     pub(crate) author: Option<String>,
-    /// Selects the jobs of this batch. With `None`, the jobs of all batches are left out.
+    /// Only the jobs of this batch's items. Without it the jobs of all batches are left out.
     pub(crate) batch: Option<BatchId>,
-    /// Words that must all occur in a job's name. The queries of this module leave this filter to their caller.
+    /// Words that all occur in the job's name, in any letter case. At most 256 bytes.
     pub(crate) search: Option<String>,
-    /// Selects the runs of the schedule with this name. The queries of this module leave this filter to their caller.
+    /// Only the runs of the schedule with this name, and their retries.
     pub(crate) schedule: Option<String>,
-    /// Selects only the jobs with a lower number than this, to continue a list on its next page.
+    /// Number of the last job of the page before.
     pub(crate) after: Option<u64>,
+    /// Longest list: 1000 at most. Default: 100.
     pub(crate) limit: Option<u64>,
 }
 

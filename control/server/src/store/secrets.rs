@@ -13,8 +13,9 @@ use super::Store;
 use super::database::{Database, Result, SqlRow, params};
 use super::rows::{read_json, read_u64, sql_int, to_json, upsert};
 
-/// A secret as the API shows it.
+/// A secret, without its value.
 #[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Secret"))]
 pub(crate) struct SecretRow {
     pub(crate) name: String,
     /// The clusters whose hosts may get the value. `*` stands for all.

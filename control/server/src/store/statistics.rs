@@ -12,6 +12,7 @@ use crate::schedules::{SCHEDULE_RETRIED, SCHEDULE_STARTED};
 
 /// The property by which the statistics group tasks.
 #[derive(Debug, Clone, Copy, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum GroupBy {
     Host,
@@ -21,12 +22,13 @@ pub(crate) enum GroupBy {
 
 /// The figures for one group of tasks. Only tasks that succeeded or failed are counted.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Statistic"))]
 pub(crate) struct TaskStatistics {
     /// The host, author or kind of action that the tasks have in common.
     name: String,
     count: u64,
     failures: u64,
-    /// The median duration of the tasks that started, or `None` if none of them did.
+    /// The median duration of the tasks that started, if any did.
     median_ms: Option<u64>,
 }
 

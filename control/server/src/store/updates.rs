@@ -20,11 +20,14 @@ use super::{Store, batches};
 
 /// The query parameters that select the updates of a list.
 #[derive(Debug, Default, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct UpdateFilter {
+    /// Only those of this component.
     pub(crate) name: Option<String>,
-    /// Selects only the updates with a lower number than this, to continue a list on its next page.
+    /// Number of the last update of the page before.
     pub(crate) after: Option<u64>,
+    /// Longest list: 100 at most, which is the default.
     pub(crate) limit: Option<u64>,
 }
 

@@ -1,13 +1,16 @@
 //! The kinds of events that webhooks report.
 
+#[cfg(test)]
+use hearsay_control::schema::plain_enum;
 use serde::{Deserialize, Serialize};
 
 /// The kinds of events to which a webhook can subscribe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline, transform = plain_enum))]
 pub(crate) enum WebhookEventKind {
     #[serde(rename = "job.failed")]
     JobFailed,
-    /// A batch, which runs one command for each of many items, has failed. The jobs of its items cause no `JobFailed`.
+    /// A batch, which runs one command for each of many items, has failed. The jobs of its items cause no `job.failed`.
     #[serde(rename = "batch.failed")]
     BatchFailed,
     #[serde(rename = "update.rollback")]

@@ -13,6 +13,8 @@ pub(crate) use notice::{SetAsideMessage, WebhookNotice};
 pub(crate) use receiver::WebhookReceiver;
 pub(crate) use retry::{AfterFailure, Backoff, DeliveryAttempts, DeliveryFailure};
 pub(crate) use settings::{Webhook, WebhookEdit};
+#[cfg(test)]
+pub(crate) use settings::{WebhookEvents, WebhookSchedules};
 
 /// The part of a webhook's health that records a message which is not repeated: a refused one, or a test. It fails
 /// until a message arrives.

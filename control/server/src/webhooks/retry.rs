@@ -2,16 +2,20 @@
 
 use std::time::Duration;
 
+#[cfg(test)]
+use hearsay_control::schema::plain_enum;
 use serde::{Deserialize, Serialize};
 
 /// The pauses between the attempts to send a message.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "WebhookBackoff", transform = plain_enum))]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Backoff {
-    /// Short pauses, without end.
+    /// The default: 1 s to 30 s, without end.
     #[default]
     Quick,
     /// The schedule that the Standard Webhooks specification gives under "Deliverability and reliability".
+    /// The pauses are 5 s to a day, and the status 410 or the tenth failure disables the webhook.
     Standard,
 }
 

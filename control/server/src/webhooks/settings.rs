@@ -10,6 +10,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hearsay_control::model::time::Time;
 use hearsay_control::model::{duration, text};
+#[cfg(test)]
+use hearsay_control::schema::{DurationText, omit_none};
 use serde::{Deserialize, Serialize};
 
 use super::receiver::{SECRET_PREFIX, WebhookReceiver, origin};
@@ -65,25 +67,47 @@ pub(crate) struct Disablement {
     pub(crate) reason: String,
 }
 
-/// The settings that an API request changes. Fields that are `None` stay as they are.
+/// The kinds of events that are reported. By default, a new webhook has all kinds except `host.returned` and those that
+/// end in `succeeded`.
+#[cfg(test)]
+#[derive(schemars::JsonSchema)]
+#[expect(dead_code, reason = "it gives the list a name in the OpenAPI document")]
+pub(crate) struct WebhookEvents(#[schemars(length(min = 1))] Vec<WebhookEventKind>);
+
+/// The only schedules whose jobs, updates and skips are reported. If it is empty, there is no such limit.
+#[cfg(test)]
+#[derive(schemars::JsonSchema)]
+#[expect(dead_code, reason = "it gives the list a name in the OpenAPI document")]
+pub(crate) struct WebhookSchedules(Vec<String>);
+
+/// The settings of a webhook that a request changes. Those that it leaves out stay as they are.
 #[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "WebhookSettings", transform = omit_none))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WebhookEdit {
     /// The name of a new webhook. An existing webhook cannot be renamed.
+    #[cfg_attr(test, schemars(example = &"chat"))]
     pub(crate) name: Option<String>,
+    #[cfg_attr(test, schemars(example = &"http://127.0.0.1:9000/hook"))]
     url: Option<String>,
+    /// `whsec_` and the base64 of 24 to 64 bytes. A new webhook gets a random one by default.
     secret: Option<String>,
-    /// True if the server is to choose the next secret.
+    /// The server chooses the next secret, and returns it.
     new_secret: Option<bool>,
-    /// The time from now for which the replaced secret still signs.
+    /// Time from now for which the replaced secret also signs. `0s` ends that.
     #[serde(default, with = "duration::option")]
+    #[cfg_attr(test, schemars(with = "Option<DurationText>", example = &"24h"))]
     keep_old_secret: Option<Duration>,
-    /// An empty string restores the system's certificate authorities.
+    /// PEM of the authorities to trust. Empty: the system's.
     ca: Option<String>,
+    #[cfg_attr(test, schemars(with = "Option<WebhookEvents>"))]
     events: Option<BTreeSet<WebhookEventKind>>,
+    #[cfg_attr(test, schemars(with = "Option<WebhookSchedules>"))]
     schedules: Option<BTreeSet<String>>,
+    /// The body has nothing but `text`.
     text_only: Option<bool>,
     backoff: Option<Backoff>,
+    /// A message that the receiver refuses is set aside, so that later ones flow. A new webhook has true.
     set_aside: Option<bool>,
 }
 

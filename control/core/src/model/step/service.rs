@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::Ticket;
 use crate::model::digest::Digest;
 use crate::model::{duration, text};
+#[cfg(feature = "schema")]
+use crate::schema::{DurationText, omit_none, plain_enum};
 use crate::services::repair::Layout;
 
 /// The upper limit for each of `ready`, `soak` and `timeout`.
@@ -103,8 +105,11 @@ pub enum Pass {
     Last,
 }
 
-/// The treatment of the data that a removed service has left in a new member's storage.
+/// The treatment of the data that a removed service has left in a new member's storage. Without a choice, such data
+/// fails the operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "ServiceOldData", transform = plain_enum))]
 #[serde(rename_all = "kebab-case")]
 pub enum OldData {
     /// The member starts with that data.
@@ -130,15 +135,19 @@ pub struct Subject {
 
 /// The time limits and flags with which an operation runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(transform = omit_none))]
 pub struct Manner {
     /// Time within which a member must be healthy after its start, or safe to stop.
     #[serde(with = "duration")]
+    #[cfg_attr(feature = "schema", schemars(with = "DurationText"))]
     pub ready: Duration,
     /// Time for which a started member must stay healthy before the operation goes on.
     #[serde(with = "duration")]
+    #[cfg_attr(feature = "schema", schemars(with = "DurationText"))]
     pub soak: Duration,
     /// Time limit for installing, and for initialising.
     #[serde(with = "duration")]
+    #[cfg_attr(feature = "schema", schemars(with = "DurationText"))]
     pub timeout: Duration,
     /// True if the operation ignores `safe.sh` and an unfinished rollback. A `start` then lets members with lost
     /// storage copy from the others.

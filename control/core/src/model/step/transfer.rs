@@ -9,6 +9,8 @@ use super::patterns::{Exclusions, Selection};
 use crate::model::action::{Action, File, check_path};
 use crate::model::digest::Digest;
 use crate::model::options::HostOptions;
+#[cfg(feature = "schema")]
+use crate::schema::FILE_PATTERN;
 
 /// The maximum total size of the files in a folder that is copied, in bytes.
 pub const FOLDER_BYTES_MAX: u64 = 32 << 30;
@@ -52,9 +54,11 @@ pub struct Put {
 
 /// A file that each host sends to the server. With `recursive` or `glob`, the host creates and sends a tar archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(deny_unknown_fields)]
 pub struct Get {
     /// The path on the host.
+    #[cfg_attr(feature = "schema", schemars(pattern(FILE_PATTERN)))]
     pub path: String,
     /// True if the path may be a folder.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -1,7 +1,7 @@
 //! The API routes for batches.
 
 mod list;
-mod output;
+pub(super) mod output;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +15,8 @@ use hearsay_control::model::account::Role;
 use hearsay_control::model::batch::{Batch, BatchId, Item, NewBatch, PLACEHOLDER, Progress};
 use hearsay_control::model::job;
 use hearsay_control::model::time::Time;
+#[cfg(test)]
+use hearsay_control::schema::DurationText;
 use hearsay_web::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
@@ -31,9 +33,10 @@ use crate::store::readers::ReadKind;
 /// The largest number of batches in one response. It is low because each batch lists all its hosts.
 const LISTED_BATCHES_MAX: u64 = 100;
 
-/// A batch as the API shows it.
+/// A batch, which runs one command for each of many items.
 #[derive(Serialize)]
-struct BatchView {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Batch"))]
+pub(crate) struct BatchView {
     id: BatchId,
     state: job::State,
     pending: u32,
@@ -41,14 +44,18 @@ struct BatchView {
     successful: u32,
     failed: u32,
     canceled: u32,
+    /// Number of all items.
     count: u32,
+    /// The reason why it is waiting, or did not succeed.
     reason: Option<String>,
     author: String,
     command: Vec<String>,
     hosts: Vec<String>,
     retries: u32,
     #[serde(with = "hearsay_control::model::duration")]
+    #[cfg_attr(test, schemars(with = "DurationText"))]
     timeout: Duration,
+    /// The options that are set, without the values of variables, standard input and the script.
     options: OptionsView,
     /// The path of a file with secrets on each host.
     env_file: Option<String>,
@@ -56,6 +63,7 @@ struct BatchView {
     placeholder: String,
     /// True if GNU parallel's other replacement strings, such as `{.}`, are replaced too.
     expand: bool,
+    #[cfg_attr(test, schemars(range(min = 1)))]
     max_failures: Option<u32>,
     created_at: Time,
     ended_at: Option<Time>,
@@ -65,9 +73,12 @@ struct BatchView {
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct BatchListQuery {
+pub(crate) struct BatchListQuery {
+    /// Number of the last batch of the page before.
     after: Option<BatchId>,
+    /// Longest list: 100 at most, which is the default.
     limit: Option<u64>,
 }
 

@@ -11,6 +11,8 @@ use base64::engine::general_purpose::STANDARD;
 use hearsay_control::model::account::Role;
 use hearsay_control::model::batch::{Item, Progress};
 use hearsay_control::model::job::{self, JobId, Task};
+#[cfg(test)]
+use hearsay_control::schema::merge_variants;
 use hearsay_web::{Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
@@ -29,29 +31,38 @@ const PAGE_BYTES_MAX: usize = 512 << 10;
 
 /// A place in the batch's output: the number of an item, and a byte offset in that item's output.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline, !deny_unknown_fields))]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct OutputPosition {
+pub(crate) struct OutputPosition {
+    /// The number of the item. A request takes it from `next` of the page before.
     number: u32,
+    /// The offset in that item's output. A request takes it from `next` of the page before.
     offset: u64,
 }
 
 /// One page of a batch's output.
 #[derive(Serialize)]
-pub(super) struct OutputPage {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "BatchOutput"))]
+pub(crate) struct OutputPage {
     batch: BatchView,
+    /// They end before the first item that is still open.
     parts: Vec<OutputPart>,
-    /// The position at which the next page begins, or `None` after the last item. A page ends before the first item
-    /// that has not ended yet.
+    /// Start of the next page. Null after the last item of an ended batch.
     next: Option<OutputPosition>,
 }
 
-/// Consecutive bytes of an item's output. Each item that has ended has at least one part.
+/// Consecutive bytes of an item's output, as `text` if they are UTF-8, and as `base64` otherwise. Each item that has
+/// ended has at least one part.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "BatchPart"))]
 struct OutputPart {
+    /// Place in the batch, from 0.
     number: u32,
     item: String,
     state: job::State,
+    /// The reason why its last attempt did not succeed.
     reason: Option<String>,
+    /// Job of its last attempt.
     job: JobId,
     host: String,
     /// The number of bytes before this part that the server does not have.
@@ -64,6 +75,7 @@ struct OutputPart {
 
 /// Output as text if it is valid UTF-8, and as base64 otherwise.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(transform = merge_variants))]
 #[serde(rename_all = "snake_case")]
 enum OutputData {
     Text(String),

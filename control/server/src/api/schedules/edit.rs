@@ -8,11 +8,11 @@ use hearsay_control::model::account::Role;
 use hearsay_control::model::duration;
 use hearsay_control::template::withheld::Withhold;
 use hearsay_web::{Body, Parameters, Problem, Segment};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
-use crate::api::AppState;
 use crate::api::jobs::DryRunQuery;
+use crate::api::{AppState, SortedJson};
+use crate::schedules::ExportedWork;
 use crate::service::access::Account;
 use crate::service::schedules::check::invalid;
 use crate::service::schedules::edit::ScheduleEdit;
@@ -36,10 +36,23 @@ pub(super) async fn edit(
 }
 
 #[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct ExportQuery {
-    /// True if only secrets are withheld, and not every value that may be one.
+pub(crate) struct ExportQuery {
+    /// Include the values of `env`, standard input and the content of files. It needs the role admin.
     with_values: bool,
+}
+
+/// A schedule in the form of a request. It has exactly one of `job`, `patch` and `sync`.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct ScheduleExport {
+    name: String,
+    cron: Option<String>,
+    zone: Option<String>,
+    catch_up: Option<String>,
+    #[serde(flatten)]
+    work: ExportedWork,
 }
 
 /// `GET /api/schedules/{name}/export`
@@ -48,7 +61,7 @@ pub(super) async fn export(
     Extension(account): Extension<Account>,
     Segment(name): Segment,
     Parameters(ExportQuery { with_values }): Parameters<ExportQuery>,
-) -> Result<Json<Value>, Problem> {
+) -> Result<SortedJson<ScheduleExport>, Problem> {
     let (role, scope) = if with_values {
         (Role::Admin, Withhold::Secrets)
     } else {
@@ -58,14 +71,17 @@ pub(super) async fn export(
 
     let work = app.read_schedule_work(&schedule).await?;
     let id = schedule.id;
-    let mut export = app
+    let work = app
         .read(move |store| Ok(work.export(scope, &|value| store.fingerprint_in_schedule(&id, value))))
         .await?;
 
     let (cron, zone) = schedule.timing.map(|timing| (timing.cron, timing.zone)).unzip();
-    export["name"] = json!(schedule.name);
-    export["cron"] = json!(cron);
-    export["zone"] = json!(zone);
-    export["catch_up"] = json!(schedule.catch_up.map(duration::format));
-    Ok(Json(export))
+    let catch_up = schedule.catch_up.map(duration::format);
+    Ok(SortedJson(ScheduleExport {
+        name: schedule.name,
+        cron,
+        zone,
+        catch_up,
+        work,
+    }))
 }

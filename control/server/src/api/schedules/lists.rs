@@ -23,15 +23,16 @@ const ROWS_PER_QUERY: u64 = 64;
 
 /// The query parameters that select a page of schedules.
 #[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct ScheduleListQuery {
-    /// The name of the last schedule of the page before.
+pub(crate) struct ScheduleListQuery {
+    /// Name of the last schedule of the page before.
     after: String,
-    /// A part of the name.
+    /// A part of the name, in any letter case.
     search: String,
-    /// True if each schedule is checked for the reason why it could not run, which needs its work and all hosts.
+    /// Fill in `obstacle`, which takes longer.
     obstacles: bool,
-    /// Without it, the list has all schedules.
+    /// Longest list. Default: all.
     limit: Option<u64>,
 }
 
@@ -76,24 +77,30 @@ pub(super) async fn schedules(
 
 /// The query parameters that select a page of runs.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct RunListQuery {
-    /// The job of the last run of the page before.
+pub(crate) struct RunListQuery {
+    /// Job of the last run of the page before.
     after: Option<JobId>,
+    /// Longest list. Default: 100, at most 1000.
     limit: Option<u64>,
 }
 
 /// A run of a schedule, or the retry of a run.
 #[derive(Serialize)]
-pub(super) struct PastRun {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ScheduleRun"))]
+pub(crate) struct PastRun {
+    /// Also the number of its patch or update.
     job: JobId,
     /// The state of the job, patch or update.
     state: String,
     started_at: Time,
+    /// The time at which it ended. Null while it is open.
     ended_at: Option<Time>,
     /// The account that asked for the run, or `server` for a due time.
     started_by: String,
     /// What the history says about the start, such as the values of parameters.
+    #[cfg_attr(test, schemars(example = &"started job 7 with service=nginx"))]
     detail: String,
 }
 

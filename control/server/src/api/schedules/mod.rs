@@ -1,10 +1,10 @@
 //! The API routes for schedules.
 
 mod affected;
-mod edit;
+pub(super) mod edit;
 mod grants;
-mod lists;
-mod save;
+pub(super) mod lists;
+pub(super) mod save;
 
 use std::sync::Arc;
 
@@ -14,6 +14,8 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{get, post, put};
 use axum::{Extension, Json};
 use hearsay_control::model::account::Role;
+#[cfg(test)]
+use hearsay_control::schema::{ParameterValues, no_default};
 use hearsay_control::template::Values;
 use hearsay_web::{Problem, Segment};
 use serde::Deserialize;
@@ -120,9 +122,11 @@ async fn set_paused(
 
 /// The body of a request for a run.
 #[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(default, deny_unknown_fields)]
-struct RunOptions {
+pub(crate) struct RunOptions {
     /// The values of the job's parameters.
+    #[cfg_attr(test, schemars(with = "ParameterValues", transform = no_default))]
     values: Values,
 }
 

@@ -10,6 +10,8 @@ use hearsay_control::model::account::Role;
 use hearsay_control::model::duration;
 use hearsay_control::model::text;
 use hearsay_control::schedules::Progress;
+#[cfg(test)]
+use hearsay_control::schema::{DurationText, Name, ParameterValues, no_default};
 use hearsay_control::template::Values;
 use hearsay_web::{Body, Parameters, Problem};
 use serde::Deserialize;
@@ -29,20 +31,32 @@ use crate::service::schedules::view::ScheduleDetails;
 use crate::service::{App, internal_error};
 use crate::store::schedules::ScheduleChange;
 
+/// A request that saves a schedule. It has exactly one of `job`, `patch` and `sync`.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct NewSchedule {
+pub(crate) struct NewSchedule {
+    #[cfg_attr(test, schemars(with = "Name"))]
     name: String,
-    /// Without this key, the replacement of a schedule keeps its times. `null` removes them.
+    /// Without it the work runs only on request, except that a replacement keeps its times. Null removes them.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "Option<String>", example = &"30 2 * * *"))]
     cron: FieldChange<String>,
+    /// Required with `cron`.
+    #[cfg_attr(test, schemars(example = &"Europe/Berlin"))]
     zone: Option<String>,
+    /// A missed run still starts if it is at most this late. At most 31 days.
     #[serde(default, with = "duration::option")]
+    #[cfg_attr(test, schemars(with = "Option<DurationText>", example = &"2h"))]
     catch_up: Option<Duration>,
+    #[cfg_attr(test, schemars(with = "Option<crate::schedules::RequestedJob>"))]
     job: Option<Value>,
+    #[cfg_attr(test, schemars(with = "Option<hearsay_control::model::patch::NewPatch>"))]
     patch: Option<Value>,
+    #[cfg_attr(test, schemars(with = "Option<crate::schedules::SyncOptions>"))]
     sync: Option<Value>,
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "ParameterValues", transform = no_default))]
     values: Values,
 }
 
@@ -57,9 +71,12 @@ struct ValidSchedule {
 }
 
 #[derive(Clone, Copy, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct SaveScheduleQuery {
+pub(crate) struct SaveScheduleQuery {
+    /// Replace the schedule of this name, if there is one.
     replace: bool,
+    /// Check it and show it, but save nothing.
     dry_run: bool,
 }
 

@@ -20,6 +20,8 @@ use hearsay_control::model::digest::Digest;
 use hearsay_control::model::duration;
 use hearsay_control::model::field::FieldRefusal;
 use hearsay_control::model::select::Select;
+#[cfg(test)]
+use hearsay_control::schema::{DurationText, ServiceSettings, no_default};
 use hearsay_control::services::draft::{Draft, Request};
 use hearsay_control::services::member::Bundle;
 use hearsay_control::services::stack::Settings;
@@ -43,43 +45,71 @@ use crate::stacks::{builtin, digest};
 use crate::store::Store;
 use crate::store::secrets::obstacle_in_cluster;
 
-/// The request body of any operation. `OperationBody::parse` checks which fields each kind of operation allows.
+/// The request body of any operation. Each kind of operation allows only some of the fields.
 #[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-struct OperationBody {
+pub(crate) struct OperationBody {
+    /// The name of the new service.
     name: Option<String>,
+    /// Chooses only among its hosts.
     cluster: Option<String>,
+    /// NAME for the latest version, or NAME=VERSION.
     stack: Option<String>,
+    /// For a new service, the hosts for the roles that `roles` does not name. Otherwise, only the members on these
+    /// hosts.
     on: Option<Select>,
+    /// Hosts by role, each as `on` of a job.
     roles: BTreeMap<String, Select>,
+    /// Optional roles that the service does not get by default.
     without: Vec<String>,
+    /// A service for each stack that this one needs.
     uses: Vec<String>,
+    #[cfg_attr(test, schemars(with = "ServiceSettings", transform = no_default))]
     settings: Settings,
+    /// SHA-256 of an artifact with the software.
     package: Option<Digest>,
+    /// A file with secrets on each host. An empty path removes it.
     env_file: Option<String>,
+    /// Variables of the scripts, each with the name of a secret. null removes one, and the others stay.
     secrets: BTreeMap<String, Option<String>>,
+    /// The settings version that comes back.
     version: Option<u32>,
+    /// The host of the member that takes over.
     host: Option<String>,
+    /// The host that leaves.
     old: Option<String>,
+    /// The host that joins.
     new: Option<String>,
-    /// The time within which a member must be healthy after its start, or safe to stop.
+    /// Time within which a member must be healthy, or safe to stop. Default: 1m.
     #[serde(with = "duration::option")]
+    #[cfg_attr(test, schemars(with = "Option<DurationText>"))]
     ready: Option<Duration>,
-    /// The time for which a member must then stay healthy.
+    /// Time for which a started member must stay healthy. Default: 10s.
     #[serde(with = "duration::option")]
+    #[cfg_attr(test, schemars(with = "Option<DurationText>"))]
     soak: Option<Duration>,
+    /// Time limit for install.sh and for init.sh. Default: 10m.
     #[serde(with = "duration::option")]
+    #[cfg_attr(test, schemars(with = "Option<DurationText>"))]
     timeout: Option<Duration>,
+    /// Ignores safe.sh, unhealthy dependencies and a waiting rollback. A start lets members with lost storage copy from
+    /// the others.
     force: bool,
+    /// Accepts the loss of data that a refusal has named.
     accept_loss: bool,
     old_data: Option<OldData>,
+    /// Leaves out hosts that are not connected.
     skip_absent: bool,
 }
 
 /// The result of a dry run.
 #[derive(Serialize)]
-struct OperationPreview {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServicePreview"))]
+pub(crate) struct OperationPreview {
     settings_version: u32,
+    /// The old and the new value by name.
+    #[cfg_attr(test, schemars(with = "hearsay_control::schema::ChangeTable"))]
     changes: Changes,
     members: Vec<PlannedMember>,
     diffs: Vec<FileDiff>,
@@ -93,6 +123,7 @@ struct OperationPreview {
 
 /// A member that the service would have after the operation.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct PlannedMember {
     host: String,
     role: String,
@@ -143,15 +174,8 @@ pub(super) fn route(kind: Kind) -> MethodRouter<Arc<App>> {
 }
 
 impl OperationBody {
-    /// Parses a request body, which may be empty. Rejects any field that this kind of operation does not have.
-    async fn parse(kind: Kind, body: Bytes) -> Result<Self, Problem> {
-        if body.trim_ascii().is_empty() {
-            return Ok(Self::default());
-        }
-
-        let request = || extract::Request::new(body.clone().into());
-        let Body(keys) = Body::<Map<String, Value>>::from_request(request(), &()).await?;
-
+    /// Returns the fields that a kind of operation has.
+    pub(crate) fn allowed_fields(kind: Kind) -> Vec<&'static str> {
         let specific_fields: &[&str] = match kind {
             Kind::Add => &[
                 "name", "cluster", "stack", "on", "roles", "without", "uses", "settings", "package", "env_file",
@@ -168,7 +192,19 @@ impl OperationBody {
             _ => &[],
         };
         let common_fields = ["ready", "soak", "timeout", "force", "accept_loss", "skip_absent"];
-        let allowed_fields = [specific_fields, &common_fields].concat();
+        [specific_fields, &common_fields].concat()
+    }
+
+    /// Parses a request body, which may be empty. Rejects any field that this kind of operation does not have.
+    async fn parse(kind: Kind, body: Bytes) -> Result<Self, Problem> {
+        if body.trim_ascii().is_empty() {
+            return Ok(Self::default());
+        }
+
+        let request = || extract::Request::new(body.clone().into());
+        let Body(keys) = Body::<Map<String, Value>>::from_request(request(), &()).await?;
+
+        let allowed_fields = Self::allowed_fields(kind);
         if let Some(key) = keys.keys().find(|key| !allowed_fields.contains(&key.as_str())) {
             let detail = format!(
                 "`{}` has no field {key:?}, only {}",

@@ -14,12 +14,15 @@ use crate::stacks::builtin;
 use crate::stacks::render::Files;
 
 #[derive(Serialize)]
-pub(super) struct ClientFiles {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServiceClient"))]
+pub(crate) struct ClientFiles {
+    /// The text of each, by path.
     files: Files,
 }
 
 #[derive(Serialize)]
-pub(super) struct Password {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServicePassword"))]
+pub(crate) struct Password {
     /// The variable in which the stack's scripts get it.
     variable: String,
     /// The name of its secret.

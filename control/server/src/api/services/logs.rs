@@ -26,10 +26,15 @@ const LINES_DEFAULT: u32 = 100;
 const LINES_MAX: u32 = 100_000;
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServiceLogs"))]
 #[serde(deny_unknown_fields)]
-pub(super) struct ServiceLogsRequest {
+pub(crate) struct ServiceLogsRequest {
+    /// Only the members on these hosts.
     on: Option<Select>,
+    /// Number of lines of each member. Default: 100.
+    #[cfg_attr(test, schemars(range(max = LINES_MAX)))]
     lines: Option<u32>,
+    /// The job prints new output until it is cancelled, for a day at most.
     #[serde(default)]
     follow: bool,
 }

@@ -1,10 +1,10 @@
 //! The API routes for stacks and services.
 
-mod change;
-mod client;
-mod logs;
-mod stacks;
-mod view;
+pub(super) mod change;
+pub(super) mod client;
+pub(super) mod logs;
+pub(super) mod stacks;
+pub(super) mod view;
 
 use std::sync::Arc;
 

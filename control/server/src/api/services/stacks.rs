@@ -24,8 +24,9 @@ use crate::service::stacks::{StackView, is_same_version, no_stack_detail};
 use crate::stacks::{builtin, folder};
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(deny_unknown_fields)]
-pub(super) struct NewStack {
+pub(crate) struct NewStack {
     artifact: Digest,
 }
 

@@ -8,6 +8,8 @@ use hearsay_control::model::digest::Digest;
 use hearsay_control::model::host::Host;
 use hearsay_control::model::secret::SecretReferences;
 use hearsay_control::model::time::Time;
+#[cfg(test)]
+use hearsay_control::schema::ServiceSettings;
 use hearsay_control::services::stack::Settings;
 use hearsay_control::services::{self, Member, Report, Service, UnknownPromotion, Version, Wanted};
 use hearsay_web::{Parameters, Problem, Segment, gauge};
@@ -25,7 +27,8 @@ use crate::store::readers::ReadKind;
 
 /// The status of a service.
 #[derive(Serialize)]
-pub(super) struct ServiceStatus {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Service"))]
+pub(crate) struct ServiceStatus {
     name: String,
     cluster: String,
     stack: String,
@@ -51,6 +54,7 @@ pub(super) struct ServiceStatus {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct MemberView {
     host: String,
     role: String,
@@ -72,7 +76,8 @@ struct MemberView {
 
 /// One numbered version of a service's settings.
 #[derive(Serialize)]
-pub(super) struct SettingsView {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServiceVersion"))]
+pub(crate) struct SettingsView {
     version: u32,
     stack: String,
     stack_version: String,
@@ -80,7 +85,9 @@ pub(super) struct SettingsView {
     env_file: Option<String>,
     /// The name of the secret that each of these variables gets.
     secrets: SecretReferences,
+    #[cfg_attr(test, schemars(with = "ServiceSettings"))]
     settings: Settings,
+    #[cfg_attr(test, schemars(with = "ServiceSettings"))]
     defaults: Settings,
     author: String,
     created_at: Time,
@@ -88,15 +95,20 @@ pub(super) struct SettingsView {
 
 /// The query parameter that selects a settings version. The default is the current version.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct SettingsVersionQuery {
+pub(crate) struct SettingsVersionQuery {
+    /// Default: the current one.
     version: Option<u32>,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct HistoryQuery {
+pub(crate) struct HistoryQuery {
+    /// Number of the last operation of the page before.
     after: Option<u64>,
+    /// Longest list: 100 by default, and 1000 at most.
     limit: Option<u64>,
 }
 

@@ -16,6 +16,8 @@ use hearsay_control::model::duration;
 use hearsay_control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
 use hearsay_control::model::time::Time;
 use hearsay_control::model::{job, update};
+#[cfg(test)]
+use hearsay_control::schema::DurationText;
 use hearsay_web::{Parameters, Problem, gauge};
 use serde::Deserialize;
 
@@ -29,12 +31,14 @@ use crate::store::statistics::{GroupBy, TaskStatistics};
 
 /// The query parameters of `GET /api/statistics`.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct StatisticsQuery {
+pub(crate) struct StatisticsQuery {
     /// The property by which the statistics are grouped.
     by: GroupBy,
-    /// The length of the period to cover, up to now. The default is all history.
+    /// Only tasks that ended in this time. Default: all.
     #[serde(default, with = "duration::option")]
+    #[cfg_attr(test, schemars(with = "Option<DurationText>"))]
     since: Option<Duration>,
 }
 

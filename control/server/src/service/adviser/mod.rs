@@ -18,11 +18,12 @@ use hearsay_control::model::account::Role;
 use hearsay_control::model::job::{JobId, NewJob};
 use hearsay_control::model::text;
 use hearsay_web::Problem;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::App;
 use super::access::Account;
+use super::advice::{Advice, AdviceResponse, ModelRequest};
 use crate::driver::DriverMessage;
 use crate::settings::Model;
 use model::ModelEndpoint;
@@ -67,7 +68,7 @@ impl Adviser {
         question: &str,
         job: Option<JobId>,
         dry_run: bool,
-    ) -> Result<Value, Problem> {
+    ) -> Result<AdviceResponse, Problem> {
         account.require_role_somewhere(Role::Viewer)?;
         let question = prompt::clean_question(question)
             .map_err(|detail| Problem::new(400, "not valid", format_args!("{detail:#}")).at("question"))?;
@@ -75,7 +76,7 @@ impl Adviser {
         let facts = facts::gather(app, account, job).await?;
         let request = prompt::build_request(&self.model_name, self.endpoint.format, &question, &facts);
         if dry_run {
-            return Ok(json!({ "request": request }));
+            return Ok(AdviceResponse::DryRun(ModelRequest { request }));
         }
 
         let busy = |_| {
@@ -107,10 +108,11 @@ impl Adviser {
             job = Err(text::clean(&line, REASON_BYTES_MAX));
         }
 
-        Ok(match job {
-            Ok(job) => json!({ "answer": answer, "job": job }),
-            Err(reason) => json!({ "answer": answer, "job": null, "job_dropped": reason }),
-        })
+        let (job, job_dropped) = match job {
+            Ok(job) => (job, None),
+            Err(reason) => (None, Some(reason)),
+        };
+        Ok(AdviceResponse::Advice(Advice { answer, job, job_dropped }))
     }
 }
 

@@ -9,6 +9,8 @@ use hearsay_control::model::account::{ALL, Role};
 use hearsay_control::model::duration;
 use hearsay_control::model::text;
 use hearsay_control::model::time::Time;
+#[cfg(test)]
+use hearsay_control::schema::DurationText;
 use hearsay_control::template::withheld::{self, Fingerprint};
 use hearsay_control::template::{JobTemplate, names_in};
 use hearsay_web::Problem;
@@ -44,20 +46,30 @@ struct Delay(#[serde(with = "duration")] Duration);
 
 /// The body of a request that edits a schedule. What it does not name stays as it is.
 #[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ScheduleEdit {
+    /// Null: run only on request.
+    #[cfg_attr(test, schemars(with = "Option<String>", example = &"30 2 * * *"))]
     cron: FieldChange<String>,
+    #[cfg_attr(test, schemars(example = &"Europe/Berlin"))]
     zone: Option<String>,
+    /// A missed run still starts if it is at most this late. At most 31 days. Null: it is lost.
+    #[cfg_attr(test, schemars(with = "Option<DurationText>", example = &"2h"))]
     catch_up: FieldChange<Delay>,
+    /// Another account than your own needs the role admin in all clusters.
     owner: Option<String>,
     /// The new choice of hosts.
     pub(crate) on: Option<String>,
-    /// The number, from 1, of the stage that gets `on`.
+    /// The stage that gets `on`, from 1. Default: all, if they have the same hosts.
     pub(crate) stage: Option<usize>,
     /// The new saved values of parameters. `null` removes one.
     values: BTreeMap<String, Option<String>>,
+    #[cfg_attr(test, schemars(with = "Option<crate::schedules::RequestedJob>"))]
     job: Option<Value>,
+    #[cfg_attr(test, schemars(with = "Option<hearsay_control::model::patch::NewPatch>"))]
     patch: Option<Value>,
+    #[cfg_attr(test, schemars(with = "Option<crate::schedules::SyncOptions>"))]
     sync: Option<Value>,
 }
 

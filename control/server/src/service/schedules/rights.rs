@@ -14,6 +14,7 @@ use crate::service::access::Account;
 
 /// What an account may do with a schedule.
 #[derive(Debug, Clone, Copy, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[expect(clippy::struct_excessive_bools, reason = "the API shows each right by its name")]
 pub(crate) struct ScheduleRights {
     /// True if it may see the work and the clusters.

@@ -69,9 +69,10 @@ impl Default for Scheduler {
 
 /// The response to a request for a run.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 pub(crate) struct StartedRun {
     kind: WorkKind,
-    /// The job of the run. It is `None` if the schedule runs `hearsay update sync`, and no host needs the update.
+    /// The job of the run, which is also the number of its patch or update. It is null if no host of a sync is lagging.
     job: Option<JobId>,
     /// True if an earlier request with the same idempotency key had already started the job.
     replayed: bool,

@@ -8,7 +8,11 @@ use std::sync::Arc;
 use hearsay_control::model::duration;
 use hearsay_control::model::event::Event;
 use hearsay_control::model::job::{JobId, NewJob};
+use hearsay_control::model::patch::NewPatch;
+use hearsay_control::model::select::Select;
 use hearsay_control::model::time::Time;
+#[cfg(test)]
+use hearsay_control::schema::{Base, extend_base, merge_variants, omit_none, retain_fields};
 use hearsay_control::template::{JobTemplate, Parameter, Values};
 use hearsay_web::Problem;
 use serde::Serialize;
@@ -18,7 +22,7 @@ use super::rights::ScheduleRights;
 use super::targets::Inventory;
 use super::values::is_fixed_for_grantees;
 use crate::clock::wall_time;
-use crate::schedules::{SavedWork, Schedule, ScheduledWork, WorkKind};
+use crate::schedules::{SavedWork, Schedule, ScheduledWork, SyncOptions, WorkKind};
 use crate::service::App;
 use crate::service::access::{Account, Visibility};
 use crate::service::job_view::StageView;
@@ -33,17 +37,20 @@ const SHOWN_EVENTS_MAX: u64 = 20;
 
 /// The summary of a schedule.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Schedule", transform = omit_none))]
 pub(crate) struct ScheduleView {
     name: String,
     kind: WorkKind,
     owner: String,
-    /// It is empty for an account that may only run the schedule.
+    /// Those of its hosts, when they were last selected. Empty for an account that may only run it.
     clusters: BTreeSet<String>,
     cron: Option<String>,
     zone: Option<String>,
+    /// A missed run still starts if it is at most this late. At most 31 days.
     catch_up: Option<String>,
     paused: bool,
     saved_at: Time,
+    /// Empty while it is paused.
     next: Vec<DueTimeView>,
     last_run: Option<RunView>,
     last_skip: Option<SkipView>,
@@ -52,18 +59,20 @@ pub(crate) struct ScheduleView {
     /// The accounts that may run the schedule without a role. One of those does not see the others.
     #[serde(skip_serializing_if = "Option::is_none")]
     grantees: Option<BTreeSet<String>>,
+    /// Your rights.
     may: ScheduleRights,
-    /// The reason why no run could start now, such as a removed owner or a choice that leaves no host. A list has it
-    /// only on request.
+    /// The reason why no run could start now, such as a removed owner, host or secret. A list has it only with
+    /// `obstacles`.
     pub(crate) obstacle: Option<String>,
 }
 
 /// A parameter of a saved job, as the form of a run needs it.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ScheduleParameter"))]
 struct ParameterView {
     name: String,
     description: Option<String>,
-    /// The value of a run that gives none. It is also `None` if that value may not be shown.
+    /// The value of a run that gives none. Null if there is none, or it may not be shown.
     default: Option<String>,
     choices: Option<Vec<String>>,
     pattern: Option<String>,
@@ -103,18 +112,24 @@ impl ParameterView {
 
 /// A time at which a schedule is due.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct DueTimeView {
     at: Time,
     /// The same time as text, in the schedule's time zone.
+    #[cfg_attr(test, schemars(example = &"Sun 2027-03-28 03:00:00 CEST"))]
     local: String,
 }
 
 /// A run of a schedule, with the current state of its job.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct RunView {
     at: Time,
+    /// Its job, or a later retry of any run. Null if no host of a sync was lagging.
     job: Option<JobId>,
+    /// That of its job, patch or update, until that is deleted.
     state: Option<String>,
+    /// The time at which it ended. Null while it is open, and without a state.
     ended_at: Option<Time>,
 }
 
@@ -138,6 +153,7 @@ impl RunView {
 
 /// The last time that a schedule skipped a run, and the reason.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct SkipView {
     at: Time,
     detail: String,
@@ -145,17 +161,63 @@ struct SkipView {
 
 /// The summary of a schedule together with its saved work and its events.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(transform = omit_none, transform = extend_base))]
 pub(crate) struct ScheduleDetails {
     #[serde(flatten)]
+    #[cfg_attr(test, schemars(with = "Base<ScheduleView>"))]
     view: ScheduleView,
     /// The saved work, as an object whose only key is the kind of the schedule.
     #[serde(flatten)]
+    #[cfg_attr(test, schemars(with = "WorkView"))]
     work: Value,
     parameters: Vec<ParameterView>,
+    /// The last 20, the newest first.
     events: Vec<Event>,
     /// The reason why a run would be refused now. It is set only in the response to saving a schedule.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) warning: Option<String>,
+}
+
+/// The saved work of a schedule.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(transform = merge_variants))]
+#[serde(rename_all = "lowercase")]
+enum WorkView {
+    Job(SavedJobView),
+    Patch(Box<NewPatch>),
+    Sync(SyncOptions),
+}
+
+/// A saved job, without what may be secret.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+struct SavedJobView {
+    name: String,
+    keep_going: bool,
+    #[cfg_attr(test, schemars(with = "Vec<SavedStageView>"))]
+    stages: Vec<Value>,
+}
+
+/// A stage of a saved job. It has not been submitted, so it shows its choice of hosts instead of a state and tasks.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline, transform = omit_submitted_fields))]
+struct SavedStageView {
+    #[serde(flatten)]
+    stage: StageView,
+    /// The choice of hosts.
+    on: Select,
+    /// The percentage of the hosts that may be at work at once. If it is set, `parallel` is 0.
+    parallel_percent: Option<u32>,
+}
+
+/// Returns false for the fields of a stage that only a submitted job has.
+fn is_field_of_saved_stage(name: &str) -> bool {
+    !matches!(name, "job" | "state")
+}
+
+#[cfg(test)]
+fn omit_submitted_fields(schema: &mut schemars::Schema) {
+    retain_fields(schema, is_field_of_saved_stage);
 }
 
 impl ScheduleView {
@@ -263,17 +325,15 @@ fn work_json(work: &SavedWork, visibility: Visibility) -> Result<Value, Problem>
     let outline = work.template().map(|(template, saved)| template.render_outline(saved));
     let outline = outline.and_then(|job| serde_json::from_value(job).ok());
 
-    Ok(
-        match outline.map_or_else(|| work.sample(), |spec| Ok(ScheduledWork::Job(spec)))? {
-            ScheduledWork::Job(spec) => json!({ "job": saved_job_json(spec, visibility) }),
-            other => json!(other),
-        },
-    )
+    let view = match outline.map_or_else(|| work.sample(), |spec| Ok(ScheduledWork::Job(spec)))? {
+        ScheduledWork::Job(spec) => WorkView::Job(saved_job_view(spec, visibility)),
+        ScheduledWork::Patch(patch) => WorkView::Patch(patch),
+        ScheduledWork::Sync(sync) => WorkView::Sync(sync),
+    };
+    Ok(json!(view))
 }
 
-/// Returns the JSON view of a saved job. Because the job has not been submitted, each stage shows its choice of hosts
-/// instead of a state and tasks.
-fn saved_job_json(job: NewJob, visibility: Visibility) -> Value {
+fn saved_job_view(job: NewJob, visibility: Visibility) -> SavedJobView {
     let stages = job.stage.into_iter().enumerate().map(|(index, stage)| {
         let on = stage.on.clone();
         // `StageView` needs the stage of a submitted job. The placeholders `job` and `state` are removed below.
@@ -285,14 +345,17 @@ fn saved_job_json(job: NewJob, visibility: Visibility) -> Value {
             stage.parallel = 0;
         }
 
-        let mut view = json!(StageView::new(stage, visibility));
+        let stage = StageView::new(stage, visibility);
+        let mut view = json!(SavedStageView { stage, on, parallel_percent });
         if let Some(fields) = view.as_object_mut() {
-            fields.retain(|key, _| key != "job" && key != "state");
+            fields.retain(|name, _| is_field_of_saved_stage(name));
         }
-        view["on"] = json!(on);
-        view["parallel_percent"] = json!(parallel_percent);
         view
     });
 
-    json!({ "name": job.name, "keep_going": job.keep_going, "stages": Vec::from_iter(stages) })
+    SavedJobView {
+        name: job.name,
+        keep_going: job.keep_going,
+        stages: stages.collect(),
+    }
 }

@@ -21,6 +21,7 @@ pub(crate) struct RunState {
 
 /// The schedule that has started a job, and on whose request.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct RunOrigin {
     /// The name of the schedule, which may have been removed since.
     schedule: String,
